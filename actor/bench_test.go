@@ -23,14 +23,17 @@ func BenchmarkRequestTCP(b *testing.B) {
 func BenchmarkRequestTLS(b *testing.B) {
 	a, err := certtest.New(b.TempDir())
 	require.NoError(b, err)
+
 	files := func(name string) TLS {
 		cert, key, err := a.Issue(name, DefaultSiloName)
 		require.NoError(b, err)
 		return TLS{Cert: cert, Key: key, CA: a.File}
 	}
+
 	n, err := Start(Config{Addr: "127.0.0.1:0", Silo: true, TLS: files("here")})
 	require.NoError(b, err)
 	defer func() { require.NoError(b, n.Stop(context.Background())) }()
+
 	benchmarkRequests(b, n, spawnWith(b, "127.0.0.1:0", childConfig{Silo: true, TLS: files("there")}).addr)
 }
 
@@ -41,13 +44,16 @@ func benchmarkRequests(b *testing.B, n *Node, peer string) {
 		require.NoError(b, err)
 		return float64(binary.BigEndian.Uint64(re))
 	}
+
 	for _, callers := range []int{1, 64, 512} {
 		b.Run(strconv.Itoa(callers), func(b *testing.B) {
 			ctx, cancel := context.WithCancel(context.Background())
 			defer cancel()
+
 			before := allocated()
 			b.ReportAllocs()
 			b.ResetTimer()
+
 			var all sync.WaitGroup
 			for c := range callers {
 				all.Go(func() {
@@ -59,6 +65,7 @@ func benchmarkRequests(b *testing.B, n *Node, peer string) {
 					}
 				})
 			}
+
 			all.Wait()
 			b.StopTimer()
 			b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "req/s")

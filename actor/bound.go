@@ -39,6 +39,7 @@ func (b *heardBound) passed(unanswered int64) *LimitReached {
 	if last == nil || unanswered <= int64(last.reached.Limit) || !time.Now().Before(last.until) {
 		return nil
 	}
+
 	reached := last.reached // callers may keep and change it
 	return &reached
 }

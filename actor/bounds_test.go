@@ -17,13 +17,18 @@ func TestOverloadIsRefused(t *testing.T) {
 		testServices(b)
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error, 4)
-		ask := func() { _, err := a.Request(ctx, "b", hang, nil); ended <- err }
+		ask := func() {
+			_, err := a.Request(ctx, "b", hang, nil)
+			ended <- err
+		}
+
 		go ask()
 		go ask()
 		synctest.Wait()
 		_, err := a.Request(ctx, "b", hang, nil) // the callee's bound
 		require.ErrorIs(t, err, ErrNotExecuted)
 		require.ErrorContains(t, err, "being served")
+
 		w := a.cfg.Network
 		w.Drop("a", "b", true)
 		go ask()
@@ -31,11 +36,14 @@ func TestOverloadIsRefused(t *testing.T) {
 		_, err = a.Request(ctx, "b", hang, nil) // the caller's
 		require.ErrorIs(t, err, ErrNotExecuted)
 		require.ErrorContains(t, err, "unanswered")
+
 		w.Drop("a", "b", false)
 		cancel()
+
 		for range 3 {
 			require.ErrorIs(t, <-ended, ErrUnknown)
 		}
+
 		synctest.Wait()
 		p := &a.peer("b").on[Calls]
 		require.Zero(t, p.calls.Load())
@@ -50,9 +58,11 @@ func TestAnOverloadedPeerIsSparedMoreRequests(t *testing.T) {
 		testServices(b)
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
+
 		for range leastBound {
 			go func() { _, _ = a.Request(ctx, "b", hang, nil) }() // they end with ctx
 		}
+
 		synctest.Wait()
 		for asked := range 2 {
 			time.Sleep(boundFor)
@@ -61,8 +71,10 @@ func TestAnOverloadedPeerIsSparedMoreRequests(t *testing.T) {
 				require.ErrorIs(t, err, ErrNotExecuted)
 				require.ErrorAs(t, err, new(*LimitReached))
 			}
+
 			require.EqualValues(t, asked+1, b.refused.Load())
 		}
+
 		cancel()
 		synctest.Wait()
 		_, err := a.Request(t.Context(), "b", echo, nil)
@@ -74,7 +86,8 @@ func TestSlowNotificationHandlerIsBounded(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		_, a, b := pair(t, Config{}, Config{NotifyQueue: 10})
-		gate, got := make(chan struct{}), make(chan byte, 100)
+		gate := make(chan struct{})
+		got := make(chan byte, 100)
 		b.HandleNotify(1, func(_ Peer, p []byte) {
 			<-gate
 			if p[0] == 3 {
@@ -82,17 +95,21 @@ func TestSlowNotificationHandlerIsBounded(t *testing.T) {
 			}
 			got <- p[0]
 		})
+
 		require.NoError(t, a.Notify("b", 1, []byte{0}))
 		synctest.Wait() // its handler runs; ten more may wait
+
 		for i := byte(1); i < 15; i++ {
 			require.NoError(t, a.Notify("b", 1, []byte{i}))
 		}
+
 		require.EqualValues(t, 4, b.Dropped())
 		close(gate)
 		synctest.Wait()
 		require.Len(t, got, 10) // eleven, one of which panicked
 		require.Zero(t, b.inboxes.bytes.Load())
 		require.NoError(t, a.Notify("b", 1, []byte{99}))
+
 		synctest.Wait()
 		require.Len(t, got, 11)
 	})
@@ -103,7 +120,11 @@ func TestStopDrains(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, a, b := pair(t, Config{}, Config{})
 		gate := make(chan struct{})
-		b.Handle(1, func(context.Context, Peer, []byte) ([]byte, error) { <-gate; return []byte("done"), nil })
+		b.Handle(1, func(context.Context, Peer, []byte) ([]byte, error) {
+			<-gate
+			return []byte("done"), nil
+		})
+
 		answered := make(chan string, 1)
 		go func() {
 			re, err := a.Request(context.Background(), "b", 1, nil)
@@ -112,6 +133,7 @@ func TestStopDrains(t *testing.T) {
 			}
 			answered <- string(re)
 		}()
+
 		synctest.Wait()
 		stopped := make(chan error, 1)
 		go func() { stopped <- b.Stop(context.Background()) }()
@@ -119,9 +141,11 @@ func TestStopDrains(t *testing.T) {
 		_, err := a.Request(t.Context(), "b", 1, nil)
 		require.ErrorIs(t, err, ErrNotExecuted)
 		require.ErrorContains(t, err, "stopping")
+
 		close(gate)
 		require.NoError(t, <-stopped)
 		require.Equal(t, "done", <-answered)
+
 		_, err = b.Request(t.Context(), "a", 1, nil)
 		require.ErrorIs(t, err, ErrNotExecuted)
 	})
@@ -133,10 +157,15 @@ func TestStopCutsShortWhenItsContextEnds(t *testing.T) {
 		_, a, b := pair(t, Config{}, Config{})
 		testServices(b)
 		ended := make(chan error, 1)
-		go func() { _, err := a.Request(context.Background(), "b", hang, nil); ended <- err }()
+		go func() {
+			_, err := a.Request(context.Background(), "b", hang, nil)
+			ended <- err
+		}()
+
 		synctest.Wait()
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
+
 		require.ErrorIs(t, b.Stop(ctx), context.DeadlineExceeded)
 		require.ErrorIs(t, <-ended, ErrUnknown)
 	})
@@ -148,7 +177,11 @@ func TestFailEndsTheRequestsOfAPeerThatStillRuns(t *testing.T) {
 		_, a, b := pair(t, Config{}, Config{})
 		testServices(b)
 		ended := make(chan error, 1)
-		go func() { _, err := a.Request(t.Context(), "b", hang, nil); ended <- err }()
+		go func() {
+			_, err := a.Request(t.Context(), "b", hang, nil)
+			ended <- err
+		}()
+
 		synctest.Wait()
 		b.Fail("a")
 		synctest.Wait()
@@ -166,11 +199,20 @@ func TestFailEndsRequestsToThatPeerAlone(t *testing.T) {
 		testServices(c)
 		toB, toC := make(chan error, 1), make(chan error, 1)
 		ctx, cancel := context.WithCancel(t.Context())
-		go func() { _, err := a.Request(ctx, "b", hang, nil); toB <- err }()
-		go func() { _, err := a.Request(ctx, "c", hang, nil); toC <- err }()
+		go func() {
+			_, err := a.Request(ctx, "b", hang, nil)
+			toB <- err
+		}()
+
+		go func() {
+			_, err := a.Request(ctx, "c", hang, nil)
+			toC <- err
+		}()
+
 		synctest.Wait()
 		a.Fail("b")
 		require.ErrorIs(t, <-toB, ErrUnknown)
+
 		synctest.Wait()
 		require.Empty(t, toC)
 		cancel()
@@ -181,8 +223,10 @@ func TestFailEndsRequestsToThatPeerAlone(t *testing.T) {
 // What arrives from outside may be anything.
 func TestHostileEnvelopes(t *testing.T) {
 	t.Parallel()
+
 	_, a, b := pair(t, Config{Limit: 1000}, Config{Limit: 1000})
 	testServices(b)
+
 	rapid.Check(t, func(t *rapid.T) {
 		b.receive(&arrival{env: Envelope{
 			Codec:             rapid.SampledFrom([]uint32{0, 1, 1, 1, 2}).Draw(t, "codec"),
@@ -200,6 +244,7 @@ func TestHostileEnvelopes(t *testing.T) {
 			Limit:             rapid.Uint64().Draw(t, "limit"),
 		}}, origin{identity: identity{silo: rapid.Bool().Draw(t, "silo")}, channel: Channel(rapid.IntRange(0, int(channels)-1).Draw(t, "channel"))})
 	})
+
 	require.Eventually(t, func() bool {
 		_, err := a.Request(t.Context(), "b", echo, nil)
 		return err == nil
@@ -216,6 +261,7 @@ func TestClientsShareInboxes(t *testing.T) {
 			require.NoError(t, a.Notify("b", s+1, nil))
 			synctest.Wait()
 		}
+
 		require.Equal(t, 20, got)
 		require.Len(t, b.inboxes.spare.boxes, 1)
 	})

@@ -64,19 +64,23 @@ func (w *bulkWriter) write() (more bool, err error) {
 	if len(w.active) == 0 {
 		return false, nil
 	}
+
 	t := w.active[0]
 	more, err = w.step(t)
 	if err != nil {
 		return false, err
 	}
+
 	copy(w.active, w.active[1:])
 	last := len(w.active) - 1
 	w.active[last] = t
+
 	if !more {
 		w.active[last] = nil
 		w.active = w.active[:last]
 		w.link.written(t.size)
 	}
+
 	return true, nil
 }
 
@@ -104,16 +108,19 @@ func (w *bulkWriter) admit() {
 		l.waiting[0] = outgoing{}
 		l.waiting = l.waiting[1:]
 		l.mu.Unlock()
+
 		size := o.queued()
 		if wrong := o.wrong(l.addr, &w.who); wrong != nil {
 			l.written(size)
 			l.tcp.node.refuse(o, wrong)
 			continue
 		}
+
 		if !o.begin() {
 			l.written(size)
 			continue
 		}
+
 		w.wrote.Store(true)
 		t := w.begin(o)
 		t.size = size
@@ -131,6 +138,7 @@ func (w *bulkWriter) begin(o outgoing) *transfer {
 	t.head = binary.AppendUvarint(nil, uint64(len(t.rest)))
 	t.head = binary.AppendUvarint(t.head, uint64(len(head)))
 	t.head = append(t.head, head...)
+
 	return t
 }
 
@@ -140,13 +148,16 @@ func (w *bulkWriter) step(t *transfer) (more bool, err error) {
 	if t.head != nil {
 		kind = frameBegin
 	}
+
 	if t.call != nil && t.call.over.Load() { // its caller has gone, or knows the answer
 		if kind == frameBegin {
 			return false, nil
 		}
 		return false, w.frame(frameAbort, t.id, nil, nil)
 	}
+
 	n := min(len(t.rest), chunkBytes)
+
 	// The other end gives a silent connection up. So a long wait is cut into parts of pingEvery, with pings between them.
 	for wait := w.link.tcp.pace.take(n, time.Now()); wait > 0; wait -= pingEvery {
 		timer := time.NewTimer(min(wait, pingEvery))
@@ -156,14 +167,18 @@ func (w *bulkWriter) step(t *transfer) (more bool, err error) {
 			timer.Stop()
 			return false, errAborted
 		}
+
 		if wait > pingEvery { // tell the other end that this one is slow, and not gone
 			if err := w.link.ping(w.conn); err != nil {
 				return false, err
 			}
 		}
 	}
+
 	err = w.frame(kind, t.id, t.head, t.rest[:n])
-	t.head, t.rest = nil, t.rest[n:]
+	t.head = nil
+	t.rest = t.rest[n:]
+
 	return len(t.rest) > 0, err
 }
 
@@ -171,8 +186,10 @@ func (w *bulkWriter) frame(kind byte, number uint32, head, data []byte) error {
 	if w.buf == nil {
 		w.buf = make([]byte, 0, frameHead+chunkBytes+maxHead)
 	}
+
 	b := appendHead(w.buf[:0], kind, number, uint32(len(head)+len(data)))
 	b = append(append(b, head...), data...)
 	_, err := w.conn.Write(b)
+
 	return err
 }

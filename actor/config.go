@@ -149,6 +149,7 @@ func (c Config) withDefaults() Config {
 			*d.field = d.value
 		}
 	}
+
 	if c.PeerServing <= 0 {
 		c.PeerServing = max(1, c.InFlight/2)
 	}
@@ -167,12 +168,15 @@ func (c Config) withDefaults() Config {
 	if c.DialTimeout <= 0 {
 		c.DialTimeout = time.Second
 	}
+
 	for c.Incarnation == 0 {
 		c.Incarnation = rand.Uint64()
 	}
+
 	if c.Logger == nil {
 		c.Logger = slog.Default()
 	}
+
 	return c
 }
 

@@ -71,6 +71,7 @@ func firstDue(certs []*x509.Certificate, notice time.Duration) Expiry {
 			first = Expiry{Subject: principalOf(c), At: c.NotAfter, WarnFrom: warnFrom}
 		}
 	}
+
 	return first
 }
 

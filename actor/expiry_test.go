@@ -67,7 +67,8 @@ func TestExpiriesFollowTheFilesWithoutAConnection(t *testing.T) {
 // While a CA is replaced, the file has both. The old one matters only if somebody still uses it.
 func TestOnlyAuthoritiesInUseCount(t *testing.T) {
 	t.Parallel()
-	old, current := authorityFor(t, validity(3650*day, day)), authorityFor(t, validity(3650*day, 3649*day))
+	old := authorityFor(t, validity(3650*day, day))
+	current := authorityFor(t, validity(3650*day, 3649*day))
 	oldPEM, err := os.ReadFile(old.File)
 	require.NoError(t, err)
 	currentPEM, err := os.ReadFile(current.File)

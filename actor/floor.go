@@ -22,6 +22,7 @@ func holdFloor(n *Node) {
 	if n.cfg.HeapFloor < 0 || os.Getenv("GOGC") != "" || debug.SetMemoryLimit(-1) != math.MaxInt64 {
 		return
 	}
+
 	floor.Lock()
 	if floor.holders == nil {
 		floor.holders = map[*Node]int{}
@@ -34,6 +35,7 @@ func holdFloor(n *Node) {
 func dropFloor(n *Node) {
 	floor.Lock()
 	defer floor.Unlock()
+
 	if _, ok := floor.holders[n]; ok {
 		delete(floor.holders, n)
 		settleFloor()
@@ -46,6 +48,7 @@ func settleFloor() {
 	for _, bytes := range floor.holders {
 		most = max(most, bytes)
 	}
+
 	if most != len(floor.held) {
 		floor.held = make([]byte, most)
 	}

@@ -115,16 +115,21 @@ type Guard struct {
 
 func newGuard(cfg Config) (*Guard, error) {
 	g := &Guard{secret: []byte(cfg.Secret), logger: cfg.Logger, limit: int64(cfg.Connections), self: cfg.Identity, first: cfg.FirstRelease, addr: cfg.Advertise}
-	g.handshakes.limit, g.handshakes.queue = max(cfg.Connections/4, minHandshakes), max(cfg.Connections, minHandshakes)
+	g.handshakes.limit = max(cfg.Connections/4, minHandshakes)
+	g.handshakes.queue = max(cfg.Connections, minHandshakes)
+
 	if cfg.Silo {
 		g.role = roleSilo
 	}
+
 	if !cfg.TLS.IsZero() {
 		var err error
-		if g.keys, err = newKeys(cfg.TLS, cfg.Logger); err != nil {
+		g.keys, err = newKeys(cfg.TLS, cfg.Logger)
+		if err != nil {
 			return nil, fmt.Errorf("actor: Config.TLS: %w", err)
 		}
 	}
+
 	return g, nil
 }
 
@@ -146,10 +151,12 @@ func (g *Guard) Dial(conn net.Conn, addr, store string) (net.Conn, error) {
 	if err == nil && !who.silo {
 		err = &Foreign{Addr: addr, Reason: "it is no silo"}
 	}
+
 	if err != nil {
 		_ = conn.Close()
 		return nil, err
 	}
+
 	return out, nil
 }
 
@@ -163,6 +170,7 @@ func (g *Guard) Accept(conn net.Conn) (net.Conn, error) {
 	case !who.silo:
 		err = &Foreign{Addr: conn.RemoteAddr().String(), Reason: "it is no silo"}
 	}
+
 	if err != nil {
 		if in != nil {
 			_ = in.Close()
@@ -170,6 +178,7 @@ func (g *Guard) Accept(conn net.Conn) (net.Conn, error) {
 		_ = conn.Close()
 		return nil, err
 	}
+
 	return in, nil
 }
 
@@ -180,32 +189,41 @@ func (g *Guard) dial(conn net.Conn, channel byte, to destination, until time.Tim
 	conn = newSocket(conn)
 	_ = conn.SetDeadline(until)
 	remote := conn.RemoteAddr().String()
+
 	if g.keys != nil {
 		secure := tls.Client(conn, g.keys.config())
 		ctx, cancel := context.WithDeadline(context.Background(), until)
 		defer cancel()
+
 		if err := secure.HandshakeContext(ctx); err != nil {
 			return nil, identity{}, foreignTLS(addr, err)
 		}
+
 		conn = secure
 	}
+
 	var hello [len(greeting) + 2 + nonceSize]byte
 	n := copy(hello[:], greeting)
 	hello[n], hello[n+1] = channel, g.role
 	mine := hello[n+2:]
 	newNonce(mine)
+
 	if _, err := conn.Write(hello[:]); err != nil {
 		return nil, identity{}, foreignTLS(addr, err)
 	}
+
 	var answer [2 + nonceSize]byte
 	if err := readVerdict(conn, addr, answer[:]); err != nil {
 		return nil, identity{}, err
 	}
-	role, theirs := answer[1], answer[2:]
+
+	role := answer[1]
+	theirs := answer[2:]
 	who, err := g.identify(conn, addr, role)
 	if err != nil {
 		return nil, identity{}, err
 	}
+
 	said := transcript{channel: channel, dialler: g.role, acceptor: role, diallersNonce: mine, acceptorsNonce: theirs}
 	if knowsNewer(theirs) {
 		who, err = g.introduce(conn, to, remote, who, said)
@@ -213,9 +231,11 @@ func (g *Guard) dial(conn net.Conn, channel byte, to destination, until time.Tim
 	} else {
 		err = g.proveOld(conn, to, who, said)
 	}
+
 	if err != nil {
 		return nil, identity{}, err
 	}
+
 	return conn, who, conn.SetDeadline(time.Time{})
 }
 
@@ -223,6 +243,7 @@ func (g *Guard) dial(conn net.Conn, channel byte, to destination, until time.Tim
 func (g *Guard) proveOld(conn net.Conn, to destination, who identity, said transcript) error {
 	addr := to.addr
 	both := who.silo && g.role == roleSilo
+
 	// The older form proves less, and somebody in between may have asked for it. So Config.FirstRelease is asked before the
 	// proof is given, unless a node from that address has itself proved the secret in that form.
 	if both && !to.older {
@@ -230,9 +251,11 @@ func (g *Guard) proveOld(conn net.Conn, to destination, who identity, said trans
 			return err
 		}
 	}
+
 	if _, err := conn.Write(g.proof("dialler", said, both)); err != nil {
 		return err
 	}
+
 	var last [1 + sha256.Size]byte
 	if err := readVerdict(conn, addr, last[:]); err != nil {
 		return err
@@ -240,6 +263,7 @@ func (g *Guard) proveOld(conn net.Conn, to destination, who identity, said trans
 	if both && !g.proves("acceptor", said, last[1:]) {
 		return noSecret(addr)
 	}
+
 	return nil
 }
 
@@ -251,6 +275,7 @@ func (g *Guard) meetFirst(addr string) error {
 	if err := g.first(addr); err != nil {
 		return &Foreign{Addr: addr, Reason: "it is not to be spoken with", Cause: err}
 	}
+
 	return nil
 }
 
@@ -267,6 +292,7 @@ func (g *Guard) accept(raw net.Conn) (_ net.Conn, channel byte, who identity, er
 		return nil, 0, who, err
 	}
 	defer leave()
+
 	conn := newSocket(raw)
 	_ = conn.SetDeadline(time.Now().Add(handshakeTime))
 	if g.keys != nil {
@@ -277,54 +303,72 @@ func (g *Guard) accept(raw net.Conn) (_ net.Conn, channel byte, who identity, er
 			}
 			return nil, 0, who, foreignTLS(addr, err)
 		}
+
 		conn = secure
 	}
+
 	var hello [len(greeting) + 2 + nonceSize]byte
 	if _, err := io.ReadFull(conn, hello[:]); err != nil {
 		return nil, 0, who, fmt.Errorf("no greeting from %s: %w", addr, err)
 	}
+
 	var answer [2 + nonceSize]byte
 	refuse := func(verdict byte, err error) (net.Conn, byte, identity, error) {
 		answer[0] = verdict
 		_, _ = conn.Write(answer[:])
 		return nil, 0, identity{}, err
 	}
+
 	n := len(greeting)
 	if string(hello[:n]) != greeting {
-		return refuse(verdictGreeting, &Foreign{Addr: addr, Reason: "it does not speak this build's protocol: either TLS is set on one side only, or the builds do not fit"})
+		return refuse(verdictGreeting, &Foreign{
+			Addr:   addr,
+			Reason: "it does not speak this build's protocol: either TLS is set on one side only, or the builds do not fit",
+		})
 	}
-	channel, role, theirs := hello[n], hello[n+1], hello[n+2:]
+
+	channel = hello[n]
+	role := hello[n+1]
+	theirs := hello[n+2:]
 	limit := g.limit
 	if role != roleSilo { // clients do not keep silos out
 		limit -= g.limit / 8
 	}
+
 	open := g.open.Add(1)
 	defer func() {
 		if err != nil {
 			g.open.Add(-1)
 		}
 	}()
+
 	if open > limit {
 		binary.BigEndian.PutUint32(answer[2:], uint32(min(limit, 1<<31)))
 		return refuse(verdictFull, &LimitReached{What: "incoming connections (Config.Connections), one more from " + addr, Limit: int(limit)})
 	}
-	if who, err = g.identify(conn, addr, role); err != nil {
+
+	who, err = g.identify(conn, addr, role)
+	if err != nil {
 		return refuse(verdictCertificate, err)
 	}
+
 	answer[0], answer[1] = verdictWelcome, g.role
 	newNonce(answer[2:])
 	if _, err := conn.Write(answer[:]); err != nil {
 		return nil, 0, who, err
 	}
+
 	said := transcript{channel: channel, dialler: role, acceptor: g.role, diallersNonce: theirs, acceptorsNonce: answer[2:]}
 	if knowsNewer(theirs) {
 		who, err = g.receive(conn, raw.LocalAddr().String(), addr, who, said)
 	} else {
 		who, err = g.checkOld(conn, addr, who, said)
 	}
+
 	if err != nil {
 		return nil, 0, who, err
 	}
+
 	return &counted{Conn: conn, guard: g}, channel, who, conn.SetDeadline(time.Time{})
 }
 
@@ -335,12 +379,14 @@ func (g *Guard) checkOld(conn net.Conn, addr string, who identity, said transcri
 	if _, err := io.ReadFull(conn, proof[:]); err != nil {
 		return who, fmt.Errorf("no proof from %s: %w", addr, err)
 	}
+
 	var last [1 + sha256.Size]byte
 	if both && !g.proves("dialler", said, proof[:]) {
 		last[0] = verdictSecret
 		_, _ = conn.Write(last[:])
 		return who, noSecret(addr)
 	}
+
 	if both && said.channel == logChannel { // on other channels it may be an administrator's command
 		if err := g.meetFirst(addr); err != nil {
 			last[0] = verdictGreeting
@@ -348,10 +394,12 @@ func (g *Guard) checkOld(conn net.Conn, addr string, who identity, said transcri
 			return who, err
 		}
 	}
+
 	last[0] = verdictWelcome
 	copy(last[1:], g.proof("acceptor", said, both))
 	_, err := conn.Write(last[:])
 	who.older = both
+
 	return who, err
 }
 
@@ -363,12 +411,14 @@ func (g *Guard) identify(conn net.Conn, addr string, role byte) (identity, error
 	if !ok {
 		return who, nil
 	}
+
 	cert := secure.ConnectionState().PeerCertificates[0]
 	who.principal = principalOf(cert)
 	if who.silo && !g.keys.isSilo(cert) {
 		return identity{}, &Foreign{Addr: addr, Reason: fmt.Sprintf(
 			"it says that it is a silo, and its certificate, of %q, does not bear the name %s that those of silos do", who.principal, g.keys.siloName)}
 	}
+
 	return who, nil
 }
 
@@ -389,6 +439,7 @@ func (g *Guard) proof(by string, t transcript, forSilo bool) []byte {
 		_, _ = rand.Read(b)
 		return b
 	}
+
 	h := hmac.New(sha256.New, g.secret)
 	h.Write([]byte("martinelli " + by))
 	h.Write([]byte{0, t.channel, t.dialler, t.acceptor})
@@ -396,6 +447,7 @@ func (g *Guard) proof(by string, t transcript, forSilo bool) []byte {
 	h.Write(t.acceptorsNonce)
 	h.Write(t.session)
 	h.Write(t.statements)
+
 	return h.Sum(nil)
 }
 
@@ -413,6 +465,7 @@ func readVerdict(conn net.Conn, addr string, answer []byte) error {
 	} else if err != nil && answer[0] <= verdictGreeting {
 		return fmt.Errorf("%s: %w", addr, err)
 	}
+
 	switch answer[0] {
 	case verdictWelcome:
 		return nil
@@ -421,8 +474,12 @@ func readVerdict(conn net.Conn, addr string, answer []byte) error {
 	case verdictSecret:
 		return &Foreign{Addr: addr, Reason: "this silo does not know the secret of the cluster there: give all silos the same Secret"}
 	case verdictCertificate:
-		return &Foreign{Addr: addr, Reason: "this node says that it is a silo, and its certificate does not bear the name that those of silos do (TLS.SiloName)"}
+		return &Foreign{
+			Addr:   addr,
+			Reason: "this node says that it is a silo, and its certificate does not bear the name that those of silos do (TLS.SiloName)",
+		}
 	}
+
 	return &Foreign{Addr: addr, Reason: "it does not speak this build's protocol: either TLS is set on one side only, or the builds do not fit"}
 }
 
@@ -441,6 +498,7 @@ func foreignTLS(addr string, err error) error {
 	case isCertificate(err):
 		return &Foreign{Addr: addr, Reason: "its certificate is not one of this cluster's", Cause: err}
 	}
+
 	return fmt.Errorf("%s: %w", addr, err)
 }
 

@@ -40,21 +40,26 @@ func (p *handshakeLimiter) enter(remote string, patience time.Duration) (leave f
 	if err != nil {
 		host = remote
 	}
+
 	full := &LimitReached{What: "connections that have not said who they are, one more from " + host, Limit: p.limit}
 	leave = func() { p.leave(host) }
 	p.mu.Lock()
 	if p.by == nil {
-		p.by, p.waits = map[string]int{}, map[string]int{}
+		p.by = map[string]int{}
+		p.waits = map[string]int{}
 	}
+
 	if p.room(host) {
 		p.take(host)
 		p.mu.Unlock()
 		return leave, nil
 	}
+
 	if patience <= 0 || len(p.waiting) >= p.queue || p.waits[host] >= p.queue/2 {
 		p.mu.Unlock()
 		return nil, full
 	}
+
 	w := &waiting{host, make(chan struct{})}
 	p.waiting = append(p.waiting, w)
 	p.waits[host]++
@@ -62,23 +67,28 @@ func (p *handshakeLimiter) enter(remote string, patience time.Duration) (leave f
 
 	timer := time.NewTimer(patience)
 	defer timer.Stop()
+
 	select {
 	case <-w.given:
 		return leave, nil
 	case <-timer.C:
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if i := slices.Index(p.waiting, w); i >= 0 {
 		p.unqueue(i)
 		return nil, full
 	}
+
 	return leave, nil // it was admitted just as the timer fired
 }
 
 func (p *handshakeLimiter) leave(host string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	p.taken--
 	less(p.by, host)
 	if i := slices.IndexFunc(p.waiting, func(w *waiting) bool { return p.room(w.host) }); i >= 0 {
@@ -104,7 +114,8 @@ func (p *handshakeLimiter) unqueue(i int) {
 }
 
 func less(of map[string]int, host string) {
-	if of[host]--; of[host] == 0 {
+	of[host]--
+	if of[host] == 0 {
 		delete(of, host)
 	}
 }

@@ -51,14 +51,19 @@ func TestSilosKnowEachOtherByName(t *testing.T) {
 			if network == nil {
 				cfg.Addr = "127.0.0.1:0"
 			}
+
 			n, err := Start(cfg)
 			require.NoError(t, err)
 			t.Cleanup(func() { _ = n.Stop(t.Context()) })
 			testServices(n)
+
 			return n
 		}
-		a, b := start(called("x", "a", "1")), start(called("x", "b", "1"))
-		fresh, foreign := start(called("", "c", "1")), start(called("y", "d", "1"))
+
+		a := start(called("x", "a", "1"))
+		b := start(called("x", "b", "1"))
+		fresh := start(called("", "c", "1"))
+		foreign := start(called("y", "d", "1"))
 		ask := func(from, to *Node, store string) error {
 			_, err := from.RequestPeer(t.Context(), Peer{Addr: to.Addr(), Silo: true, Store: store}, echo, nil)
 			return err
@@ -66,10 +71,12 @@ func TestSilosKnowEachOtherByName(t *testing.T) {
 		require.NoError(t, ask(a, b, "b"))
 		require.NoError(t, ask(a, b, ""))
 		require.NoError(t, ask(fresh, b, ""), "it may join")
+
 		for _, err := range []error{ask(a, b, "c"), ask(a, foreign, ""), ask(foreign, b, "")} {
 			require.ErrorAs(t, err, new(*Foreign))
 			require.ErrorIs(t, err, ErrNotExecuted)
 		}
+
 		old := called("x", "b", "old")
 		require.ErrorContains(t, ask(start(old), a, ""), "this one is an old copy")
 		require.Equal(t, "newer", <-old.told)
@@ -93,6 +100,7 @@ func TestProofsAreNotPassedOn(t *testing.T) {
 		target, err := net.Listen("tcp", "127.0.0.1:0")
 		require.NoError(t, err)
 		defer target.Close()
+
 		acceptor := guardOf(t, Config{Silo: true, Secret: "s", TLS: files[1], Advertise: target.Addr().String()})
 		verdict := make(chan error, 1)
 		go func() {
@@ -101,29 +109,40 @@ func TestProofsAreNotPassedOn(t *testing.T) {
 				_, _, _, err = acceptor.accept(conn)
 				_ = conn.Close()
 			}
+
 			verdict <- err
 		}()
+
 		between, err := net.Listen("tcp", "127.0.0.1:0")
 		require.NoError(t, err)
 		defer between.Close()
+
 		middle := guardOf(t, Config{Silo: true, TLS: files[1]})
 		go func() { // with TLS it ends both sessions itself, and passes on what is inside
 			near, err := between.Accept()
 			if err != nil {
 				return
 			}
+
 			far, err := net.Dial("tcp", target.Addr().String())
 			if err != nil {
 				return
 			}
+
 			near, far = middle.unwrap(near, far)
-			go func() { _, _ = io.Copy(far, near); _ = far.Close() }()
+			go func() {
+				_, _ = io.Copy(far, near)
+				_ = far.Close()
+			}()
+
 			_, _ = io.Copy(near, far)
 			_ = near.Close()
 		}()
+
 		conn, err := net.Dial("tcp", between.Addr().String())
 		require.NoError(t, err)
 		defer conn.Close()
+
 		dialler := guardOf(t, Config{Silo: true, Secret: "s", TLS: files[0]})
 		_, _, err = dialler.dial(conn, byte(Calls), destination{addr: between.Addr().String()}, time.Now().Add(3*time.Second))
 		require.ErrorAs(t, err, new(*Foreign), what)
@@ -142,32 +161,48 @@ func (g *Guard) unwrap(near, far net.Conn) (net.Conn, net.Conn) {
 // A silo that is dialled by another name than its own says which that is, and is reached there.
 func TestSilosAreReachedByOtherNames(t *testing.T) {
 	t.Parallel()
+
 	start := func(cfg Config) *Node {
-		cfg.Silo, cfg.Secret = true, "s"
+		cfg.Silo = true
+		cfg.Secret = "s"
 		n, err := Start(cfg)
 		require.NoError(t, err)
 		t.Cleanup(func() { _ = n.Stop(t.Context()) })
 		testServices(n)
+
 		return n
 	}
-	a, b := start(Config{Addr: "127.0.0.1:0"}), start(Config{Addr: "127.0.0.1:0"})
+
+	a := start(Config{Addr: "127.0.0.1:0"})
+	b := start(Config{Addr: "127.0.0.1:0"})
 	door, err := net.Listen("tcp", "127.0.0.1:0") // a balancer of load
 	require.NoError(t, err)
 	defer door.Close()
+
 	go func() {
 		for {
 			near, err := door.Accept()
 			if err != nil {
 				return
 			}
+
 			far, err := net.Dial("tcp", b.Addr())
 			if err != nil {
 				return
 			}
-			go func() { _, _ = io.Copy(far, near); _ = far.Close() }()
-			go func() { _, _ = io.Copy(near, far); _ = near.Close() }()
+
+			go func() {
+				_, _ = io.Copy(far, near)
+				_ = far.Close()
+			}()
+
+			go func() {
+				_, _ = io.Copy(near, far)
+				_ = near.Close()
+			}()
 		}
 	}()
+
 	_, err = a.RequestPeer(t.Context(), Peer{Addr: door.Addr().String(), Silo: true}, echo, nil)
 	require.NoError(t, err)
 }
@@ -182,9 +217,11 @@ func (f firstRelease) proof(by string, channel, dialler, acceptor byte, nonces .
 	h := hmac.New(sha256.New, []byte(f.secret))
 	h.Write([]byte("martinelli " + by))
 	h.Write([]byte{0, channel, dialler, acceptor})
+
 	for _, n := range nonces {
 		h.Write(n)
 	}
+
 	return h.Sum(nil)
 }
 
@@ -198,6 +235,7 @@ func (f firstRelease) dialOn(c net.Conn, channel byte) (proof []byte, ok bool) {
 	if _, err := io.ReadFull(c, answer); err != nil || answer[0] != 1 {
 		return nil, false
 	}
+
 	_, _ = c.Write(f.proof("dialler", channel, f.role, answer[1], nonce, answer[2:]))
 	_, err := io.ReadFull(c, last)
 	return last[1:], err == nil && last[0] == 1 &&
@@ -209,13 +247,16 @@ func (f firstRelease) accept(c net.Conn) bool {
 	if _, err := io.ReadFull(c, hello); err != nil || string(hello[:11]) != "martinelli\x02" {
 		return false
 	}
+
 	nonce := make([]byte, 16)
 	_, _ = rand.Read(nonce)
 	_, _ = c.Write(append([]byte{1, f.role}, nonce...))
+
 	if _, err := io.ReadFull(c, proof); err != nil ||
 		f.role == 1 && hello[12] == 1 && !hmac.Equal(proof, f.proof("dialler", hello[11], hello[12], f.role, hello[13:], nonce)) {
 		return false
 	}
+
 	_, err := c.Write(append([]byte{1}, f.proof("acceptor", hello[11], hello[12], f.role, hello[13:], nonce)...))
 	return err == nil
 }
@@ -230,23 +271,28 @@ func TestTheFirstReleaseIsServed(t *testing.T) {
 		dial := func() error {
 			near, far := net.Pipe()
 			defer near.Close()
+
 			go func() {
 				if !old.accept(far) { // else it stays open: unlike a socket, a pipe whose other end is closed takes no deadline
 					_ = far.Close()
 				}
 			}()
+
 			_, who, err := silo.dial(near, byte(Calls), destination{}, time.Now().Add(3*time.Second))
 			if err == nil {
 				require.Equal(t, role == roleSilo, who.silo)
 			}
+
 			return err
 		}
 		require.NoError(t, dial())
+
 		near, far := net.Pipe()
 		go func() { _, _, _, _ = silo.accept(far) }()
 		proof, ok := old.dial(near)
 		require.True(t, ok)
 		require.Len(t, proof, 32)
+
 		silo.first = refuseFirst
 		if role == roleClient {
 			require.NoError(t, dial())
@@ -262,9 +308,11 @@ func refuseFirst(string) error { return errFirst }
 
 func TestASiloOfTheFirstReleaseIsKeptFromTheLogs(t *testing.T) {
 	t.Parallel()
+
 	silo := guardOf(t, Config{Silo: true, Secret: "s", FirstRelease: refuseFirst})
 	near, far := net.Pipe()
 	defer near.Close()
+
 	go firstRelease{roleSilo, "s"}.dialOn(near, logChannel)
 	_, err := silo.Accept(far)
 	require.ErrorIs(t, err, errFirst)
@@ -273,22 +321,27 @@ func TestASiloOfTheFirstReleaseIsKeptFromTheLogs(t *testing.T) {
 // A command of the first release proves that it knows the secret, and is answered by a silo that refuses silos of that release.
 func TestOperatorsOfTheFirstReleaseAreAnswered(t *testing.T) {
 	t.Parallel()
+
 	silo := overTCP(t, Config{Silo: true, Secret: "s", FirstRelease: refuseFirst})
 	testServices(silo)
 	back, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	defer back.Close()
+
 	conn, err := net.Dial("tcp", silo.Addr())
 	require.NoError(t, err)
 	defer conn.Close()
+
 	old := firstRelease{roleSilo, "s"}
 	_, ok := old.dial(conn)
 	require.True(t, ok)
+
 	_, err = conn.Write(asFrame(&Envelope{Codec: codec, Kind: Kind_KIND_REQUEST, Id: 1, Service: uint32(echo), Sender: back.Addr().String()}))
 	require.NoError(t, err)
 	answer, err := back.Accept()
 	require.NoError(t, err)
 	defer answer.Close()
+
 	_ = answer.SetDeadline(time.Now().Add(3 * time.Second))
 	require.True(t, old.accept(answer))
 }
@@ -305,26 +358,33 @@ func TestClientsGetNoProof(t *testing.T) {
 // Connections that never say who they are keep no silo out, and those of one host leave room to others.
 func TestSilentConnectionsKeepNobodyOut(t *testing.T) {
 	t.Parallel()
+
 	silo := guardOf(t, Config{Silo: true, Connections: 8})
 	for range minHandshakes / 2 {
 		_, err := silo.handshakes.enter("10.0.0.1:1", 0)
 		require.NoError(t, err)
 	}
+
 	_, err := silo.handshakes.enter("10.0.0.1:2", 0)
 	require.ErrorAs(t, err, new(*LimitReached))
+
 	for range 8 {
 		s := shake(t, guardOf(t, Config{Silo: true}), silo)
 		require.NoError(t, errors.Join(s.dial, s.accept))
 	}
+
 	require.Equal(t, minHandshakes/2, silo.handshakes.taken)
 }
 
 // Clients behind one address that come at once are all let in, some a little later.
 func TestManyConnectionsOfOneHostAtOnce(t *testing.T) {
 	t.Parallel()
+
 	p := &handshakeLimiter{limit: 4, queue: 100}
 	var begun sync.WaitGroup
-	refused, most, now := atomic.Int32{}, atomic.Int32{}, atomic.Int32{}
+	refused := atomic.Int32{}
+	most := atomic.Int32{}
+	now := atomic.Int32{}
 	for range 50 {
 		begun.Go(func() {
 			leave, err := p.enter("10.0.0.1:1", time.Minute)
@@ -332,14 +392,17 @@ func TestManyConnectionsOfOneHostAtOnce(t *testing.T) {
 				refused.Add(1)
 				return
 			}
+
 			if n := now.Add(1); n > most.Load() {
 				most.Store(n)
 			}
+
 			runtime.Gosched()
 			now.Add(-1)
 			leave()
 		})
 	}
+
 	begun.Wait()
 	require.Zero(t, refused.Load())
 	require.LessOrEqual(t, most.Load(), int32(2))
@@ -352,9 +415,11 @@ func TestManyConnectionsOfOneHostAtOnce(t *testing.T) {
 		_, err := p.enter("10.0.0.1:1", 0)
 		require.NoError(t, err)
 	}
+
 	_, err := p.enter("10.0.0.1:1", time.Millisecond)
 	require.ErrorAs(t, err, new(*LimitReached))
 	require.Empty(t, p.waiting)
+
 	_, err = p.enter("10.0.0.2:1", 0)
 	require.NoError(t, err)
 }
@@ -362,6 +427,7 @@ func TestManyConnectionsOfOneHostAtOnce(t *testing.T) {
 // Who is told that it is an old copy stops. So only those are believed who know the secret.
 func TestStrangersCannotEndASilo(t *testing.T) {
 	t.Parallel()
+
 	self := called("x", "a", "1")
 	silo := guardOf(t, Config{Silo: true, Secret: "s", Identity: self})
 	near, far := net.Pipe()
@@ -376,6 +442,7 @@ func TestStrangersCannotEndASilo(t *testing.T) {
 		_, _ = far.Write(append([]byte{verdictOldCopy, 0, 5}, "newer"...))
 		_, _ = far.Write(make([]byte, sha256.Size))
 	}()
+
 	_, _, err := silo.dial(near, byte(Calls), destination{}, time.Now().Add(3*time.Second))
 	require.ErrorContains(t, err, "secret")
 	require.Empty(t, self.told)

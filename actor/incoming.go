@@ -66,32 +66,50 @@ type arriving struct {
 
 // serve reads a connection until it ends.
 func (t *tcp) serve(conn net.Conn, ch Channel, who identity, order uint64) {
-	in := &incoming{tcp: t, node: t.node, conn: conn, from: origin{identity: who, channel: ch, requestQueue: new(requestQueue)}, spare: new(arrival), order: order, last: math.MaxUint64}
-	if ch == Bulk {
-		in.in, in.most = bufio.NewReaderSize(in, bulkReadBytes), chunkBytes+maxHead
-		in.open, in.buf = map[uint32]*arriving{}, make([]byte, in.most)
-	} else {
-		in.in, in.most = bufio.NewReaderSize(in, firstReadBytes), t.node.cfg.Limit+envelopeOverhead
+	in := &incoming{
+		tcp:   t,
+		node:  t.node,
+		conn:  conn,
+		from:  origin{identity: who, channel: ch, requestQueue: new(requestQueue)},
+		spare: new(arrival),
+		order: order,
+		last:  math.MaxUint64,
 	}
+
+	if ch == Bulk {
+		in.in = bufio.NewReaderSize(in, bulkReadBytes)
+		in.most = chunkBytes + maxHead
+		in.open = map[uint32]*arriving{}
+		in.buf = make([]byte, in.most)
+	} else {
+		in.in = bufio.NewReaderSize(in, firstReadBytes)
+		in.most = t.node.cfg.Limit + envelopeOverhead
+	}
+
 	t.ins.Store(in, nil)
 	if t.closed.Load() {
 		_ = conn.Close()
 	}
+
 	defer func() {
 		if r := recover(); r != nil {
 			t.node.cfg.Logger.Error("an incoming connection panicked", slog.String("node", t.node.addr),
 				slog.String("from", in.sender), slog.Any("panic", r), slog.String("stack", string(debug.Stack())))
 		}
+
 		for _, x := range in.open { // before the close, so that a sender that sees it and tries again finds room
 			in.release(x)
 		}
+
 		_ = conn.Close()
 		if in.from.peer != nil {
 			t.leave(in)
 			t.node.letGo(in.sender, in.from.peer)
 		}
+
 		t.ins.Delete(in)
 	}()
+
 	if err := in.read(); !t.closed.Load() {
 		t.node.cfg.Logger.Debug("a connection ended", slog.String("node", t.node.addr), slog.String("from", in.sender),
 			slog.String("channel", ch.String()), slog.Any("error", err))
@@ -106,15 +124,18 @@ func (in *incoming) read() error {
 			in.unread, _ = in.in.Peek(in.in.Buffered()) // cannot fail
 			in.in = bufio.NewReaderSize(in, readBytes)
 		}
+
 		head, err := in.in.Peek(frameHead)
 		if err != nil {
 			return err
 		}
+
 		kind, number, size := head[0], binary.BigEndian.Uint32(head[1:]), int64(binary.BigEndian.Uint32(head[5:]))
 		_, _ = in.in.Discard(frameHead)
 		if size > int64(in.most) {
 			return fmt.Errorf("a frame of %d bytes, more than %d", size, in.most)
 		}
+
 		switch {
 		case kind == framePing && size == 0:
 			in.ping = number
@@ -136,6 +157,7 @@ func (in *incoming) read() error {
 		default:
 			err = fmt.Errorf("a frame of kind %d and %d bytes", kind, size)
 		}
+
 		if err != nil {
 			return err
 		}
@@ -150,6 +172,7 @@ func (in *incoming) Read(b []byte) (int, error) {
 		in.unread = in.unread[n:]
 		return n, nil
 	}
+
 	now := time.Now()
 	// The deadline is moved only when an eighth of it has passed, and not for each read.
 	if in.deadline.Sub(now) < silenceLimit-silenceLimit/8 {
@@ -158,11 +181,13 @@ func (in *incoming) Read(b []byte) (int, error) {
 			return 0, err
 		}
 	}
+
 	if now.Sub(in.ponged) > pingEvery && !in.ponged.IsZero() {
 		if err := in.pong(); err != nil {
 			return 0, err
 		}
 	}
+
 	n, err := in.conn.Read(b)
 	in.filled = in.filled || n == len(b)
 	return n, err
@@ -188,6 +213,7 @@ func (in *incoming) whole(size int) error {
 		b = make([]byte, size)
 		_, err = io.ReadFull(in.in, b)
 	}
+
 	if err != nil {
 		return err
 	}
@@ -197,12 +223,15 @@ func (in *incoming) whole(size int) error {
 	if beside := size - len(env.Payload); beside > envelopeOverhead { // payloads are what is counted
 		return fmt.Errorf("an envelope that has %d bytes beside its payload, more than %d", beside, envelopeOverhead)
 	}
+
 	if small {
 		_, _ = in.in.Discard(size) // b stays as it is until the next read
 	}
+
 	if ok, err := in.speaks(env); !ok {
 		return err
 	}
+
 	// A handler of Node.HandleNotifyAtOnce runs here, on the bytes of the read buffer. All else needs a copy of a small
 	// payload.
 	if env.Kind == Kind_KIND_NOTIFY && in.from.silo && len(env.Payload) <= in.node.cfg.Limit {
@@ -213,13 +242,16 @@ func (in *incoming) whole(size int) error {
 			return nil
 		}
 	}
+
 	if small && env.Payload != nil {
 		env.Payload = append(make([]byte, 0, len(env.Payload)), env.Payload...)
 	}
+
 	// receive reports whether it keeps the arrival. Otherwise the next envelope is decoded into the same one.
 	if in.node.receive(in.spare, in.from) {
 		in.spare = new(arrival)
 	}
+
 	return nil
 }
 
@@ -233,10 +265,12 @@ func (in *incoming) speaks(env *Envelope) (bool, error) {
 	} else if in.isImpostor() {
 		return false, in.refuseImpostor(in.sender)
 	}
+
 	if env.Sender != in.sender || in.sender == "" {
 		in.node.garbage("an envelope in another's name", env)
 		return false, nil
 	}
+
 	return true, nil
 }
 
@@ -245,6 +279,7 @@ func (in *incoming) speaks(env *Envelope) (bool, error) {
 func (in *incoming) introduce(sender string) bool {
 	p := in.node.hold(sender)
 	in.sender = sender
+
 	// Only a client must own the address that it names (owner.go). claim makes it the owner, unless another is.
 	free := in.from.silo || p.silo.Load() || p.claim(in.from.principal, false)
 	if !free || !in.from.silo && p.silo.Load() || !in.tcp.enter(in) {
@@ -252,9 +287,11 @@ func (in *incoming) introduce(sender string) bool {
 		in.node.letGo(sender, p)
 		return free
 	}
+
 	if in.from.older {
 		p.older.Store(true)
 	}
+
 	in.from.peer = p
 	return true
 }
@@ -265,16 +302,20 @@ func (in *incoming) begin(id, size uint32) error {
 	if _, err := io.ReadFull(in.in, b); err != nil {
 		return err
 	}
+
 	payload, n := binary.Uvarint(b)
 	if n <= 0 {
 		return fmt.Errorf("a transfer without a size")
 	}
+
 	head, m := binary.Uvarint(b[n:])
 	if m <= 0 || head > uint64(min(len(b)-n-m, envelopeOverhead)) {
 		return fmt.Errorf("a transfer without an envelope")
 	}
+
 	b = b[n+m:]
-	a, first := new(arrival), b[head:]
+	a := new(arrival)
+	first := b[head:]
 	env := &a.env
 	if err := decodeEnvelope(env, b[:head], in.sender); err != nil {
 		return fmt.Errorf("a transfer's envelope: %w", err)
@@ -282,12 +323,14 @@ func (in *incoming) begin(id, size uint32) error {
 	if uint64(len(first)) > payload || in.open[id] != nil || len(in.open) >= bulkAtOnce {
 		return fmt.Errorf("transfer %d breaks the rules: it holds more than it says, or too many take turns", id)
 	}
+
 	env.Payload = nil
 	x := &arriving{arrival: a, left: payload}
 	speaks, err := in.speaks(env)
 	if err != nil {
 		return err
 	}
+
 	// reserve counts the whole payload against Config.BulkBytes, until release. A refused transfer stays open, because its
 	// sender goes on sending chunks.
 	if speaks && in.node.accepts(env, in.from) && in.node.reserve(env, in.from, payload) {
@@ -295,6 +338,7 @@ func (in *incoming) begin(id, size uint32) error {
 	} else {
 		x.arrival = nil
 	}
+
 	in.open[id] = x
 	return in.take(id, x, first, nil)
 }
@@ -305,13 +349,16 @@ func (in *incoming) data(id, size uint32) error {
 	if x == nil || uint64(size) > x.left || size == 0 {
 		return fmt.Errorf("data of a transfer that is not open, or more than it said")
 	}
+
 	b := in.buf[:size]
 	if x.arrival != nil {
 		b = x.data[x.have : x.have+int(size)]
 	}
+
 	if _, err := io.ReadFull(in.in, b); err != nil {
 		return err
 	}
+
 	return in.take(id, x, nil, b)
 }
 
@@ -322,16 +369,19 @@ func (in *incoming) take(id uint32, x *arriving, first, read []byte) error {
 		copy(x.data[x.have:], first)
 		x.have += len(first) + len(read)
 	}
+
 	x.left -= uint64(len(first) + len(read))
 	if x.left > 0 {
 		return nil
 	}
+
 	delete(in.open, id)
 	in.release(x)
 	if x.arrival != nil {
 		x.env.Payload = x.data
 		in.node.receive(x.arrival, in.from)
 	}
+
 	return nil
 }
 

@@ -8,5 +8,6 @@ func (n *Node) Knows(addr string) bool {
 			return true
 		}
 	}
+
 	return false
 }

@@ -96,11 +96,13 @@ func newLink(t *tcp, addr string, ch Channel) *link {
 // send queues o. Replies have twice the room, so that requests cannot starve them. If even a reply finds no room, send
 // closes the link's connection, or else the one over which the peer has asked. That tells the peer that replies are missing.
 func (l *link) send(o outgoing) error {
-	size, room := o.queued(), l.tcp.node.cfg.queueBytes(l.channel)
+	size := o.queued()
+	room := l.tcp.node.cfg.queueBytes(l.channel)
 	reply := o.env.Kind == Kind_KIND_REPLY
 	if reply {
 		room *= 2
 	}
+
 	l.mu.Lock()
 	switch {
 	case l.closed:
@@ -117,21 +119,27 @@ func (l *link) send(o outgoing) error {
 		} else {
 			l.tcp.unanswered(l.addr, l.channel, errQueueFull)
 		}
+
 		return errQueueFull
 	case l.bytes+size > room:
 		l.mu.Unlock()
 		return &LimitReached{What: "bytes that wait for the connection to " + l.addr + " on " + l.channel.String(), Limit: room}
 	}
-	l.waiting, l.bytes = append(l.waiting, o), l.bytes+size
+
+	l.waiting = append(l.waiting, o)
+	l.bytes = l.bytes + size
 	first := len(l.waiting) == 1 // else it has been woken, and takes this too
+
 	if !l.running {
 		l.running = true
 		go l.run()
 	}
 	l.mu.Unlock()
+
 	if first {
 		l.rouse()
 	}
+
 	return nil
 }
 
@@ -148,6 +156,7 @@ func (l *link) rouse() {
 // run is the link's goroutine. It connects and writes, and connects again as long as envelopes wait.
 func (l *link) run() {
 	defer l.tcp.node.forget(l.addr)
+
 	for {
 		conn, who, err := l.connect()
 		l.mu.Lock()
@@ -166,11 +175,14 @@ func (l *link) run() {
 			l.mu.Lock()
 			l.conn = nil
 		}
+
 		if l.closed || len(l.waiting) == 0 {
-			l.running, l.gone = false, true
+			l.running = false
+			l.gone = true
 			l.tcp.links.CompareAndDelete(inputKey{l.addr, l.channel}, l)
 			waiting := l.takeWaiting()
 			l.mu.Unlock()
+
 			l.refuse(waiting, errStopped)
 			return
 		}
@@ -182,9 +194,11 @@ func (l *link) run() {
 func (l *link) takeWaiting() []outgoing {
 	waiting := l.waiting
 	l.waiting = nil
+
 	for _, o := range waiting {
 		l.bytes -= o.queued()
 	}
+
 	return waiting
 }
 
@@ -196,6 +210,7 @@ func (l *link) refuse(waiting []outgoing, why error) {
 		l.tcp.node.refuse(o, why)
 		answers = answers || o.env.Kind == Kind_KIND_REPLY
 	}
+
 	if answers {
 		l.tcp.unanswered(l.addr, l.channel, why)
 	}
@@ -218,6 +233,7 @@ func (l *link) written(bytes int) {
 func (l *link) use(conn *watched, who identity) {
 	n := l.tcp.node
 	defer n.letGo(l.addr, n.hold(l.addr))
+
 	n.reached(l.addr, l.channel, who)
 	go l.readPongs(conn)
 	var wrote atomic.Bool
@@ -228,15 +244,19 @@ func (l *link) use(conn *watched, who identity) {
 	} else {
 		w = newStreamWriter(l, conn, who, &wrote, hello)
 	}
+
 	// Only a connection to or from a client is closed when it is idle.
 	closedIdle := l.write(conn, w, who.knowsIdleClose && !(who.silo && n.cfg.Silo))
 	conn.end()
+
 	// Unless the connection was idle, the calls that have begun on it fail. They are not executed if nothing was written.
 	if closedIdle { // no call waits on this link, and later ones use a new link
 		return
 	}
+
 	l.mu.Lock()
 	l.bytes -= w.pending()
+
 	// No call of a later connection can fail here, because this goroutine has yet to make that connection.
 	n.failCalls(l.addr, l.channel, wrote.Load())
 	l.mu.Unlock()
@@ -252,6 +272,7 @@ func (l *link) write(conn *watched, w writer, mayCloseIdle bool) (closedIdle boo
 		l.rouse()
 	})
 	defer beat.Stop()
+
 	l.pinged = 0
 	used := true // something was written since the last beat
 	quiet := time.Duration(0)
@@ -259,11 +280,14 @@ func (l *link) write(conn *watched, w writer, mayCloseIdle bool) (closedIdle boo
 		// The ping that a flush waits for must follow all that was sent before the flush. So l.pings is read before the
 		// writer looks at the queue. A flush that comes later waits for the next round.
 		l.mu.Lock()
-		wanted, closed := l.pings, l.closed
+		wanted := l.pings
+		closed := l.closed
 		l.mu.Unlock()
+
 		if closed || conn.ended() {
 			return false
 		}
+
 		more, err := w.write()
 		switch {
 		case err != nil:
@@ -271,12 +295,16 @@ func (l *link) write(conn *watched, w writer, mayCloseIdle bool) (closedIdle boo
 		case due.Load(): // time for the periodic ping, which repeats the last number
 			due.Store(false)
 			beat.Reset(pingEvery)
-			if quiet += pingEvery; used || more {
-				used, quiet = false, 0
+			quiet += pingEvery
+			if used || more {
+				used = false
+				quiet = 0
 			}
+
 			if !more {
 				w.rest()
 			}
+
 			if mayCloseIdle && quiet >= l.tcp.quiet && l.isIdle() {
 				l.closeIdle(conn)
 				return true
@@ -290,6 +318,7 @@ func (l *link) write(conn *watched, w writer, mayCloseIdle bool) (closedIdle boo
 			<-l.wake
 			continue
 		}
+
 		if l.ping(conn) != nil {
 			return false
 		}
@@ -302,9 +331,11 @@ func (l *link) isIdle() bool {
 	n := l.tcp.node
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if l.closed || l.bytes > 0 || l.pings != l.pinged || n.peer(l.addr).on[l.channel].serving.Load() > 0 || n.calls.any(l.addr, l.channel) {
 		return false
 	}
+
 	l.gone = true
 	l.tcp.links.CompareAndDelete(inputKey{l.addr, l.channel}, l)
 	return true
@@ -315,8 +346,10 @@ func (l *link) closeIdle(conn *watched) {
 	if _, err := conn.Write(appendHead(nil, frameIdleClose, 0, 0)); err != nil {
 		return
 	}
+
 	late := time.NewTimer(silenceLimit)
 	defer late.Stop()
+
 	select {
 	case <-conn.over:
 	case <-l.tcp.accepting: // this node has stopped
@@ -340,6 +373,7 @@ func (l *link) readPongs(conn *watched) {
 			l.rouse()
 			return
 		}
+
 		l.mu.Lock()
 		l.ponged = binary.BigEndian.Uint32(head[1:])
 		close(l.changed)
@@ -357,18 +391,22 @@ func (l *link) flush(ctx context.Context) {
 	}
 	l.pings++
 	l.mu.Unlock()
+
 	l.rouse()
 	for {
 		l.mu.Lock()
+
 		// The other end reads in order, so the pong of the newest ping confirms all before that ping. The numbers may wrap
 		// around.
 		confirmed := l.bytes == 0 && int32(l.ponged-l.pings) >= 0
 		done := confirmed || !l.running || l.conn == nil && len(l.waiting) == 0
 		changed := l.changed
 		l.mu.Unlock()
+
 		if done {
 			return
 		}
+
 		poll := time.NewTimer(10 * time.Millisecond)
 		select {
 		case <-changed:
@@ -378,6 +416,7 @@ func (l *link) flush(ctx context.Context) {
 			poll.Stop()
 			return
 		}
+
 		poll.Stop()
 	}
 }
@@ -386,6 +425,7 @@ func (l *link) reset() {
 	l.mu.Lock()
 	conn := l.conn
 	l.mu.Unlock()
+
 	if conn != nil {
 		conn.end()
 	}
@@ -400,9 +440,11 @@ func (l *link) close() {
 	l.closed = true
 	conn, waiting := l.conn, l.takeWaiting()
 	l.mu.Unlock()
+
 	l.rouse()
 	if conn != nil {
 		conn.end()
 	}
+
 	l.refuse(waiting, errStopped)
 }

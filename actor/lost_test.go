@@ -28,6 +28,7 @@ func says(t *testing.T, conn net.Conn, env *Envelope) {
 
 func writeAndPing(t *testing.T, conn net.Conn, frames []byte) {
 	t.Helper()
+
 	_, err := conn.Write(appendHead(frames, framePing, 9, 0))
 	require.NoError(t, err)
 	_ = conn.SetReadDeadline(time.Now().Add(5 * time.Second))
@@ -56,11 +57,13 @@ func left(n *Node) (count int) {
 // acceptor is an address at which a test takes connections in by hand.
 func acceptor(t *testing.T, cfg Config) (addr string, accept func() net.Conn) {
 	t.Helper()
+
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = l.Close() })
 	guard, err := newGuard(cfg.withDefaults())
 	require.NoError(t, err)
+
 	return l.Addr().String(), func() net.Conn {
 		conn, err := l.Accept()
 		require.NoError(t, err)
@@ -76,7 +79,8 @@ func TestClientsEndNothingOfSilos(t *testing.T) {
 	t.Parallel()
 	for _, reached := range []bool{false, true} {
 		for _, first := range []bool{false, true} {
-			a, b := overTCP(t, Config{Silo: true}), overTCP(t, Config{Silo: true})
+			a := overTCP(t, Config{Silo: true})
+			b := overTCP(t, Config{Silo: true})
 			contexts := make(chan context.Context, 2)
 			for _, n := range []*Node{a, b} {
 				testServices(n)
@@ -86,20 +90,27 @@ func TestClientsEndNothingOfSilos(t *testing.T) {
 					return nil, nil
 				})
 			}
+
 			hello := func() net.Conn {
 				c := stranger(t, b.Addr(), Calls)
 				says(t, c, &Envelope{Kind: Kind_KIND_HELLO, Sender: a.Addr(), SenderIncarnation: 5})
 				return c
 			}
+
 			var client net.Conn
 			if first {
 				client = hello()
 			}
+
 			results := make(chan error, 2)
 			ask := func(n *Node, to string) context.Context {
-				go func() { _, err := n.Request(t.Context(), to, 100, nil); results <- err }()
+				go func() {
+					_, err := n.Request(t.Context(), to, 100, nil)
+					results <- err
+				}()
 				return <-contexts
 			}
+
 			contextsOf := []context.Context{ask(a, b.Addr())}
 			if reached {
 				contextsOf = append(contextsOf, ask(b, a.Addr()))
@@ -107,11 +118,14 @@ func TestClientsEndNothingOfSilos(t *testing.T) {
 			if !first {
 				client = hello()
 			}
+
 			_ = client.Close()
 			require.Eventually(t, func() bool { return left(b) == 1 }, patience, time.Millisecond)
+
 			for _, ctx := range contextsOf {
 				require.NoError(t, ctx.Err(), "reached %v, first %v", reached, first)
 			}
+
 			require.Empty(t, results)
 		}
 	}
@@ -120,24 +134,39 @@ func TestClientsEndNothingOfSilos(t *testing.T) {
 // On the Bulk channel too only a silo answers what a silo was asked.
 func TestClientsAnswerNothingForSilos(t *testing.T) {
 	t.Parallel()
+
 	addr, accept := acceptor(t, Config{Silo: true})
 	b := overTCP(t, Config{Silo: true, Incarnation: 3})
 	result := make(chan error, 2)
 	for _, s := range []Service{OnCalls | 1, OnBulk | 1} {
-		go func() { _, err := b.Request(t.Context(), addr, s, nil); result <- err }()
+		go func() {
+			_, err := b.Request(t.Context(), addr, s, nil)
+			result <- err
+		}()
+
 		_, err := io.ReadFull(accept(), make([]byte, 40)) // it has begun
 		require.NoError(t, err)
 	}
+
 	for id := range uint64(3) {
 		for _, incarnation := range []uint64{0, 3} {
 			for _, sender := range []string{"client", addr} {
-				env := putEnvelope(nil, &Envelope{Codec: codec, Kind: Kind_KIND_REPLY, Id: id, Service: uint32(OnBulk | 1), Sender: sender, TargetIncarnation: incarnation})
+				env := putEnvelope(nil, &Envelope{
+					Codec:             codec,
+					Kind:              Kind_KIND_REPLY,
+					Id:                id,
+					Service:           uint32(OnBulk | 1),
+					Sender:            sender,
+					TargetIncarnation: incarnation,
+				})
+
 				body := binary.AppendUvarint(binary.AppendUvarint(nil, 1<<40), uint64(len(env)))
 				body = append(body, env...)
 				writeAndPing(t, stranger(t, b.Addr(), Bulk), append(appendHead(nil, frameBegin, 1, uint32(len(body))), body...))
 			}
 		}
 	}
+
 	require.Empty(t, result)
 }
 
@@ -145,12 +174,18 @@ func TestClientsAnswerNothingForSilos(t *testing.T) {
 // other end.
 func TestAnswersToWhatWasNotSentAreGuesses(t *testing.T) {
 	t.Parallel()
+
 	l, err := net.Listen("tcp", "127.0.0.1:0") // nobody accepts
 	require.NoError(t, err)
 	defer l.Close()
+
 	b := overTCP(t, Config{Silo: true, DialTimeout: time.Minute})
 	result := make(chan error, 1)
-	go func() { _, err := b.Request(t.Context(), l.Addr().String(), 1, nil); result <- err }()
+	go func() {
+		_, err := b.Request(t.Context(), l.Addr().String(), 1, nil)
+		result <- err
+	}()
+
 	require.Eventually(t, func() bool { return b.ids.Load() == 1 }, patience, time.Millisecond)
 	client := stranger(t, b.Addr(), Calls)
 	for range 20 {
@@ -164,6 +199,7 @@ func TestAnswersToWhatWasNotSentAreGuesses(t *testing.T) {
 // ends, all the same.
 func TestALaterConnectionDoesNotHideALoss(t *testing.T) {
 	t.Parallel()
+
 	addr, accept := acceptor(t, Config{})
 	b := overTCP(t, Config{})
 	contexts := make(chan context.Context, 2)
@@ -172,16 +208,22 @@ func TestALaterConnectionDoesNotHideALoss(t *testing.T) {
 		<-ctx.Done()
 		return nil, nil
 	})
+
 	speak := func(id uint64) (net.Conn, context.Context) {
 		conn := stranger(t, b.Addr(), Calls)
 		says(t, conn, &Envelope{Kind: Kind_KIND_HELLO, Sender: addr, SenderIncarnation: 1})
 		says(t, conn, &Envelope{Kind: Kind_KIND_REQUEST, Id: id, Service: 2, Sender: addr, SenderIncarnation: 1})
 		return conn, <-contexts
 	}
+
 	begun := func() (*call, chan error) {
 		result := make(chan error, 1)
 		id := b.ids.Load() + 1
-		go func() { _, err := b.Request(t.Context(), addr, 1, nil); result <- err }()
+		go func() {
+			_, err := b.Request(t.Context(), addr, 1, nil)
+			result <- err
+		}()
+
 		var c *call
 		require.Eventually(t, func() bool {
 			s := b.calls.lock(id)
@@ -189,25 +231,30 @@ func TestALaterConnectionDoesNotHideALoss(t *testing.T) {
 			c = s.get(id, id)
 			return c != nil && c.begun.Load()
 		}, patience, time.Millisecond)
+
 		return c, result
 	}
+
 	first, early := speak(1)
 	go func() { _, _ = io.Copy(io.Discard, accept()) }()
 	_, before := begun()
 	_, late := speak(2)
 	_, after := begun()
 	_ = first.Close()
+
 	select {
 	case err := <-before:
 		require.ErrorIs(t, err, ErrUnknown)
 	case <-time.After(silenceLimit / 2):
 		require.Fail(t, "its answer may be lost, and nobody says so")
 	}
+
 	select {
 	case <-early.Done():
 	case <-time.After(silenceLimit / 2):
 		require.Fail(t, "nobody waits for it, and it is not cancelled")
 	}
+
 	require.NoError(t, late.Err())
 	require.Empty(t, after)
 }
@@ -216,6 +263,7 @@ func TestALaterConnectionDoesNotHideALoss(t *testing.T) {
 // connection over which it did: it must not wait for them.
 func TestAnswersThatFindNobody(t *testing.T) {
 	t.Parallel()
+
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	require.NoError(t, l.Close()) // nobody is there
@@ -225,36 +273,58 @@ func TestAnswersThatFindNobody(t *testing.T) {
 	ask := &Envelope{Codec: codec, Kind: Kind_KIND_REQUEST, Id: 1, Service: uint32(echo), Sender: l.Addr().String(), SenderIncarnation: 1}
 	_, err = conn.Write(asFrame(ask))
 	require.NoError(t, err)
+
 	ended(t, conn)
 }
 
 // The same of those for which there is no room while a connection is made.
 func TestAnswersThatFindNoRoom(t *testing.T) {
 	t.Parallel()
+
 	l, err := net.Listen("tcp", "127.0.0.1:0") // nobody accepts
 	require.NoError(t, err)
 	defer l.Close()
+
 	b := overTCP(t, Config{PeerQueueBytes: 1 << 20, DialTimeout: time.Minute})
 	testServices(b)
 	conn := stranger(t, b.Addr(), Calls)
 	for id := range uint64(30) {
-		ask := &Envelope{Codec: codec, Kind: Kind_KIND_REQUEST, Id: id + 1, Service: uint32(big), Sender: l.Addr().String(), SenderIncarnation: 1, Payload: number(100_000)}
+		ask := &Envelope{
+			Codec:             codec,
+			Kind:              Kind_KIND_REQUEST,
+			Id:                id + 1,
+			Service:           uint32(big),
+			Sender:            l.Addr().String(),
+			SenderIncarnation: 1,
+			Payload:           number(100_000),
+		}
+
 		if _, err := conn.Write(asFrame(ask)); err != nil {
 			break
 		}
 	}
+
 	ended(t, conn)
 }
 
 // What travels of an error's text is bounded, whatever it is made of.
 func TestTextsAreClipped(t *testing.T) {
 	t.Parallel()
-	for _, text := range []string{"", "short", strings.Repeat("\xff", maxText+1), strings.Repeat("\xffa", maxText), strings.Repeat("ä", maxText), "a" + strings.Repeat("ä", maxText)} {
+
+	for _, text := range []string{
+		"",
+		"short",
+		strings.Repeat("\xff", maxText+1),
+		strings.Repeat("\xffa", maxText),
+		strings.Repeat("ä", maxText),
+		"a" + strings.Repeat("ä", maxText),
+	} {
 		c := clip(text)
 		require.LessOrEqual(t, len(c), maxText)
 		require.True(t, utf8.ValidString(c))
 		require.NotContains(t, strings.TrimRight(c, "\uFFFD"), "\uFFFDä")
 	}
+
 	require.Equal(t, "short", clip("short"))
 	require.Len(t, clip("a"+strings.Repeat("ä", maxText)), maxText-1)
 }
@@ -266,6 +336,7 @@ func TestPacedTransfersPing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		near, far := net.Pipe()
 		defer far.Close()
+
 		node := new(Node)
 		l := newLink(&tcp{node: node, pace: pace{rate: 4 << 10}}, "b", Bulk)
 		conn := &watched{Conn: near, over: make(chan struct{})}
@@ -274,6 +345,7 @@ func TestPacedTransfersPing(t *testing.T) {
 		o := outgoing{env: &Envelope{Kind: Kind_KIND_NOTIFY, Service: uint32(OnBulk), Payload: make([]byte, 3*chunkBytes)}}
 		l.waiting, l.bytes = append(l.waiting, o), o.queued()
 		go l.write(conn, w, false)
+
 		got := 0
 		for got < 3*chunkBytes {
 			_ = far.SetReadDeadline(time.Now().Add(silenceLimit))
@@ -282,8 +354,10 @@ func TestPacedTransfersPing(t *testing.T) {
 			require.NoError(t, err, "not a word")
 			n, err := io.CopyN(io.Discard, far, int64(binary.BigEndian.Uint32(head[5:])))
 			require.NoError(t, err)
+
 			got += int(n)
 		}
+
 		conn.end()
 		_ = far.Close()
 		synctest.Wait()
@@ -297,7 +371,8 @@ type lateWriter struct {
 }
 
 func (w lateWriter) write() (more bool, err error) {
-	if more, err = w.writer.write(); err == nil && !more {
+	more, err = w.writer.write()
+	if err == nil && !more {
 		w.found()
 	}
 	return more, err
@@ -307,13 +382,17 @@ func (w lateWriter) write() (more bool, err error) {
 // connection end under it.
 func TestFlushWaitsForWhatWasSentBefore(t *testing.T) {
 	t.Parallel()
+
 	near, far := net.Pipe()
 	defer far.Close()
+
 	node := &Node{cfg: Config{}.withDefaults()}
 	l := newLink(&tcp{node: node}, "b", Calls)
 	conn := &watched{Conn: near, over: make(chan struct{})}
 	defer conn.end()
-	l.conn, l.running = conn, true
+
+	l.conn = conn
+	l.running = true
 	var wrote atomic.Bool
 	var once sync.Once
 	w := lateWriter{newStreamWriter(l, conn, identity{}, &wrote, outgoing{env: node.hello(OnCalls)}), func() {
@@ -321,6 +400,7 @@ func TestFlushWaitsForWhatWasSentBefore(t *testing.T) {
 			if err := l.send(outgoing{env: &Envelope{Kind: Kind_KIND_REPLY, Service: uint32(OnCalls)}}); err != nil {
 				t.Error(err)
 			}
+
 			go l.flush(t.Context())
 			for asked := false; !asked; runtime.Gosched() {
 				l.mu.Lock()
@@ -329,6 +409,7 @@ func TestFlushWaitsForWhatWasSentBefore(t *testing.T) {
 			}
 		})
 	}}
+
 	go l.write(conn, w, false)
 	var kinds []byte
 	for range 3 {
@@ -339,6 +420,7 @@ func TestFlushWaitsForWhatWasSentBefore(t *testing.T) {
 		require.NoError(t, err)
 		kinds = append(kinds, head[0])
 	}
+
 	require.Equal(t, []byte{frameWhole, frameWhole, framePing}, kinds, "hello, the answer, the ping")
 }
 
@@ -356,11 +438,13 @@ func (f flushed) flush(ctx context.Context) {
 // What is refused while a node stops is answered too: the refusal tells the caller that another may be asked.
 func TestRefusalsOfAStoppingNodeArrive(t *testing.T) {
 	t.Parallel()
+
 	n, b := overTCP(t, Config{}), overTCP(t, Config{})
 	testServices(b)
 	flushes := 0
 	b.transport = flushed{b.transport, func() {
-		if flushes++; flushes <= 3 { // a request comes after each of the first
+		flushes++
+		if flushes <= 3 { // a request comes after each of the first
 			before := b.turnedAway.Load()
 			go func() { _, _ = n.Request(t.Context(), b.Addr(), echo, nil) }()
 			for b.turnedAway.Load() == before {
@@ -368,6 +452,7 @@ func TestRefusalsOfAStoppingNodeArrive(t *testing.T) {
 			}
 		}
 	}}
+
 	require.NoError(t, b.Stop(t.Context()))
 	require.Equal(t, 4, flushes)
 }

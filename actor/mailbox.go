@@ -19,15 +19,18 @@ func (n *Node) Mailbox(ctx context.Context) (post func(func())) {
 					n.cfg.Logger.Error("a mailbox's handler panicked", "node", n.addr, "panic", r, "stack", string(debug.Stack()))
 				}
 			}()
+
 			f()
 		}
 	}, protoactor.WithDispatcher(dispatcher{})))
+
 	var mu sync.Mutex // so that nothing comes behind the actor's end
 	context.AfterFunc(ctx, func() {
 		mu.Lock()
 		defer mu.Unlock()
 		root.Stop(pid)
 	})
+
 	return func(f func()) {
 		mu.Lock()
 		defer mu.Unlock()

@@ -8,17 +8,23 @@ import (
 
 func TestMailboxesKeepTheirOrderAndDelayNoOther(t *testing.T) {
 	t.Parallel()
+
 	_, n, _ := pair(t, Config{}, Config{})
-	slow, other := n.Mailbox(t.Context()), n.Mailbox(t.Context())
+	slow := n.Mailbox(t.Context())
+	other := n.Mailbox(t.Context())
 	const count = 1000
-	release, ran := make(chan struct{}), make(chan int, count)
+	release := make(chan struct{})
+	ran := make(chan int, count)
 	slow(func() { <-release })
 	slow(func() { panic("as asked") })
+
 	for i := range count {
 		slow(func() { ran <- i })
 	}
+
 	require.Empty(t, ran)
 	other(func() { close(release) })
+
 	for i := range count {
 		require.Equal(t, i, <-ran)
 	}

@@ -39,19 +39,23 @@ func child(addr string) int {
 		fmt.Println("error", err)
 		return 1
 	}
+
 	n, err := Start(cfg.apply(Config{Addr: addr, Limit: testLimit, DialTimeout: testDial}))
 	if err != nil {
 		fmt.Println("error", err)
 		return 1
 	}
+
 	testServices(n)
 	fmt.Println("ready", n.Addr())
 	_, _ = io.Copy(io.Discard, os.Stdin)
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
+
 	if n.Stop(ctx) != nil {
 		return 2
 	}
+
 	return 0
 }
 
@@ -67,8 +71,16 @@ type childConfig struct {
 }
 
 func (c childConfig) apply(to Config) Config {
-	to.TLS, to.Secret, to.Silo, to.Connections, to.PeerServing = c.TLS, c.Secret, c.Silo, c.Connections, c.PeerServing
-	to.BulkLimit, to.BulkBytes, to.BulkRate, to.PeerInFlight = c.BulkLimit, c.BulkBytes, c.BulkRate, c.PeerInFlight
+	to.TLS = c.TLS
+	to.Secret = c.Secret
+	to.Silo = c.Silo
+	to.Connections = c.Connections
+	to.PeerServing = c.PeerServing
+	to.BulkLimit = c.BulkLimit
+	to.BulkBytes = c.BulkBytes
+	to.BulkRate = c.BulkRate
+	to.PeerInFlight = c.PeerInFlight
+
 	return to
 }
 
@@ -86,6 +98,7 @@ func spawn(t testing.TB, addr string) *process {
 
 func spawnWith(t testing.TB, addr string, cfg childConfig) *process {
 	t.Helper()
+
 	encoded, err := json.Marshal(cfg)
 	require.NoError(t, err)
 	cmd := exec.Command(os.Args[0])
@@ -93,6 +106,7 @@ func spawnWith(t testing.TB, addr string, cfg childConfig) *process {
 	cmd.Stderr = os.Stderr
 	stdin, err := cmd.StdinPipe()
 	require.NoError(t, err)
+
 	stdout, err := cmd.StdoutPipe()
 	require.NoError(t, err)
 	require.NoError(t, cmd.Start())
@@ -100,10 +114,12 @@ func spawnWith(t testing.TB, addr string, cfg childConfig) *process {
 		_ = cmd.Process.Kill()
 		_ = cmd.Wait()
 	})
+
 	line, err := bufio.NewReader(stdout).ReadString('\n')
 	require.NoError(t, err)
 	word, rest, _ := strings.Cut(strings.TrimSpace(line), " ")
 	require.Equal(t, "ready", word, rest)
+
 	return &process{cmd, rest, stdin}
 }
 
@@ -133,6 +149,7 @@ func eachTransport(t *testing.T, body func(t *testing.T, n *Node, peer string)) 
 		testServices(b)
 		body(t, a, b.Addr())
 	})
+
 	t.Run("tcp", func(t *testing.T) {
 		t.Parallel()
 		body(t, local(t), spawn(t, "127.0.0.1:0").addr)
@@ -204,27 +221,36 @@ func testServices(n *Node) {
 	callerServices(n)
 	var mu sync.Mutex
 	changed := sync.NewCond(&mu)
-	began, hangs, seen, disorder := 0, 0, 0, 0
+	began := 0
+	hangs := 0
+	seen := 0
+	disorder := 0
+
 	raise := func(count *int) {
 		mu.Lock()
 		defer mu.Unlock()
 		*count++
 		changed.Broadcast()
 	}
+
 	await := func(count *int, p []byte) ([]byte, error) {
 		mu.Lock()
 		defer mu.Unlock()
+
 		for *count < int(binary.BigEndian.Uint64(p)) {
 			changed.Wait()
 		}
+
 		return number(disorder), nil
 	}
+
 	handle(n, hang, func(ctx context.Context, _ Peer, _ []byte) ([]byte, error) {
 		raise(&began)
 		<-ctx.Done()
 		raise(&hangs)
 		return nil, ctx.Err()
 	})
+
 	handle(n, hung, func(_ context.Context, _ Peer, p []byte) ([]byte, error) { return await(&hangs, p) })
 	handle(n, fail, func(_ context.Context, _ Peer, p []byte) ([]byte, error) { return nil, errors.New(string(p)) })
 	handle(n, failWire, func(_ context.Context, _ Peer, p []byte) ([]byte, error) {
@@ -239,21 +265,26 @@ func testServices(n *Node) {
 		d, _ := ctx.Deadline()
 		return number(int(time.Until(d))), nil
 	})
+
 	for ch := range channels {
 		n.HandleNotify(on(ch, ordered), func(_ Peer, p []byte) {
 			mu.Lock()
 			defer mu.Unlock()
+
 			if int(binary.BigEndian.Uint64(p)) != seen {
 				disorder++
 			}
+
 			seen++
 			changed.Broadcast()
 		})
 	}
+
 	handle(n, ordered, func(_ context.Context, _ Peer, p []byte) ([]byte, error) {
 		raise(&began)
 		return await(&seen, p)
 	})
+
 	handle(n, begun, func(_ context.Context, _ Peer, p []byte) ([]byte, error) { return await(&began, p) })
 	handle(n, callBack, func(ctx context.Context, from Peer, p []byte) ([]byte, error) {
 		return n.RequestPeer(ctx, from, echo, p)
@@ -262,6 +293,7 @@ func testServices(n *Node) {
 	handle(n, whoami, func(_ context.Context, from Peer, _ []byte) ([]byte, error) {
 		return fmt.Appendf(nil, "silo %v principal %q", from.Silo, from.Principal), nil
 	})
+
 	handle(n, mallocs, func(context.Context, Peer, []byte) ([]byte, error) {
 		var m runtime.MemStats
 		runtime.ReadMemStats(&m)

@@ -12,25 +12,34 @@ import (
 // pair starts two nodes on a network of their own.
 func pair(t *testing.T, a, b Config) (*Network, *Node, *Node) {
 	t.Helper()
+
 	w := new(Network)
-	a.Network, a.Addr, b.Network, b.Addr = w, "a", w, "b"
+	a.Network = w
+	a.Addr = "a"
+	b.Network = w
+	b.Addr = "b"
+
 	return w, start(t, a), start(t, b)
 }
 
 func start(t *testing.T, cfg Config) *Node {
 	t.Helper()
+
 	n, err := Start(cfg)
 	require.NoError(t, err)
+
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
 		_ = n.Stop(ctx)
 	})
+
 	return n
 }
 
 func TestMemoryAddressTaken(t *testing.T) {
 	t.Parallel()
+
 	w, _, _ := pair(t, Config{}, Config{})
 	_, err := Start(Config{Network: w, Addr: "a"})
 	var taken *PortInUse
@@ -42,7 +51,8 @@ func TestMemoryKillIsUnknownAtOnce(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		w, a, b := pair(t, Config{}, Config{})
-		serving, cancelled := make(chan struct{}), make(chan struct{})
+		serving := make(chan struct{})
+		cancelled := make(chan struct{})
 		b.Handle(1, func(ctx context.Context, _ Peer, _ []byte) ([]byte, error) {
 			close(serving)
 			<-ctx.Done()
@@ -86,9 +96,11 @@ func TestMemoryCutAndHeal(t *testing.T) {
 		w.Cut("a", "b")
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
+
 		_, err := a.Request(ctx, "b", 1, nil)
 		require.ErrorIs(t, err, ErrUnknown)
 		require.ErrorIs(t, err, context.DeadlineExceeded)
+
 		w.Heal("a", "b")
 		_, err = a.Request(t.Context(), "b", 1, nil)
 		require.NoError(t, err)
@@ -110,6 +122,7 @@ func TestMemoryDelayKeepsOrder(t *testing.T) {
 		began := time.Now()
 		w.Delay("a", "b", time.Second)
 		require.NoError(t, a.Notify("b", 1, []byte{1}))
+
 		w.Delay("a", "b", 0)
 		require.NoError(t, a.Notify("b", 1, []byte{2}))
 		synctest.Wait()
@@ -122,12 +135,14 @@ func TestMemoryDelayKeepsOrder(t *testing.T) {
 
 func TestMemorySharesNothing(t *testing.T) {
 	t.Parallel()
+
 	_, a, b := pair(t, Config{}, Config{})
 	own := []byte("answer")
 	b.Handle(1, func(_ context.Context, _ Peer, p []byte) ([]byte, error) {
 		p[0] = 'X'
 		return own, nil
 	})
+
 	sent := []byte("question")
 	re, err := a.Request(t.Context(), "b", 1, sent)
 	require.NoError(t, err)
@@ -148,6 +163,7 @@ func TestMemoryTamper(t *testing.T) {
 		_, err := a.Request(t.Context(), "b", echo, nil)
 		require.NoError(t, err)
 		require.Equal(t, 2*time.Second, time.Since(began)) // there and back
+
 		_, err = a.Request(t.Context(), "b", fail, nil)
 		require.ErrorIs(t, err, ErrUnknown)
 		w.Tamper(nil)
@@ -168,10 +184,15 @@ func TestMemoryRestartWhileAnswersAreDelayed(t *testing.T) {
 		testServices(b)
 		w.Delay("b", "a", time.Second)
 		old := make(chan error, 1)
-		go func() { _, err := b.Request(context.Background(), "a", hang, nil); old <- err }()
+		go func() {
+			_, err := b.Request(context.Background(), "a", hang, nil)
+			old <- err
+		}()
+
 		synctest.Wait()
 		w.Kill("b")
 		require.ErrorIs(t, <-old, ErrUnknown)
+
 		again := start(t, Config{Network: w, Addr: "b"})
 		testServices(again)
 		_, err := a.Request(t.Context(), "b", echo, nil)

@@ -61,22 +61,29 @@ var errUnreachable = errors.New("no node at this address")
 func (n *Node) join(w *Network) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	addr := n.cfg.Advertise
 	if addr == "" {
 		addr = n.cfg.Addr
 	}
+
 	if addr == "" {
 		w.names++
 		addr = fmt.Sprintf("memory-%d", w.names)
 	}
+
 	if w.nodes == nil {
 		w.nodes = map[string]any{}
 	}
+
 	if w.nodes[addr] != nil {
 		return &PortInUse{Addr: addr, Cause: errors.New("another node of this network has it")}
 	}
-	n.addr, n.transport = addr, &memory{network: w, node: n}
+
+	n.addr = addr
+	n.transport = &memory{network: w, node: n}
 	w.nodes[addr] = n
+
 	return nil
 }
 
@@ -84,9 +91,11 @@ func (n *Node) join(w *Network) error {
 func (w *Network) Certify(addr, principal string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	if w.owners == nil {
 		w.owners = map[string]string{}
 	}
+
 	w.owners[addr] = principal
 }
 
@@ -100,9 +109,11 @@ func (w *Network) Heal(a, b string) { w.setCut(a, b, false) }
 func (w *Network) setCut(a, b string, cut bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	if w.cut == nil {
 		w.cut = map[direction]bool{}
 	}
+
 	w.cut[direction{a, b}], w.cut[direction{b, a}] = cut, cut
 }
 
@@ -128,6 +139,7 @@ func (w *Network) Delay(from, to string, d time.Duration) {
 func (w *Network) Pause(addr string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	if w.paused == nil {
 		w.paused = map[string]chan struct{}{}
 	}
@@ -140,6 +152,7 @@ func (w *Network) Pause(addr string) {
 func (w *Network) Resume(addr string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	if resumed := w.paused[addr]; resumed != nil {
 		close(resumed)
 		delete(w.paused, addr)
@@ -156,9 +169,11 @@ func (w *Network) held(d direction) <-chan struct{} {
 func (w *Network) setRule(from, to string, set func(*rule)) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	if w.rules == nil {
 		w.rules = map[direction]rule{}
 	}
+
 	r := w.rules[direction{from, to}]
 	set(&r)
 	w.rules[direction{from, to}] = r
@@ -180,6 +195,7 @@ func (w *Network) Kill(addr string) {
 	if n == nil {
 		return
 	}
+
 	ended, cancel := context.WithCancel(context.Background())
 	cancel()
 	n.left.Store(true) // nothing leaves it from here
@@ -199,12 +215,15 @@ func (n *Node) leave(w *Network) {
 		others = append(others, o.(*Node))
 	}
 	w.mu.Unlock()
+
 	for _, o := range others {
 		if m, ok := o.transport.(*memory); ok {
 			m.met.Delete(n)
 		}
+
 		p := o.peer(n.addr)
 		p.silo.Store(false)
+
 		for ch := range channels {
 			p.on[ch].incarnation.Store(0)
 			o.callerLost(n.addr, ch)
@@ -224,12 +243,15 @@ func (m *memory) meet(other *Node) (*identity, error) {
 	if who, ok := m.met.Load(other); ok {
 		return who.(*identity), nil
 	}
+
 	a, b := m.node.guard, other.guard
 	ours, theirs := a.introduction(), b.introduction()
 	who := &identity{silo: other.cfg.Silo, cluster: theirs.Cluster, store: theirs.Store}
+
 	if differ(ours.Cluster, theirs.Cluster) {
 		return nil, otherCluster(other.addr, theirs.Cluster, ours.Cluster)
 	}
+
 	if a.self != nil && b.self != nil {
 		if why, err := b.self.Meet(ours); err != nil {
 			return nil, &Foreign{Addr: other.addr, Reason: "it does not speak with this silo", Cause: a.self.Refused(why)}
@@ -238,7 +260,9 @@ func (m *memory) meet(other *Node) (*identity, error) {
 			return nil, &Foreign{Addr: other.addr, Reason: "it is not to be spoken with", Cause: err}
 		}
 	}
+
 	m.node.peer(other.addr).cluster.Store(&who.cluster)
+
 	// Guard.self is a silo's Config.Identity, and is nil for a client.
 	if theirs.Cluster != "" && (ours.Cluster != "" || a.self == nil) || b.self == nil {
 		m.met.Store(other, who) // not kept while one of the two has yet to join a cluster
@@ -246,16 +270,21 @@ func (m *memory) meet(other *Node) (*identity, error) {
 			m.met.Delete(other)
 		}
 	}
+
 	return who, nil
 }
 
 func (m *memory) send(o outgoing) error {
-	w, l := m.network, direction{m.node.addr, o.to}
+	w := m.network
+	l := direction{m.node.addr, o.to}
 	w.mu.RLock()
 	member := w.nodes[l.from] == m.node
 	target, _ := w.nodes[l.to].(*Node)
-	lost, r, tamper := w.cut[l], w.rules[l], w.tamper
+	lost := w.cut[l]
+	r := w.rules[l]
+	tamper := w.tamper
 	w.mu.RUnlock()
+
 	switch {
 	case !member || m.node.left.Load():
 		return errors.New("this node has left the network")
@@ -267,21 +296,26 @@ func (m *memory) send(o outgoing) error {
 		if err == nil {
 			err = o.wrong(o.to, who)
 		}
+
 		if err != nil {
 			return err
 		}
 	}
+
 	if tamper != nil {
 		drop, delay := tamper(l.from, l.to, Service(o.env.Service))
 		r.drop = r.drop || drop
 		r.delay = max(r.delay, delay)
 	}
+
 	encoded := putEnvelope(nil, o.env)
 	o.begin()
 	o.sent()
+
 	if lost || r.drop {
 		return nil
 	}
+
 	ch := o.channel()
 	w.delayQueue(route{l, ch}).push(w, route{l, ch}, delayed{time.Now().Add(r.delay), m.node, encoded}, r.delay > 0 || w.held(l) != nil)
 	if o.call != nil && nodeAt(w, l.to) != target {
@@ -289,6 +323,7 @@ func (m *memory) send(o outgoing) error {
 		// could be seen to have begun.
 		m.node.calls.fail(l.to, ch, "the peer is gone", true)
 	}
+
 	return nil
 }
 
@@ -305,17 +340,21 @@ func (w *Network) delayQueue(l route) *delayQueue {
 	w.mu.RLock()
 	q := w.delayQueues[l]
 	w.mu.RUnlock()
+
 	if q != nil {
 		return q
 	}
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	if w.delayQueues == nil {
 		w.delayQueues = map[route]*delayQueue{}
 	}
 	if w.delayQueues[l] == nil {
 		w.delayQueues[l] = new(delayQueue)
 	}
+
 	return w.delayQueues[l]
 }
 
@@ -347,12 +386,15 @@ func (q *delayQueue) run(w *Network, l route) {
 		next := q.waiting[0]
 		q.waiting = q.waiting[1:]
 		q.mu.Unlock()
+
 		if wait := time.Until(next.due); wait > 0 {
 			time.Sleep(wait)
 		}
+
 		for resumed := w.held(l.direction); resumed != nil; resumed = w.held(l.direction) {
 			<-resumed
 		}
+
 		w.deliver(l, next)
 	}
 }
@@ -362,16 +404,20 @@ func (q *delayQueue) run(w *Network, l route) {
 func (w *Network) deliver(l route, d delayed) {
 	w.mu.RLock()
 	target, _ := w.nodes[l.to].(*Node)
-	lost, principal := w.cut[l.direction] || w.nodes[l.from] != d.from, w.owners[l.from]
+	lost := w.cut[l.direction] || w.nodes[l.from] != d.from
+	principal := w.owners[l.from]
 	w.mu.RUnlock()
+
 	if target == nil || lost {
 		return
 	}
+
 	a := new(arrival)
 	if err := decodeEnvelope(&a.env, d.env, ""); err != nil {
 		target.garbage("an envelope that does not decode", nil)
 		return
 	}
+
 	from := d.from.(*Node)
 	target.receive(a, origin{identity: identity{silo: from.cfg.Silo, principal: principal, store: from.store}, channel: l.channel})
 }
@@ -385,6 +431,7 @@ func (m *memory) release(context.Context) {}
 func (m *memory) flush(ctx context.Context) {
 	poll := time.NewTicker(time.Millisecond)
 	defer poll.Stop()
+
 	for m.network.delays(m.node.addr) {
 		select {
 		case <-poll.C:
@@ -398,16 +445,19 @@ func (m *memory) flush(ctx context.Context) {
 func (w *Network) delays(addr string) bool {
 	w.mu.RLock()
 	defer w.mu.RUnlock()
+
 	for l, q := range w.delayQueues {
 		if l.from == addr {
 			q.mu.Lock()
 			running := q.running
 			q.mu.Unlock()
+
 			if running {
 				return true
 			}
 		}
 	}
+
 	return false
 }
 

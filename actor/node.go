@@ -130,6 +130,7 @@ func (o *outgoing) wrong(addr string, who *identity) error {
 	case differ(o.store, who.store):
 		return otherStore(addr, o.store, who.store)
 	}
+
 	return nil
 }
 
@@ -143,24 +144,30 @@ func Start(cfg Config) (*Node, error) {
 	if len(cfg.Advertise) > maxAddr || !utf8.ValidString(cfg.Advertise) || len(cfg.Addr) > maxAddr || !utf8.ValidString(cfg.Addr) {
 		return nil, fmt.Errorf("actor: an address must be UTF-8 of at most %d bytes: %q, %q", maxAddr, cfg.Advertise, cfg.Addr)
 	}
+
 	n := &Node{cfg: cfg.withDefaults()}
 	n.inboxes.init(n)
 	n.work.init()
 	var err error
-	if n.guard, err = newGuard(n.cfg); err != nil {
+	n.guard, err = newGuard(n.cfg)
+	if err != nil {
 		return nil, err
 	}
+
 	if cfg.Identity != nil {
 		n.store = cfg.Identity.Introduce().Store
 	}
+
 	if cfg.Network != nil {
 		err = n.join(cfg.Network)
 	} else {
 		err = startTCP(n)
 	}
+
 	if err != nil {
 		return nil, err
 	}
+
 	return n, nil
 }
 
@@ -226,6 +233,7 @@ func register[H any](p *atomic.Pointer[map[Service]H], s Service, h H) {
 	if _, taken := next[s]; taken {
 		panic(fmt.Sprintf("actor: service %d has a handler already", s))
 	}
+
 	next[s] = h
 	p.Store(&next)
 }
@@ -235,6 +243,7 @@ func lookup[H any](p *atomic.Pointer[map[Service]H], s Service) (H, bool) {
 		h, ok := (*m)[s]
 		return h, ok
 	}
+
 	var none H
 	return none, false
 }
@@ -245,10 +254,12 @@ func lookup[H any](p *atomic.Pointer[map[Service]H], s Service) (H, bool) {
 func (n *Node) OnPeerGone(f func(addr string)) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	var next []func(string)
 	if old := n.onGone.Load(); old != nil {
 		next = append(next, *old...)
 	}
+
 	next = append(next, f)
 	n.onGone.Store(&next)
 }
@@ -259,6 +270,7 @@ func (n *Node) OnPeerGone(f func(addr string)) {
 func (n *Node) Fail(addr string) {
 	p := n.hold(addr)
 	defer n.letGo(addr, p)
+
 	for ch := range channels {
 		n.transport.reset(addr, ch)
 		n.calls.fail(addr, ch, "the peer is gone", true)
@@ -281,6 +293,7 @@ func (n *Node) abandon(addr string, p *peer, ch Channel) {
 		requests = append(requests, &Envelope{Id: k.id, Service: s.env.Service, Sender: addr, SenderIncarnation: k.incarnation})
 		return true
 	})
+
 	for _, r := range requests {
 		n.answer(r, &Envelope{Status: statusAbandoned})
 	}
@@ -305,6 +318,7 @@ func (n *Node) Clients() map[string]uint64 {
 		}
 		return true
 	})
+
 	return clients
 }
 
@@ -381,7 +395,9 @@ func (n *Node) hold(addr string) *peer {
 func (n *Node) letGo(addr string, p *peer) {
 	n.holding.Lock()
 	defer n.holding.Unlock()
-	if p.held--; p.held == 0 {
+
+	p.held--
+	if p.held == 0 {
 		n.peers.CompareAndDelete(addr, p)
 	}
 }
@@ -400,6 +416,7 @@ func (n *Node) Stop(ctx context.Context) error {
 	if !n.work.stop() {
 		return nil
 	}
+
 	var err error
 	select {
 	case <-n.work.idle:
@@ -407,6 +424,7 @@ func (n *Node) Stop(ctx context.Context) error {
 	case <-ctx.Done():
 		err = ctx.Err()
 	}
+
 	n.left.Store(true)
 	n.transport.close()
 	n.served.cancelAll()
@@ -414,6 +432,7 @@ func (n *Node) Stop(ctx context.Context) error {
 	n.calls.failAll("this node has stopped")
 	n.inboxes.close()
 	n.transport.release(ctx)
+
 	return err
 }
 
@@ -426,6 +445,7 @@ const flushRepliesTime = 2 * time.Second
 func (n *Node) flushReplies(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, flushRepliesTime)
 	defer cancel()
+
 	for before := uint64(math.MaxUint64); before != n.turnedAway.Load() && ctx.Err() == nil; {
 		before = n.turnedAway.Load()
 		n.transport.flush(ctx)
@@ -440,5 +460,6 @@ func (n *Node) warn(what string, err error) {
 		n.omittedWarnings.Add(1)
 		return
 	}
+
 	n.cfg.Logger.Warn(what, slog.String("node", n.addr), slog.Any("error", err), slog.Int64("omitted", n.omittedWarnings.Swap(0)))
 }

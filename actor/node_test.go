@@ -20,6 +20,7 @@ func TestRequestAnswers(t *testing.T) {
 			require.NoError(t, err)
 			require.Equal(t, "hello", string(re))
 		}
+
 		re, err := n.Request(t.Context(), n.Addr(), echo, []byte("myself"))
 		require.NoError(t, err)
 		require.Equal(t, "myself", string(re))
@@ -125,6 +126,7 @@ func TestNotificationsKeepOrder(t *testing.T) {
 		for i := range count {
 			require.NoError(t, n.Notify(peer, ordered, number(i)))
 		}
+
 		re, err := n.Request(t.Context(), peer, ordered, number(count))
 		require.NoError(t, err)
 		require.Equal(t, number(0), re, "out of order")
@@ -144,11 +146,13 @@ func TestLoad(t *testing.T) {
 					if c < 8 && i%50 == 0 {
 						size = testLimit
 					}
+
 					p := bytes.Repeat([]byte{byte(i), byte(c)}, size/2)
 					re, err := n.Request(t.Context(), peer, echo, p)
 					if err == nil && !bytes.Equal(p, re) {
 						err = errors.New("another's answer")
 					}
+
 					if err != nil {
 						errs <- err
 						return
@@ -156,6 +160,7 @@ func TestLoad(t *testing.T) {
 				}
 			})
 		}
+
 		all.Wait()
 		close(errs)
 		require.NoError(t, <-errs)

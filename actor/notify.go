@@ -123,15 +123,18 @@ func (b *inboxes) put(env *Envelope, from origin) (kept bool) {
 	n := b.node
 	h, ok := lookup(&n.notified, Service(env.Service))
 	size := int64(len(env.Payload) + notifyOverhead)
+
 	if !ok || len(env.Payload) > n.cfg.limit(from.channel) {
 		n.garbage("a notification that nobody handles or over the limit", env)
 		return false
 	}
+
 	if b.bytes.Add(size) > int64(n.cfg.NotifyQueueBytes) {
 		b.bytes.Add(-size)
 		n.garbage("a notification: too many bytes wait", env)
 		return false
 	}
+
 	key := inboxKey{env.Sender, Service(env.Service)}
 	s := &b.shard[b.of(key)]
 	s.Lock()
@@ -140,6 +143,7 @@ func (b *inboxes) put(env *Envelope, from origin) (kept bool) {
 		s.swept = now
 		b.sweep(s.boxes, now.Add(-keptInbox))
 	}
+
 	box := s.boxes[key]
 	switch {
 	case n.left.Load():
@@ -148,7 +152,9 @@ func (b *inboxes) put(env *Envelope, from origin) (kept bool) {
 		return false
 	case box == nil:
 		box = b.open()
-		box.mu, box.key, box.handler = &s.Mutex, key, h
+		box.mu = &s.Mutex
+		box.key = key
+		box.handler = h
 		s.boxes[key] = box
 	case box.waiting >= n.cfg.NotifyQueue:
 		b.bytes.Add(-size)
@@ -156,7 +162,10 @@ func (b *inboxes) put(env *Envelope, from origin) (kept bool) {
 		n.garbage("a notification: its handler is too slow", env)
 		return false
 	}
-	box.waiting, box.used = box.waiting+1, now
+
+	box.waiting = box.waiting + 1
+	box.used = now
+
 	// Under the lock, so that a sender's messages keep their order and none comes behind the actor's end.
 	b.root().Send(box.pid, &notification{env, from})
 	s.Unlock()
@@ -167,11 +176,13 @@ func (b *inboxes) put(env *Envelope, from origin) (kept bool) {
 func (b *inboxes) open() *inbox {
 	b.spare.Lock()
 	defer b.spare.Unlock()
+
 	if n := len(b.spare.boxes); n > 0 {
 		box := b.spare.boxes[n-1]
 		b.spare.boxes = b.spare.boxes[:n-1]
 		return box
 	}
+
 	box := &inbox{in: b}
 	box.pid = b.root().Spawn(protoactor.PropsFromProducer(func() protoactor.Actor { return box }, protoactor.WithDispatcher(dispatcher{})))
 	return box
@@ -191,6 +202,7 @@ func (b *inboxes) release(boxes map[inboxKey]*inbox, box *inbox) {
 	delete(boxes, box.key)
 	b.spare.Lock()
 	defer b.spare.Unlock()
+
 	if len(b.spare.boxes) < maxSpares {
 		b.spare.boxes = append(b.spare.boxes, box)
 	} else {
@@ -204,9 +216,11 @@ func (x *inbox) Receive(c protoactor.Context) {
 	if !ok { // it starts, or stops
 		return
 	}
+
 	x.in.bytes.Add(-int64(len(m.Payload) + notifyOverhead))
 	x.begin()
 	defer x.end(m.from.silo)
+
 	if !x.in.node.left.Load() {
 		x.in.node.deliver(x.handler, m.Envelope, m.from)
 	}
@@ -224,6 +238,7 @@ func (x *inbox) begin() {
 func (x *inbox) end(ofSilo bool) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
+
 	x.busy = false
 	if b := x.in; !ofSilo && x.waiting == 0 && !b.node.left.Load() { // after that, close stops it
 		b.release(b.shard[b.of(x.key)].boxes, x)
@@ -238,6 +253,7 @@ func (n *Node) deliver(handler func(Peer, []byte), env *Envelope, from origin) {
 				slog.Uint64("service", uint64(env.Service)), slog.Any("panic", r), slog.String("stack", string(debug.Stack())))
 		}
 	}()
+
 	handler(from.sender(env), env.Payload)
 }
 
@@ -257,12 +273,14 @@ func (b *inboxes) close() {
 		}
 		s.Unlock()
 	}
+
 	b.spare.Lock()
 	for _, box := range b.spare.boxes {
 		b.root().Stop(box.pid)
 	}
 	b.spare.boxes = nil
 	b.spare.Unlock()
+
 	b.start.Do(func() {}) // none is started any more
 	if b.system != nil {
 		b.system.Shutdown()

@@ -28,6 +28,7 @@ func (p *peer) claim(principal string, reached bool) bool {
 		case had.reached || !reached: // the same principal, and nothing new to note
 			return true
 		}
+
 		if p.owner.CompareAndSwap(had, &owner{principal, reached}) {
 			return true
 		}
@@ -50,8 +51,10 @@ func (in *incoming) refuseImpostor(addr string) error {
 	err := &Foreign{Addr: in.conn.RemoteAddr().String(), Reason: fmt.Sprintf(
 		"%q says that it is at %s, an address that another principal uses: give each client an address of its own", in.from.principal, addr)}
 	in.node.warn("a connection was refused", err)
+
 	if o := (outgoing{to: addr, env: in.node.hello(Service(in.from.channel) << channelShift)}); in.tcp.send(o) != nil {
 		in.node.cfg.Logger.Debug("who is at an address cannot be asked", slog.String("addr", addr))
 	}
+
 	return err
 }

@@ -13,16 +13,20 @@ import (
 // first. It loses its connection.
 func TestClientsUseNoAddressOfOthers(t *testing.T) {
 	t.Parallel()
+
 	ca := authority(t)
 	silo := overTCP(t, Config{Silo: true, TLS: issue(t, ca, "silo", DefaultSiloName)})
 	testServices(silo)
+
 	waits := make(chan context.Context, 1)
 	silo.Handle(100, func(ctx context.Context, _ Peer, _ []byte) ([]byte, error) {
 		waits <- ctx
 		<-ctx.Done()
 		return nil, nil
 	})
-	bob, eve := issue(t, ca, "bob"), guardOf(t, Config{TLS: issue(t, ca, "eve")})
+
+	bob := issue(t, ca, "bob")
+	eve := guardOf(t, Config{TLS: issue(t, ca, "eve")})
 	says := func(as string, ch Channel) net.Conn {
 		conn, err := net.Dial("tcp", silo.Addr())
 		require.NoError(t, err)
@@ -31,6 +35,7 @@ func TestClientsUseNoAddressOfOthers(t *testing.T) {
 		require.NoError(t, err)
 		_, err = secure.Write(asFrame(&Envelope{Codec: codec, Kind: Kind_KIND_HELLO, Service: uint32(ch) << channelShift, Sender: as, SenderIncarnation: 5}))
 		require.NoError(t, err)
+
 		return secure
 	}
 
@@ -50,6 +55,7 @@ func TestClientsUseNoAddressOfOthers(t *testing.T) {
 		p, ok := silo.peers.Load(l.Addr().String())
 		return ok && p.(*peer).owner.Load() != nil
 	}, patience, time.Millisecond)
+
 	b := overTCP(t, Config{TLS: bob, Listener: l})
 	require.Eventually(t, func() bool {
 		short, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -57,6 +63,7 @@ func TestClientsUseNoAddressOfOthers(t *testing.T) {
 		_, err := b.Request(short, silo.Addr(), echo, []byte("x"))
 		return err == nil
 	}, 10*time.Second, 10*time.Millisecond)
+
 	_, err = squats.Write(asFrame(&Envelope{Codec: codec, Kind: Kind_KIND_NOTIFY, Service: uint32(ordered), Sender: l.Addr().String(), SenderIncarnation: 5}))
 	require.NoError(t, err)
 	ended(t, squats)

@@ -22,11 +22,14 @@ func (p *pace) take(n int, now time.Time) time.Duration {
 	if p.rate <= 0 {
 		return 0
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if earliest := now.Add(-burst); p.next.Before(earliest) {
 		p.next = earliest
 	}
+
 	wait := p.next.Sub(now)
 	p.next = p.next.Add(time.Duration(float64(n) / p.rate * float64(time.Second)))
 	return wait

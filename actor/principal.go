@@ -13,6 +13,7 @@ func (t TLS) Principals(logger *slog.Logger) (func(chain []*x509.Certificate) (s
 	if err != nil {
 		return nil, err
 	}
+
 	return func(chain []*x509.Certificate) (string, error) {
 		if err := k.config().VerifyConnection(tls.ConnectionState{PeerCertificates: chain}); err != nil {
 			return "", err

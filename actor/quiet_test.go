@@ -17,6 +17,7 @@ func from(n *Node, other string) (open []Channel) {
 		}
 		return true
 	})
+
 	return open
 }
 
@@ -24,10 +25,14 @@ func from(n *Node, other string) (open []Channel) {
 // those between silos stay.
 func TestQuietConnectionsEnd(t *testing.T) {
 	t.Parallel()
-	silo, other, client := overTCP(t, Config{Silo: true}), overTCP(t, Config{Silo: true}), overTCP(t, Config{})
+
+	silo := overTCP(t, Config{Silo: true})
+	other := overTCP(t, Config{Silo: true})
+	client := overTCP(t, Config{})
 	for _, n := range []*Node{silo, other, client} {
 		n.transport.(*tcp).quiet = pingEvery
 	}
+
 	testServices(silo)
 	use := func(n *Node) {
 		for ch := range channels {
@@ -35,18 +40,23 @@ func TestQuietConnectionsEnd(t *testing.T) {
 			require.NoError(t, err)
 		}
 	}
+
 	useAll := func() { // on a busy machine the first connection may end before the last is made
 		for tries := 0; len(from(silo, client.Addr())) < int(channels); tries++ {
 			require.Less(t, tries, 10)
 			use(client)
 		}
 	}
+
 	use(other)
 	useAll()
 	gone := make(chan string, 16) // more than there are connections
 	silo.OnPeerGone(func(addr string) { gone <- addr })
 	result := make(chan error, 1)
-	go func() { _, err := client.Request(t.Context(), silo.Addr(), on(Control, hang), nil); result <- err }()
+	go func() {
+		_, err := client.Request(t.Context(), silo.Addr(), on(Control, hang), nil)
+		result <- err
+	}()
 
 	for _, ends := range [][2]*Node{{silo, client}, {client, silo}} {
 		require.Eventually(t, func() bool {
@@ -54,16 +64,19 @@ func TestQuietConnectionsEnd(t *testing.T) {
 			return len(open) == 1 && open[0] == Control
 		}, 10*pingEvery, time.Millisecond)
 	}
+
 	require.Len(t, from(silo, other.Addr()), int(channels))
 	require.Len(t, from(other, silo.Addr()), int(channels))
 	require.Empty(t, result)
 	require.Empty(t, gone, "nobody was lost")
+
 	useAll()
 }
 
 // What a node asks another while that one ends a connection is answered over the next.
 func TestNothingIsLostWithAQuietConnection(t *testing.T) {
 	t.Parallel()
+
 	addr, accept := acceptor(t, Config{})
 	b := overTCP(t, Config{Silo: true})
 	speak := func() net.Conn {
@@ -71,9 +84,14 @@ func TestNothingIsLostWithAQuietConnection(t *testing.T) {
 		says(t, conn, &Envelope{Kind: Kind_KIND_HELLO, Sender: addr, SenderIncarnation: 1})
 		return conn
 	}
+
 	first := speak()
 	result := make(chan error, 1)
-	go func() { _, err := b.Request(t.Context(), addr, 1, nil); result <- err }()
+	go func() {
+		_, err := b.Request(t.Context(), addr, 1, nil)
+		result <- err
+	}()
+
 	asked := accept()
 	_, err := io.ReadFull(asked, make([]byte, frameHead)) // it has begun
 	require.NoError(t, err)
@@ -84,6 +102,7 @@ func TestNothingIsLostWithAQuietConnection(t *testing.T) {
 	ended(t, first)
 	require.Eventually(t, func() bool { return left(b) == 0 }, 10*time.Second, time.Millisecond)
 	require.Empty(t, result)
+
 	says(t, speak(), &Envelope{Kind: Kind_KIND_REPLY, Id: 1, Service: 1, Sender: addr, SenderIncarnation: 1})
 	require.NoError(t, <-result)
 }

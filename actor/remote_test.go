@@ -46,6 +46,7 @@ func TestKilledPeerIsUnknownAndItsSuccessorAnswers(t *testing.T) {
 
 func TestUnreachableAddressFailsFast(t *testing.T) {
 	t.Parallel()
+
 	n := local(t)
 	nobody := porttest.Addr(t)
 	for range 3 {
@@ -58,23 +59,27 @@ func TestUnreachableAddressFailsFast(t *testing.T) {
 
 func TestStoppingPeerAnswersFirst(t *testing.T) {
 	t.Parallel()
+
 	n := local(t)
 	peer := spawn(t, "127.0.0.1:0")
 	type result struct {
 		re  []byte
 		err error
 	}
+
 	inFlight := make(chan result, 1)
 	go func() {
 		re, err := n.Request(t.Context(), peer.addr, ordered, number(1))
 		inFlight <- result{re, err}
 	}()
+
 	awaitBegun(t, n, peer.addr, 1)
 	require.NoError(t, peer.stdin.Close())
 	require.Eventually(t, func() bool { // it refuses by saying so, not by being gone
 		_, err := n.Request(t.Context(), peer.addr, echo, nil)
 		return errors.Is(err, ErrNotExecuted) && strings.Contains(err.Error(), "stopping")
 	}, patience, time.Millisecond)
+
 	require.NoError(t, n.Notify(peer.addr, ordered, number(0)))
 	require.Equal(t, result{re: number(0)}, <-inFlight)
 	require.NoError(t, peer.Wait(), "Stop ran into its time-out")
@@ -82,9 +87,11 @@ func TestStoppingPeerAnswersFirst(t *testing.T) {
 
 func TestPortInUse(t *testing.T) {
 	t.Parallel()
+
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	defer l.Close()
+
 	_, err = Start(Config{Addr: l.Addr().String()})
 	var taken *PortInUse
 	require.ErrorAs(t, err, &taken)
@@ -95,14 +102,17 @@ func TestPortInUse(t *testing.T) {
 // Together these are many times what is written at a time.
 func TestMuchIsSentInOrder(t *testing.T) {
 	t.Parallel()
+
 	n := local(t)
 	peer := spawn(t, "127.0.0.1:0").addr
 	const count = 4000
 	for i := range count {
 		require.NoError(t, n.Notify(peer, ordered, append(number(i), make([]byte, 6000)...)))
 	}
+
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
+
 	re, err := n.Request(ctx, peer, ordered, number(count))
 	require.NoError(t, err)
 	require.Equal(t, number(0), re, "out of order")
@@ -110,15 +120,19 @@ func TestMuchIsSentInOrder(t *testing.T) {
 
 func TestSilentListenerIsUnreachable(t *testing.T) {
 	t.Parallel()
+
 	n := overTCP(t, Config{})
 	l, err := net.Listen("tcp", "127.0.0.1:0") // its kernel accepts, nobody speaks
 	require.NoError(t, err)
 	defer l.Close()
+
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
+
 	_, err = n.Request(ctx, l.Addr().String(), echo, nil)
 	require.ErrorIs(t, err, ErrNotExecuted)
 	require.ErrorIs(t, err, context.DeadlineExceeded)
+
 	_, err = n.Request(t.Context(), l.Addr().String(), echo, nil)
 	require.ErrorIs(t, err, ErrNotExecuted)
 	require.NotContains(t, err.Error(), "gave up", "the dial ends it, and not the deadline of the request")
@@ -126,6 +140,7 @@ func TestSilentListenerIsUnreachable(t *testing.T) {
 
 func TestKillUnderLoad(t *testing.T) {
 	t.Parallel()
+
 	n := local(t)
 	peer := spawn(t, "127.0.0.1:0")
 	addr := peer.addr
@@ -140,6 +155,7 @@ func TestKillUnderLoad(t *testing.T) {
 					return
 				default:
 				}
+
 				_, err := n.Request(t.Context(), addr, echo, make([]byte, 1000))
 				if err != nil && !errors.Is(err, ErrUnknown) && !errors.Is(err, ErrNotExecuted) {
 					failures <- err
@@ -148,23 +164,31 @@ func TestKillUnderLoad(t *testing.T) {
 			}
 		})
 	}
+
 	for range 3 {
 		require.Eventually(t, func() bool {
 			_, err := n.Request(t.Context(), addr, echo, nil)
 			return err == nil
 		}, patience, time.Millisecond)
+
 		require.NoError(t, peer.Process.Kill())
 		_ = peer.Wait()
 		peer = spawn(t, addr)
 	}
+
 	close(stop)
 	ended := make(chan struct{})
-	go func() { all.Wait(); close(ended) }()
+	go func() {
+		all.Wait()
+		close(ended)
+	}()
+
 	select {
 	case <-ended:
 	case <-time.After(5 * time.Second):
 		require.Fail(t, "requests hang")
 	}
+
 	close(failures)
 	require.NoError(t, <-failures)
 }

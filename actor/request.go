@@ -40,7 +40,11 @@ func (n *Node) newCall(to Peer, s Service, size int) *call {
 	if !ok {
 		c = &call{answer: make(chan answer, 1)}
 	}
-	c.to, c.service, c.size = to, s, size
+
+	c.to = to
+	c.service = s
+	c.size = size
+
 	return c
 }
 
@@ -51,12 +55,15 @@ func (n *Node) answered(c *call, a answer) ([]byte, error) {
 		if c.timer != nil {
 			c.timer.Stop()
 		}
+
 		c.begun.Store(false)
 		c.sent.Store(false)
 		c.over.Store(false)
-		c.env.Payload, c.to = nil, Peer{}
+		c.env.Payload = nil
+		c.to = Peer{}
 		n.idle.Put(c)
 	}
+
 	return a.payload, a.err
 }
 
@@ -91,21 +98,25 @@ func (n *Node) RequestPeer(ctx context.Context, to Peer, s Service, payload []by
 	if err := ctx.Err(); err != nil {
 		return nil, c.error(ErrNotExecuted, "the context had ended before the request was sent", err)
 	}
+
 	ch := s.Channel()
 	if limit := n.cfg.limit(ch); len(payload) > limit {
 		return nil, &TooLarge{Size: len(payload), Limit: limit}
 	}
+
 	known := n.peer(to.Addr)
 	p := &known.on[ch]
 	calls, bytes := p.calls.Add(1), p.bytes.Add(int64(c.size))
 	defer p.calls.Add(-1)
 	defer p.bytes.Add(int64(-c.size))
+
 	switch {
 	case calls > int64(n.cfg.PeerInFlight):
 		return nil, c.error(ErrNotExecuted, "not sent", &LimitReached{"unanswered requests to this peer", n.cfg.PeerInFlight})
 	case bytes > int64(n.cfg.queueBytes(ch)):
 		return nil, c.error(ErrNotExecuted, "not sent", &LimitReached{"bytes of the unanswered requests to this peer", n.cfg.queueBytes(ch)})
 	}
+
 	// The peer has just refused requests at a limit, and would refuse this one too: see bound.go.
 	if reached := p.bound.passed(calls); reached != nil {
 		defer n.idle.Put(c) // nobody else has seen it
@@ -117,17 +128,26 @@ func (n *Node) RequestPeer(ctx context.Context, to Peer, s Service, payload []by
 	if bounded {
 		remaining = max(time.Until(deadline), 1)
 	}
+
 	id := n.ids.Add(1)
 	env := &c.env
-	env.Codec, env.Kind, env.Id, env.Service = codec, Kind_KIND_REQUEST, id, uint32(s)
-	env.Sender, env.SenderIncarnation, env.TargetIncarnation = n.addr, n.cfg.Incarnation, to.Incarnation
-	env.Remaining, env.Payload = int64(remaining), payload
+	env.Codec = codec
+	env.Kind = Kind_KIND_REQUEST
+	env.Id = id
+	env.Service = uint32(s)
+	env.Sender = n.addr
+	env.SenderIncarnation = n.cfg.Incarnation
+	env.TargetIncarnation = to.Incarnation
+	env.Remaining = int64(remaining)
+	env.Payload = payload
+
 	// Add first, and look at left afterwards. Stop sets left and then fails all calls in the table, so no call is missed.
 	n.calls.add(id, c)
 	if n.left.Load() {
 		n.calls.take(id)
 		return nil, c.error(ErrNotExecuted, "this node has stopped", nil)
 	}
+
 	err := n.transport.send(outgoing{to: to.Addr, peer: known, call: c, silo: to.Silo || n.cfg.SilosOnly, store: to.Store, env: env})
 	if err != nil {
 		n.calls.take(id)
@@ -141,8 +161,10 @@ func (n *Node) RequestPeer(ctx context.Context, to Peer, s Service, payload []by
 		} else {
 			c.timer.Reset(remaining)
 		}
+
 		timeout = c.timer.C
 	}
+
 	select {
 	case a := <-c.answer:
 		return n.answered(c, a)
@@ -151,17 +173,21 @@ func (n *Node) RequestPeer(ctx context.Context, to Peer, s Service, payload []by
 	case <-timeout:
 		err = context.DeadlineExceeded
 	}
+
 	if n.calls.take(id) == nil { // the answer is being given
 		return n.answered(c, <-c.answer)
 	}
+
 	// The caller gives up. If it sets begun first, the transport drops the request.
 	if !c.begun.Swap(true) {
 		return nil, c.error(ErrNotExecuted, "gave up before it was sent", err)
 	}
+
 	_ = n.transport.send(outgoing{to: to.Addr, env: &Envelope{
 		Codec: codec, Kind: Kind_KIND_CANCEL, Id: id, Service: uint32(s),
 		Sender: n.addr, SenderIncarnation: n.cfg.Incarnation, TargetIncarnation: to.Incarnation,
 	}}) // best effort: the handler has the deadline too
+
 	return nil, c.error(ErrUnknown, "gave up waiting for the answer", err)
 }
 
@@ -198,12 +224,18 @@ func (n *Node) notify(peer Peer, s Service, env *Envelope, payload []byte) error
 	if n.left.Load() {
 		return &CallError{To: to, Service: s, Fate: ErrNotExecuted, Reason: "this node has stopped"}
 	}
-	env.Codec, env.Kind, env.Service = codec, Kind_KIND_NOTIFY, uint32(s)
-	env.Sender, env.SenderIncarnation, env.Payload = n.addr, n.cfg.Incarnation, payload
+
+	env.Codec = codec
+	env.Kind = Kind_KIND_NOTIFY
+	env.Service = uint32(s)
+	env.Sender = n.addr
+	env.SenderIncarnation = n.cfg.Incarnation
+	env.Payload = payload
 	err := n.transport.send(outgoing{to: to, peer: n.known(to), silo: peer.Silo || n.cfg.SilosOnly, store: peer.Store, env: env})
 	if err != nil {
 		return &CallError{To: to, Service: s, Fate: ErrNotExecuted, Reason: "not sent", Cause: err}
 	}
+
 	return nil
 }
 
@@ -213,6 +245,7 @@ func (n *Node) refuse(o outgoing, cause error) {
 	if o.call == nil {
 		return
 	}
+
 	if c := n.calls.take(o.env.Id); c != nil {
 		c.answer <- answer{err: c.error(ErrNotExecuted, "not sent", cause)}
 	}
@@ -246,6 +279,7 @@ func (n *Node) reply(env *Envelope, from origin) {
 	if c == nil {
 		return // it was given up
 	}
+
 	a := answer{replied: true}
 	switch env.Status {
 	case Status_STATUS_OK:
@@ -268,6 +302,7 @@ func (n *Node) reply(env *Envelope, from origin) {
 	default:
 		a.err = c.error(ErrUnknown, "the answer's status is not known here: do all nodes run the same version?", nil)
 	}
+
 	c.answer <- a
 }
 
@@ -289,10 +324,12 @@ func (t *callTable) take(id uint64) *call {
 func (t *callTable) takeIf(id uint64, which func(*call) bool) *call {
 	s := t.lock(id)
 	defer s.Unlock()
+
 	c := s.get(id, id)
 	if c == nil || !which(c) {
 		return nil
 	}
+
 	s.delete(id, id)
 	c.over.Store(true)
 	return c
@@ -336,6 +373,7 @@ func (t *callTable) end(fate error, reason string, which func(*call) bool) {
 		if !which(c) {
 			return false
 		}
+
 		c.over.Store(true)
 		c.answer <- answer{err: c.error(fate, reason, errGone)} // has room: the table was its only owner
 		return true

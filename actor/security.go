@@ -58,10 +58,12 @@ func (t TLS) BetweenSilos(logger *slog.Logger) (*tls.Config, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	c := k.config()
 	c.Certificates = nil
 	c.GetCertificate = func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return &k.config().Certificates[0], nil }
 	c.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &k.config().Certificates[0], nil }
+
 	c.VerifyConnection = func(s tls.ConnectionState) error {
 		if err := k.config().VerifyConnection(s); err != nil {
 			return err
@@ -69,8 +71,10 @@ func (t TLS) BetweenSilos(logger *slog.Logger) (*tls.Config, error) {
 		if !k.isSilo(s.PeerCertificates[0]) {
 			return fmt.Errorf("the certificate of %q does not bear the name %s that those of silos do", principalOf(s.PeerCertificates[0]), k.siloName)
 		}
+
 		return nil
 	}
+
 	return c, nil
 }
 
@@ -102,14 +106,17 @@ func newKeys(files TLS, logger *slog.Logger) (*keys, error) {
 			return nil, fmt.Errorf("TLS.%s is empty: certificate, key and CA belong together", f.field)
 		}
 	}
+
 	k := &keys{files: files, siloName: files.SiloName, logger: logger}
 	if k.siloName == "" {
 		k.siloName = DefaultSiloName
 	}
+
 	k.read = k.stamps()
 	if err := k.load(); err != nil {
 		return nil, err
 	}
+
 	return k, nil
 }
 
@@ -119,6 +126,7 @@ func (k *keys) stamps() (s [3]stamp) {
 			s[i] = stamp{info.Size(), info.ModTime()}
 		}
 	}
+
 	return s
 }
 
@@ -199,8 +207,10 @@ func (k *keys) reload() {
 func (k *keys) config() *tls.Config {
 	k.mu.Lock()
 	k.reload()
-	cert, pool := k.cert, k.pool
+	cert := k.cert
+	pool := k.pool
 	k.mu.Unlock()
+
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{*cert}, SessionTicketsDisabled: true,
 		DynamicRecordSizingDisabled: true,                                               // no batch is read before its end
@@ -258,6 +268,7 @@ func principalOf(c *x509.Certificate) string {
 	case len(c.EmailAddresses) > 0:
 		return c.EmailAddresses[0]
 	}
+
 	return ""
 }
 
@@ -267,6 +278,7 @@ func Loopback(addr string) bool {
 	if err != nil {
 		return false
 	}
+
 	ip := net.ParseIP(host)
 	return host == "localhost" || ip != nil && ip.IsLoopback()
 }

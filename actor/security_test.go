@@ -47,9 +47,11 @@ type shaken struct {
 // shake lets two guards begin a connection.
 func shake(t *testing.T, dialler, acceptor *Guard) (s shaken) {
 	t.Helper()
+
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	defer l.Close()
+
 	var both sync.WaitGroup
 	both.Go(func() {
 		conn, err := l.Accept()
@@ -57,19 +59,24 @@ func shake(t *testing.T, dialler, acceptor *Guard) (s shaken) {
 			s.accept = err
 			return
 		}
+
 		var ch byte
-		if s.far, ch, s.accepted, s.accept = acceptor.accept(conn); s.accept != nil {
+		s.far, ch, s.accepted, s.accept = acceptor.accept(conn)
+		if s.accept != nil {
 			_ = conn.Close()
 		} else if ch != byte(Bulk) {
 			s.accept = errors.New("another channel")
 		}
 	})
+
 	conn, err := net.Dial("tcp", l.Addr().String())
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = conn.Close() })
-	if s.near, s.dialled, s.dial = dialler.dial(conn, byte(Bulk), destination{addr: l.Addr().String()}, time.Now().Add(3*time.Second)); s.dial != nil {
+	s.near, s.dialled, s.dial = dialler.dial(conn, byte(Bulk), destination{addr: l.Addr().String()}, time.Now().Add(3*time.Second))
+	if s.dial != nil {
 		_ = conn.Close()
 	}
+
 	both.Wait()
 	return s
 }
@@ -77,12 +84,18 @@ func shake(t *testing.T, dialler, acceptor *Guard) (s shaken) {
 // Who is refused is called foreign at one end at least.
 func TestWhoMayConnect(t *testing.T) {
 	t.Parallel()
+
 	ours, theirs := authority(t), authority(t)
-	silo1, silo2 := issue(t, ours, "silo-1", DefaultSiloName), issue(t, ours, "silo-2", "x.example", DefaultSiloName)
+	silo1 := issue(t, ours, "silo-1", DefaultSiloName)
+	silo2 := issue(t, ours, "silo-2", "x.example", DefaultSiloName)
 	alice := issue(t, ours, "alice")
 	stranger := issue(t, theirs, "silo-1", DefaultSiloName)
 	nameless := issue(t, ours, "silo-3", "silo.other")
-	ownName := func(t TLS) TLS { t.SiloName = "silo.other"; return t }
+	ownName := func(t TLS) TLS {
+		t.SiloName = "silo.other"
+		return t
+	}
+
 	for _, c := range []struct {
 		what              string
 		dialler, acceptor Config
@@ -97,23 +110,73 @@ func TestWhoMayConnect(t *testing.T) {
 		{"a silo without the secret answers", Config{Silo: true, Secret: "s"}, Config{Silo: true}, identity{}, identity{}, "secret"},
 		{"a client needs no secret", Config{}, Config{Silo: true, Secret: "s"}, identity{silo: true}, identity{}, ""},
 		{"a silo reaches a client", Config{Silo: true, Secret: "s"}, Config{}, identity{}, identity{silo: true}, ""},
-		{"certificates", Config{Silo: true, TLS: silo1}, Config{Silo: true, TLS: silo2}, identity{silo: true, principal: "silo-2"}, identity{silo: true, principal: "silo-1"}, ""},
-		{"a client's certificate", Config{TLS: alice}, Config{Silo: true, TLS: silo1}, identity{silo: true, principal: "silo-1"}, identity{silo: false, principal: "alice"}, ""},
-		{"a silo reaches a client by certificates", Config{Silo: true, TLS: silo1}, Config{TLS: alice}, identity{silo: false, principal: "alice"}, identity{silo: true, principal: "silo-1"}, ""},
-		{"a silo's certificate in a client", Config{TLS: silo1}, Config{Silo: true, TLS: silo2}, identity{silo: true, principal: "silo-2"}, identity{silo: false, principal: "silo-1"}, ""},
+		{
+			"certificates",
+			Config{Silo: true, TLS: silo1},
+			Config{Silo: true, TLS: silo2},
+			identity{silo: true, principal: "silo-2"},
+			identity{silo: true, principal: "silo-1"},
+			"",
+		},
+		{
+			"a client's certificate",
+			Config{TLS: alice},
+			Config{Silo: true, TLS: silo1},
+			identity{silo: true, principal: "silo-1"},
+			identity{silo: false, principal: "alice"},
+			"",
+		},
+		{
+			"a silo reaches a client by certificates",
+			Config{Silo: true, TLS: silo1},
+			Config{TLS: alice},
+			identity{silo: false, principal: "alice"},
+			identity{silo: true, principal: "silo-1"},
+			"",
+		},
+		{
+			"a silo's certificate in a client",
+			Config{TLS: silo1},
+			Config{Silo: true, TLS: silo2},
+			identity{silo: true, principal: "silo-2"},
+			identity{silo: false, principal: "silo-1"},
+			"",
+		},
 		{"a client's certificate says silo", Config{Silo: true, TLS: alice}, Config{Silo: true, TLS: silo1}, identity{}, identity{}, "does not bear"},
 		{"a client's certificate answers as silo", Config{Silo: true, TLS: silo1}, Config{Silo: true, TLS: alice}, identity{}, identity{}, "does not bear"},
-		{"another name of silos", Config{Silo: true, TLS: ownName(nameless)}, Config{Silo: true, TLS: ownName(nameless)}, identity{silo: true, principal: "silo-3"}, identity{silo: true, principal: "silo-3"}, ""},
+		{
+			"another name of silos",
+			Config{Silo: true, TLS: ownName(nameless)},
+			Config{Silo: true, TLS: ownName(nameless)},
+			identity{silo: true, principal: "silo-3"},
+			identity{silo: true, principal: "silo-3"},
+			"",
+		},
 		{"names that differ", Config{Silo: true, TLS: silo1}, Config{Silo: true, TLS: ownName(nameless)}, identity{}, identity{}, "does not bear"},
 		{"another authority dials", Config{Silo: true, TLS: stranger}, Config{Silo: true, TLS: silo1}, identity{}, identity{}, "not one of this cluster's"},
-		{"another authority, a client", Config{TLS: issue(t, theirs, "eve")}, Config{Silo: true, TLS: silo1}, identity{}, identity{}, "not one of this cluster's"},
+		{
+			"another authority, a client",
+			Config{TLS: issue(t, theirs, "eve")},
+			Config{Silo: true, TLS: silo1},
+			identity{},
+			identity{},
+			"not one of this cluster's",
+		},
 		{"another authority answers", Config{Silo: true, TLS: silo1}, Config{Silo: true, TLS: stranger}, identity{}, identity{}, "not one of this cluster's"},
 		{"no TLS there", Config{Silo: true, TLS: silo1}, Config{Silo: true}, identity{}, identity{}, "TLS"},
 		{"no TLS here", Config{Silo: true}, Config{Silo: true, TLS: silo1}, identity{}, identity{}, "TLS"},
-		{"certificates and another secret", Config{Silo: true, TLS: silo1, Secret: "t"}, Config{Silo: true, TLS: silo2, Secret: "s"}, identity{}, identity{}, "secret"},
+		{
+			"certificates and another secret",
+			Config{Silo: true, TLS: silo1, Secret: "t"},
+			Config{Silo: true, TLS: silo2, Secret: "s"},
+			identity{},
+			identity{},
+			"secret",
+		},
 	} {
 		t.Run(c.what, func(t *testing.T) {
 			t.Parallel()
+
 			acceptor := guardOf(t, c.acceptor)
 			s := shake(t, guardOf(t, c.dialler), acceptor)
 			var foreign *Foreign
@@ -124,6 +187,7 @@ func TestWhoMayConnect(t *testing.T) {
 				require.Equal(t, c.dialled, s.dialled)
 				require.Equal(t, c.accepted, s.accepted)
 				require.EqualValues(t, 1, acceptor.open.Load())
+
 				_, err := s.near.Write([]byte("x"))
 				require.NoError(t, err)
 				_, err = io.ReadFull(s.far, make([]byte, 1))
@@ -135,6 +199,7 @@ func TestWhoMayConnect(t *testing.T) {
 				require.ErrorAs(t, errors.Join(s.dial, s.accept), &foreign)
 				require.Contains(t, errors.Join(s.dial, s.accept).Error(), c.foreign)
 			}
+
 			require.Zero(t, acceptor.open.Load())
 		})
 	}
@@ -172,6 +237,7 @@ func TestCertificatesAreReadAgain(t *testing.T) {
 
 func TestTLSThatCannotWork(t *testing.T) {
 	t.Parallel()
+
 	a := authority(t)
 	good, other := issue(t, a, "silo"), issue(t, a, "other")
 	for field, files := range map[string]TLS{
@@ -186,6 +252,7 @@ func TestTLSThatCannotWork(t *testing.T) {
 		_, err := Start(Config{Addr: "127.0.0.1:0", TLS: files})
 		require.ErrorContains(t, err, field)
 	}
+
 	require.NoError(t, good.Check())
 	require.NoError(t, TLS{}.Check())
 }
@@ -194,10 +261,13 @@ func TestTLSThatCannotWork(t *testing.T) {
 // another has gone.
 func TestConnectionsAreBounded(t *testing.T) {
 	t.Parallel()
+
 	acceptor := guardOf(t, Config{Silo: true, Connections: 2})
 	dialler := guardOf(t, Config{Silo: true})
-	first, second := shake(t, dialler, acceptor), shake(t, dialler, acceptor)
+	first := shake(t, dialler, acceptor)
+	second := shake(t, dialler, acceptor)
 	require.NoError(t, errors.Join(first.dial, first.accept, second.dial, second.accept))
+
 	third := shake(t, dialler, acceptor)
 	for _, err := range []error{third.dial, third.accept} {
 		var reached *LimitReached
@@ -206,6 +276,7 @@ func TestConnectionsAreBounded(t *testing.T) {
 		require.ErrorContains(t, err, "Config.Connections")
 		require.ErrorIs(t, err, ErrNotExecuted)
 	}
+
 	require.NoError(t, first.far.Close())
 	require.NoError(t, shake(t, dialler, acceptor).accept)
 
@@ -214,17 +285,20 @@ func TestConnectionsAreBounded(t *testing.T) {
 	for range 7 {
 		require.NoError(t, shake(t, guardOf(t, Config{}), crowded).accept)
 	}
+
 	var reached *LimitReached
 	require.ErrorAs(t, shake(t, guardOf(t, Config{}), crowded).dial, &reached)
 	require.Equal(t, 7, reached.Limit)
 	require.NoError(t, shake(t, dialler, crowded).accept)
 
 	// Over the whole way.
-	n, peer := local(t), spawnWith(t, "127.0.0.1:0", childConfig{Connections: 2}).addr
+	n := local(t)
+	peer := spawnWith(t, "127.0.0.1:0", childConfig{Connections: 2}).addr
 	for _, ch := range []Channel{Calls, Control} {
 		_, err := n.Request(t.Context(), peer, on(ch, echo), nil)
 		require.NoError(t, err)
 	}
+
 	for _, ch := range []Channel{Dissemination, Bulk} {
 		_, err := n.Request(t.Context(), peer, on(ch, echo), nil)
 		var reached *LimitReached
@@ -238,6 +312,7 @@ func TestConnectionsAreBounded(t *testing.T) {
 // loses nothing but that.
 func TestForeignPeersAreRefusedByType(t *testing.T) {
 	t.Parallel()
+
 	n := local(t)
 	for what, cfg := range map[string]childConfig{
 		"certificates": {Silo: true, TLS: issue(t, authority(t), "silo", DefaultSiloName)},
@@ -249,6 +324,7 @@ func TestForeignPeersAreRefusedByType(t *testing.T) {
 			require.ErrorIs(t, err, ErrNotExecuted, what)
 		}
 	}
+
 	_, err := n.RequestPeer(t.Context(), Peer{Addr: spawn(t, "127.0.0.1:0").addr, Silo: true}, echo, nil)
 	require.ErrorAs(t, err, new(*Foreign), "it has not shown to be a silo")
 	peer := spawnWith(t, "127.0.0.1:0", childConfig{Silo: true}).addr
@@ -262,6 +338,7 @@ func TestForeignPeersAreRefusedByType(t *testing.T) {
 // A client's connection must not speak in a silo's name, nor answer for one.
 func TestNobodySpeaksForASilo(t *testing.T) {
 	t.Parallel()
+
 	_, a, b := pair(t, Config{Silo: true}, Config{Silo: true})
 	testServices(a)
 	testServices(b)
@@ -273,11 +350,13 @@ func TestNobodySpeaksForASilo(t *testing.T) {
 	reply := &arrived.env
 	a.receive(arrived, origin{identity: identity{principal: "eve"}, channel: Calls})
 	require.Empty(t, c.answer)
+
 	before := a.Dropped()
 	reply.Sender = "b"
 	a.receive(arrived, origin{identity: identity{principal: "eve"}, channel: Calls})
 	require.Empty(t, c.answer)
 	require.Equal(t, before+1, a.Dropped())
+
 	reply.SenderIncarnation = b.Incarnation()
 	a.receive(arrived, origin{identity: identity{silo: true}, channel: Calls})
 	require.NoError(t, (<-c.answer).err)
@@ -294,21 +373,25 @@ func TestAcceptorsProveThemselves(t *testing.T) {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		require.NoError(t, err)
 		defer l.Close()
+
 		go func() {
 			conn, err := l.Accept()
 			if err != nil {
 				return
 			}
 			defer conn.Close()
+
 			_, _ = io.ReadFull(conn, make([]byte, len(greeting)+2+nonceSize))
 			_, _ = conn.Write(append([]byte{verdictWelcome, roleSilo}, make([]byte, nonceSize)...))
 			proof := make([]byte, 32)
 			_, _ = io.ReadFull(conn, proof)
 			_, _ = conn.Write(append([]byte{verdictWelcome}, answer(proof)...))
 		}()
+
 		conn, err := net.Dial("tcp", l.Addr().String())
 		require.NoError(t, err)
 		defer conn.Close()
+
 		_, _, err = guardOf(t, Config{Silo: true, Secret: "s"}).dial(conn, byte(Calls), destination{}, time.Now().Add(3*time.Second))
 		require.ErrorAs(t, err, new(*Foreign), what)
 	}
@@ -317,18 +400,21 @@ func TestAcceptorsProveThemselves(t *testing.T) {
 // Other protocols between silos take certificates of silos alone, and those that have replaced others.
 func TestTLSBetweenSilos(t *testing.T) {
 	t.Parallel()
+
 	ours, theirs := authority(t), authority(t)
 	silo := issue(t, ours, "silo", DefaultSiloName)
 	for name, c := range map[string]struct {
 		files TLS
 		fits  bool
 	}{
-		"silo": {issue(t, ours, "silo-2", DefaultSiloName), true}, "client": {issue(t, ours, "client", "x.example"), false}, "stranger": {issue(t, theirs, "silo", DefaultSiloName), false},
+		"silo": {issue(t, ours, "silo-2", DefaultSiloName), true}, "client": {issue(t, ours, "client", "x.example"),
+			false}, "stranger": {issue(t, theirs, "silo", DefaultSiloName), false},
 	} {
 		accepts, err := silo.BetweenSilos(slog.Default())
 		require.NoError(t, err)
 		dials, err := c.files.BetweenSilos(slog.Default())
 		require.NoError(t, err)
+
 		for _, ends := range [][2]*tls.Config{{accepts, dials}, {dials, accepts}} {
 			l, err := net.Listen("tcp", "127.0.0.1:0") // a pipe holds nothing: both ends would wait to say why they refuse
 			require.NoError(t, err)
@@ -339,8 +425,10 @@ func TestTLSBetweenSilos(t *testing.T) {
 					err = tls.Server(far, ends[0]).Handshake()
 					_ = far.Close()
 				}
+
 				refused <- err
 			}()
+
 			near, err := net.Dial("tcp", l.Addr().String())
 			require.NoError(t, err)
 			err = tls.Client(near, ends[1]).Handshake()
@@ -350,6 +438,7 @@ func TestTLSBetweenSilos(t *testing.T) {
 			require.Equal(t, c.fits, errors.Join(err, said) == nil, name)
 		}
 	}
+
 	_, err := TLS{Cert: "x"}.BetweenSilos(slog.Default())
 	require.Error(t, err)
 }

@@ -39,9 +39,11 @@ func (n *Node) receive(a *arrival, from origin) (kept bool) {
 	if from.peer == nil {
 		from.peer = n.peer(env.Sender)
 	}
+
 	if !n.hears(env, from) {
 		return false
 	}
+
 	switch env.Kind {
 	case Kind_KIND_REQUEST:
 		return n.admit(a, from)
@@ -55,6 +57,7 @@ func (n *Node) receive(a *arrival, from origin) (kept bool) {
 	default:
 		n.garbage("an envelope of unknown kind", env)
 	}
+
 	return false
 }
 
@@ -63,12 +66,14 @@ func (n *Node) hears(env *Envelope, from origin) bool {
 	if n.left.Load() || !n.accepts(env, from) {
 		return false
 	}
+
 	if env.Kind != Kind_KIND_REPLY {
 		env.Text = "" // no bound counts these bytes, so they are not kept
 	}
 	if from.silo {
 		from.peer.received.count(env)
 	}
+
 	n.meet(env, from)
 	return true
 }
@@ -80,14 +85,18 @@ func (n *Node) accepts(env *Envelope, from origin) bool {
 		n.garbage("an envelope that breaks the rules", env)
 		if env.Kind == Kind_KIND_REQUEST && env.Sender != "" && len(env.Sender) <= maxAddr {
 			n.answer(env, &Envelope{Status: Status_STATUS_NOT_EXECUTED,
-				Text: fmt.Sprintf("codec %d, service %d: this node speaks codec %d and services below 65536, each on its channel", env.Codec, env.Service, codec)})
+				Text: fmt.Sprintf("codec %d, service %d: this node speaks codec %d and services below 65536, each on its channel",
+					env.Codec, env.Service, codec)})
 		}
+
 		return false
 	}
+
 	if !from.silo && from.peer.silo.Load() {
 		n.garbage("an envelope of a client in a silo's name", env)
 		return false
 	}
+
 	if env.TargetIncarnation != 0 && env.TargetIncarnation != n.cfg.Incarnation {
 		if env.Kind == Kind_KIND_REQUEST {
 			n.answer(env, &Envelope{Status: Status_STATUS_NOT_EXECUTED, Text: fmt.Sprintf(
@@ -95,6 +104,7 @@ func (n *Node) accepts(env *Envelope, from origin) bool {
 		}
 		return false
 	}
+
 	return true
 }
 
@@ -107,6 +117,7 @@ func (n *Node) meet(env *Envelope, from origin) {
 	if before == env.SenderIncarnation {
 		return
 	}
+
 	// 0 means that no incarnation was known, so nothing has restarted. After a restart, the outgoing connection leads to the
 	// old process. callerLost fails the requests to that process, and cancels those from it.
 	if p.incarnation.CompareAndSwap(before, env.SenderIncarnation) && before != 0 && env.Sender != n.addr {
@@ -128,15 +139,21 @@ func (n *Node) admit(a *arrival, from origin) (kept bool) {
 	if !from.silo && from.channel == Calls {
 		from.peer.asked.Add(1)
 	}
+
 	if limit := n.cfg.limit(from.channel); len(env.Payload) > limit {
 		n.answer(env, &Envelope{Status: Status_STATUS_REQUEST_TOO_LARGE, Size: uint64(len(env.Payload)), Limit: uint64(limit)})
 		return false
 	}
+
 	h, ok := lookup(&n.handlers, Service(env.Service))
 	if !ok {
-		n.answer(env, &Envelope{Status: Status_STATUS_NOT_EXECUTED, Text: fmt.Sprintf("no handler for service %v at %s: %s", Service(env.Service), n.addr, Waits)})
+		n.answer(env, &Envelope{
+			Status: Status_STATUS_NOT_EXECUTED,
+			Text:   fmt.Sprintf("no handler for service %v at %s: %s", Service(env.Service), n.addr, Waits),
+		})
 		return false
 	}
+
 	size := len(env.Payload)
 	if why := n.work.begin(&n.cfg, from.peer, from.channel, size); why != nil {
 		if why.limit > 0 { // overload; without a limit, the node is stopping
@@ -144,13 +161,16 @@ func (n *Node) admit(a *arrival, from origin) (kept bool) {
 		} else {
 			n.turnedAway.Add(1)
 		}
+
 		n.answer(env, &Envelope{Status: Status_STATUS_NOT_EXECUTED, Text: why.text, Limit: uint64(why.limit)})
 		return false
 	}
+
 	remaining := time.Duration(env.Remaining)
 	if remaining <= 0 {
 		remaining = n.cfg.Timeout
 	}
+
 	s := &a.served
 	s.env, s.from, s.handler, s.size, s.deadline = env, from, h, size, time.Now().Add(remaining)
 	if !n.served.add(s) { // a request delivered twice is served once
@@ -158,6 +178,7 @@ func (n *Node) admit(a *arrival, from origin) (kept bool) {
 		n.garbage("a request that is being served already", env)
 		return false
 	}
+
 	n.workerPool.run(n, s)
 	return true
 }
@@ -166,6 +187,7 @@ func (n *Node) admit(a *arrival, from origin) (kept bool) {
 func (n *Node) do(s *served) {
 	defer n.work.end(s.from.peer, s.from.channel, s.size)
 	defer s.end()
+
 	n.serve(s)
 	if n.served.remove(s.key()) { // else nobody waits
 		n.answerPeer(s.from.peer, s.env, s.env)
@@ -187,8 +209,13 @@ func (n *Node) serve(s *served) {
 			env.Status, env.Text, env.Payload = Status_STATUS_FAILED, clip(fmt.Sprintf("the handler panicked: %v", r)), nil
 		}
 	}()
+
 	payload, err := s.handler(s, s.from.sender(env), env.Payload)
-	env.Status, env.Text, env.Size, env.Limit, env.Payload = Status_STATUS_OK, "", 0, 0, payload
+	env.Status = Status_STATUS_OK
+	env.Text = ""
+	env.Size = 0
+	env.Limit = 0
+	env.Payload = payload
 	if err != nil {
 		var refused *refusal
 		var wire WireError
@@ -200,8 +227,13 @@ func (n *Node) serve(s *served) {
 			env.Status = Status_STATUS_NOT_EXECUTED
 		}
 	}
+
 	if limit := n.cfg.limit(s.from.channel); len(env.Payload) > limit { // the error that says so takes its place
-		env.Status, env.Text, env.Size, env.Limit, env.Payload = Status_STATUS_REPLY_TOO_LARGE, "", uint64(len(env.Payload)), uint64(limit), nil
+		env.Status = Status_STATUS_REPLY_TOO_LARGE
+		env.Text = ""
+		env.Size = uint64(len(env.Payload))
+		env.Limit = uint64(limit)
+		env.Payload = nil
 	}
 }
 
@@ -212,8 +244,13 @@ func (n *Node) answer(env, re *Envelope) { n.answerPeer(nil, env, re) }
 // answerPeer is answer where p is known to be the sender of env.
 func (n *Node) answerPeer(p *peer, env, re *Envelope) {
 	to := env.Sender
-	re.Codec, re.Kind, re.Id, re.Service, re.Remaining = codec, Kind_KIND_REPLY, env.Id, env.Service, 0
+	re.Codec = codec
+	re.Kind = Kind_KIND_REPLY
+	re.Id = env.Id
+	re.Service = env.Service
+	re.Remaining = 0
 	re.Sender, re.SenderIncarnation, re.TargetIncarnation = n.addr, n.cfg.Incarnation, env.SenderIncarnation
+
 	if err := n.transport.send(outgoing{to: to, peer: p, env: re}); err != nil {
 		n.cfg.Logger.Debug("a reply could not be sent", slog.String("node", n.addr), slog.String("to", to), slog.Any("error", err))
 	}
@@ -226,9 +263,11 @@ func clip(text string) string {
 	if len(text) <= maxText {
 		return text
 	}
+
 	end := maxText
 	for !utf8.RuneStart(text[end]) {
 		end--
 	}
+
 	return text[:end]
 }

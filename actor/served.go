@@ -51,11 +51,14 @@ func (s *served) Done() <-chan struct{} {
 	if w := s.waiting.Load(); w != nil {
 		return w.Done()
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	w := s.waiting.Load()
 	if w == nil {
 		w = &s.made
+
 		// The real context must report the same error as Err has.
 		if s.err == context.Canceled { // before its deadline, which may have passed meanwhile
 			w.Context, w.cancel = context.WithCancel(context.Background())
@@ -63,8 +66,10 @@ func (s *served) Done() <-chan struct{} {
 		} else {
 			w.Context, w.cancel = context.WithDeadline(context.Background(), s.deadline)
 		}
+
 		s.waiting.Store(w)
 	}
+
 	return w.Done()
 }
 
@@ -73,11 +78,14 @@ func (s *served) Err() error {
 	if w := s.waiting.Load(); w != nil {
 		return w.Err()
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.err == nil && !time.Now().Before(s.deadline) {
 		s.err = context.DeadlineExceeded
 	}
+
 	return s.err
 }
 
@@ -101,6 +109,7 @@ func (s *served) end() {
 	}
 	watched := s.watcher != nil
 	s.mu.Unlock()
+
 	if watched {
 		s.tellWatcher()
 	}
@@ -126,9 +135,11 @@ func (t *servedTable) add(r *served) bool {
 	k := r.key()
 	s := t.lock(k.id)
 	defer s.Unlock()
+
 	if s.get(k.id, k) != nil {
 		return false
 	}
+
 	r.table = t
 	s.put(k.id, k, r)
 	return true
@@ -140,10 +151,12 @@ func (t *servedTable) remove(k callKey) bool { return t.take(k) != nil }
 func (t *servedTable) take(k callKey) *served {
 	s := t.lock(k.id)
 	defer s.Unlock()
+
 	r := s.get(k.id, k)
 	if r != nil {
 		s.delete(k.id, k)
 	}
+
 	return r
 }
 
@@ -175,6 +188,7 @@ func (t *servedTable) cancelIf(which func(callKey, *served) bool) {
 		ended = append(ended, r)
 		return true
 	})
+
 	for _, r := range ended { // outside the locks: it runs others' code
 		r.end()
 	}

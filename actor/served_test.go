@@ -27,6 +27,7 @@ func TestServedIsAContext(t *testing.T) { // not in parallel: it counts goroutin
 			return context.WithTimeout(ctx, time.Hour)
 		},
 	}
+
 	for name, derive := range derive {
 		for _, asked := range []bool{false, true} {
 			ends := map[string]struct {
@@ -45,17 +46,20 @@ func TestServedIsAContext(t *testing.T) { // not in parallel: it counts goroutin
 					s.end()
 				}, context.DeadlineExceeded},
 			}
+
 			for what, how := range ends {
 				synctest.Test(t, func(t *testing.T) {
 					s := &served{deadline: time.Now().Add(time.Minute)}
 					before := runtime.NumGoroutine()
 					ctx, cancel := derive(s)
 					defer cancel()
+
 					d, ok := ctx.Deadline()
 					require.True(t, ok)
 					require.Equal(t, s.deadline, d)
 					require.NoError(t, ctx.Err())
 					require.Nil(t, s.Value(testKey{}))
+
 					if asked {
 						select {
 						case <-ctx.Done():
@@ -63,10 +67,12 @@ func TestServedIsAContext(t *testing.T) { // not in parallel: it counts goroutin
 						default:
 						}
 					}
+
 					if name != "itself" {
 						synctest.Wait()
 						require.LessOrEqual(t, runtime.NumGoroutine(), before, "a goroutine waits for its end")
 					}
+
 					how.end(s)
 					<-ctx.Done()
 					require.Equal(t, how.err, ctx.Err(), "%s, %s, asked %v", name, what, asked)
@@ -80,6 +86,7 @@ func TestServedIsAContext(t *testing.T) { // not in parallel: it counts goroutin
 // A handler that takes long holds up no other.
 func TestEveryRequestHasItsGoroutine(t *testing.T) {
 	t.Parallel()
+
 	a, b := overTCP(t, Config{}), overTCP(t, Config{})
 	gate := make(chan struct{})
 	var serving atomic.Int32
@@ -88,6 +95,7 @@ func TestEveryRequestHasItsGoroutine(t *testing.T) {
 		<-gate
 		return nil, nil
 	})
+
 	b.Handle(2, func(context.Context, Peer, []byte) ([]byte, error) { return nil, nil })
 	const many = 2000 // more than are kept
 	for range 2 {
@@ -99,6 +107,7 @@ func TestEveryRequestHasItsGoroutine(t *testing.T) {
 				require.NoError(t, err)
 			})
 		}
+
 		require.Eventually(t, func() bool { return serving.Load() == many }, 10*time.Second, time.Millisecond)
 		_, err := a.Request(t.Context(), b.Addr(), 2, nil)
 		require.NoError(t, err)
@@ -106,12 +115,15 @@ func TestEveryRequestHasItsGoroutine(t *testing.T) {
 		all.Wait()
 		gate = make(chan struct{})
 	}
+
 	b.workerPool.mu.Lock()
 	idle := len(b.workerPool.idle)
 	b.workerPool.mu.Unlock()
+
 	require.LessOrEqual(t, idle, maxIdleWorkers)
 	require.Positive(t, idle)
 	require.NoError(t, b.Stop(t.Context()))
+
 	require.Eventually(t, func() bool {
 		b.workerPool.mu.Lock()
 		defer b.workerPool.mu.Unlock()
@@ -122,15 +134,18 @@ func TestEveryRequestHasItsGoroutine(t *testing.T) {
 // Connections take turns, whatever waits on each.
 func TestConnectionsTakeTurns(t *testing.T) {
 	t.Parallel()
+
 	c := &workerPool{most: 1, standby: true} // somebody is about to take the first
 	flood, other := new(requestQueue), new(requestQueue)
 	add := func(r *requestQueue, number int) { c.run(nil, &served{from: origin{requestQueue: r}, size: number}) }
 	for i := range 3 {
 		add(flood, i)
 	}
+
 	add(other, 10)
 	add(nil, 20)
 	add(other, 11)
+
 	var order []int
 	for {
 		c.standby = true
@@ -138,9 +153,11 @@ func TestConnectionsTakeTurns(t *testing.T) {
 		if s == nil {
 			break
 		}
+
 		require.Nil(t, s.next)
 		order = append(order, s.size)
 	}
+
 	require.Equal(t, []int{0, 10, 20, 1, 11, 2}, order)
 	require.Nil(t, c.first)
 	add(flood, 5)
@@ -157,16 +174,19 @@ func TestIdleWorkersEnd(t *testing.T) {
 			require.True(t, c.rest(new(Node), called))
 			return called
 		}
+
 		idle := func() int {
 			synctest.Wait()
 			c.mu.Lock()
 			defer c.mu.Unlock()
 			return len(c.idle)
 		}
+
 		var others []chan struct{}
 		for range 4 {
 			others = append(others, rest())
 		}
+
 		last := rest()
 		for range 10 {
 			time.Sleep(workerIdleTime / 2)
@@ -176,13 +196,16 @@ func TestIdleWorkersEnd(t *testing.T) {
 			require.NotNil(t, c.take(nil, true))
 			require.True(t, c.rest(new(Node), last))
 		}
+
 		for _, called := range others {
 			_, ok := <-called
 			require.False(t, ok)
 		}
+
 		require.Equal(t, 1, idle())
 		time.Sleep(2 * workerIdleTime)
 		require.Zero(t, idle())
+
 		rest()
 		time.Sleep(workerIdleTime)
 		require.Zero(t, idle())
@@ -193,12 +216,14 @@ func TestIdleWorkersEnd(t *testing.T) {
 // not keep it from being served.
 func TestRequestsThatWaitForLaterOnes(t *testing.T) {
 	t.Parallel()
+
 	a, b := overTCP(t, Config{}), overTCP(t, Config{})
 	const chain = 200
 	var gates [chain + 1]chan struct{}
 	for i := range gates {
 		gates[i] = make(chan struct{})
 	}
+
 	b.Handle(1, func(ctx context.Context, _ Peer, p []byte) ([]byte, error) {
 		select {
 		case <-gates[p[0]+1]:
@@ -208,8 +233,10 @@ func TestRequestsThatWaitForLaterOnes(t *testing.T) {
 			return nil, ctx.Err()
 		}
 	})
+
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
+
 	var all sync.WaitGroup
 	for i := range chain {
 		all.Go(func() {
@@ -217,6 +244,7 @@ func TestRequestsThatWaitForLaterOnes(t *testing.T) {
 			require.NoError(t, err)
 		})
 	}
+
 	close(gates[chain])
 	<-gates[0]
 	all.Wait()

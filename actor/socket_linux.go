@@ -41,10 +41,12 @@ func newSocket(conn net.Conn) net.Conn {
 	if !ok {
 		return conn
 	}
+
 	raw, err := tcp.SyscallConn()
 	if err != nil {
 		return conn
 	}
+
 	s := &socket{TCPConn: tcp, raw: raw}
 	s.in.step, s.out.step = s.in.read, s.out.write
 	return s
@@ -55,14 +57,21 @@ func (s *socket) Read(b []byte) (int, error) {
 	if len(b) == 0 {
 		return s.TCPConn.Read(b)
 	}
+
 	t := &s.in
 	t.Lock()
 	defer t.Unlock()
-	t.b, t.n, t.errno = b, 0, 0
+
+	t.b = b
+	t.n = 0
+	t.errno = 0
 	err := s.raw.Read(t.step)
-	if t.b = nil; err == nil && t.errno == 0 && t.n == 0 {
+	t.b = nil
+
+	if err == nil && t.errno == 0 && t.n == 0 {
 		return 0, io.EOF
 	}
+
 	return t.n, s.failure("read", err, t.errno)
 }
 
@@ -71,9 +80,13 @@ func (s *socket) Write(b []byte) (int, error) {
 	t := &s.out
 	t.Lock()
 	defer t.Unlock()
-	t.b, t.n, t.errno = b, 0, 0
+
+	t.b = b
+	t.n = 0
+	t.errno = 0
 	err := s.raw.Write(t.step)
 	t.b = nil
+
 	return t.n, s.failure("write", err, t.errno)
 }
 
@@ -84,9 +97,11 @@ func (s *socket) failure(op string, err error, errno syscall.Errno) error {
 	} else if errno != 0 {
 		err = os.NewSyscallError(op, errno)
 	}
+
 	if err == nil {
 		return nil
 	}
+
 	return &net.OpError{Op: op, Net: "tcp", Source: s.LocalAddr(), Addr: s.RemoteAddr(), Err: err}
 }
 
@@ -99,7 +114,8 @@ func (t *transfers) read(fd uintptr) (done bool) {
 		case syscall.EAGAIN:
 			return false
 		default:
-			t.n, t.errno = max(n, 0), errno
+			t.n = max(n, 0)
+			t.errno = errno
 			return true
 		}
 	}
@@ -117,6 +133,7 @@ func (t *transfers) write(fd uintptr) (done bool) {
 			t.errno = errno
 		}
 	}
+
 	return true
 }
 
@@ -128,6 +145,7 @@ func systemCall(number uintptr, told func(int, []byte) (int, error), fd uintptr,
 		errno, _ := err.(syscall.Errno)
 		return n, errno
 	}
+
 	n, _, errno := syscall.RawSyscall(number, fd, uintptr(unsafe.Pointer(&b[0])), uintptr(len(b)))
 	return int(n), errno
 }
@@ -157,14 +175,17 @@ func busy() bool {
 	if now < until {
 		return true
 	}
+
 	if now-monitor.began.Load() > int64(busyFor) {
 		monitor.began.Store(now)
 		monitor.calls.Store(0)
 	}
+
 	if still := now < until+int64(busyFor/busyCalls); still || monitor.calls.Add(1) == busyCalls {
 		// The timer does nothing but wake the monitor.
 		time.AfterFunc(busyFor, func() {})
 		monitor.until.Store(now + int64(busyFor))
 	}
+
 	return false // this one wakes the monitor, which then knows of the timer
 }

@@ -17,11 +17,16 @@ func sockets(t *testing.T) (near, far *socket) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	defer l.Close()
+
 	a, err := net.Dial("tcp", l.Addr().String())
 	require.NoError(t, err)
 	b, err := l.Accept()
 	require.NoError(t, err)
-	t.Cleanup(func() { _, _ = a.Close(), b.Close() })
+	t.Cleanup(func() {
+		_ = a.Close()
+		_ = b.Close()
+	})
+
 	return newSocket(a).(*socket), newSocket(b).(*socket)
 }
 
@@ -56,9 +61,12 @@ func TestSocketsAreConnections(t *testing.T) {
 
 func TestWhatIsSentAfterAResetTakesTheNextConnection(t *testing.T) {
 	t.Parallel()
-	a, b := overTCP(t, Config{Silo: true}), overTCP(t, Config{Silo: true})
+
+	a := overTCP(t, Config{Silo: true})
+	b := overTCP(t, Config{Silo: true})
 	got := make(chan struct{}, 1) // one is under way at a time
 	b.HandleNotify(1, func(Peer, []byte) { got <- struct{}{} })
+
 	send := func() {
 		require.NoError(t, a.Notify(b.Addr(), 1, []byte{0}))
 		select {
@@ -67,6 +75,7 @@ func TestWhatIsSentAfterAResetTakesTheNextConnection(t *testing.T) {
 			t.Fatal("it is lost")
 		}
 	}
+
 	for range 5 {
 		send()
 		time.Sleep(time.Millisecond) // the link's goroutine falls asleep

@@ -35,6 +35,7 @@ func stackRoom(use bool) byte {
 	if !use {
 		return 0
 	}
+
 	var room [12 << 10]byte
 	fill(&room)
 	return room[len(room)/2]

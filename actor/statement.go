@@ -72,9 +72,11 @@ func (s statement) encode() ([]byte, error) {
 		}
 		b = append(binary.BigEndian.AppendUint16(b, uint16(len(text))), text...)
 	}
+
 	if len(b)-2 > maxStatement {
 		return nil, errors.New("what this node says of itself is too long")
 	}
+
 	binary.BigEndian.PutUint16(b, uint16(len(b)-2))
 	return b, nil
 }
@@ -86,9 +88,12 @@ func decodeStatement(b []byte) (s statement, err error) {
 		if len(b) < 2 || len(b)-2 < int(binary.BigEndian.Uint16(b)) {
 			return s, errors.New("a statement that ends early")
 		}
+
 		n := 2 + int(binary.BigEndian.Uint16(b))
-		*text, b = string(b[2:n]), b[n:]
+		*text = string(b[2:n])
+		b = b[n:]
 	}
+
 	s.Run = []byte(run)
 	return s, nil
 }
@@ -99,6 +104,7 @@ func readLong(conn net.Conn) ([]byte, error) {
 	if _, err := io.ReadFull(conn, b); err != nil {
 		return nil, err
 	}
+
 	b = append(b, make([]byte, binary.BigEndian.Uint16(b))...)
 	_, err := io.ReadFull(conn, b[2:])
 	return b, err
@@ -110,6 +116,7 @@ func session(conn net.Conn) ([]byte, error) {
 	if !ok {
 		return nil, nil
 	}
+
 	state := secure.ConnectionState()
 	return state.ExportKeyingMaterial("EXPORTER-martinelli-proof", nil, sha256.Size)
 }
@@ -123,6 +130,7 @@ func (g *Guard) introduction() Introduction {
 	if c := g.cluster.Load(); c != nil && i.Cluster == "" {
 		i.Cluster = *c
 	}
+
 	return i
 }
 
@@ -134,17 +142,21 @@ func (g *Guard) introduce(conn net.Conn, to destination, remote string, who iden
 	if err == nil {
 		said.session, err = session(conn)
 	}
+
 	if err != nil {
 		return identity{}, err
 	}
+
 	said.statements = b
 	if _, err := conn.Write(append(b[:len(b):len(b)], g.proof("dialler", said, both)...)); err != nil {
 		return identity{}, err
 	}
+
 	verdict := make([]byte, 1)
 	if _, err := io.ReadFull(conn, verdict); err != nil {
 		return identity{}, fmt.Errorf("%s: %w", to.addr, err)
 	}
+
 	answer, err := readLong(conn)
 	if err != nil {
 		return identity{}, fmt.Errorf("%s: %w", to.addr, err)
@@ -152,10 +164,12 @@ func (g *Guard) introduce(conn net.Conn, to destination, remote string, who iden
 	if verdict[0] != verdictWelcome && verdict[0] != verdictOldCopy {
 		return identity{}, g.refused(verdict[0], to, own, string(answer[2:]))
 	}
+
 	proof := make([]byte, sha256.Size)
 	if _, err := io.ReadFull(conn, proof); err != nil {
 		return identity{}, fmt.Errorf("%s: %w", to.addr, err)
 	}
+
 	said.statements = append(b, answer...)
 	if both && !g.proves("acceptor", said, proof) {
 		return identity{}, noSecret(to.addr)
@@ -163,6 +177,7 @@ func (g *Guard) introduce(conn net.Conn, to destination, remote string, who iden
 	if verdict[0] == verdictOldCopy { // this verdict may end this silo, so it counts only after the proof
 		return identity{}, g.refused(verdict[0], to, own, string(answer[2:]))
 	}
+
 	theirs, err := decodeStatement(answer)
 	if err != nil {
 		return identity{}, fmt.Errorf("%s: %w", to.addr, err)
@@ -170,18 +185,22 @@ func (g *Guard) introduce(conn net.Conn, to destination, remote string, who iden
 	if !who.silo {
 		return who, nil
 	}
-	who.cluster, who.store = theirs.Cluster, theirs.Store
+
+	who.cluster = theirs.Cluster
+	who.store = theirs.Store
 	switch {
 	case differ(own.Cluster, who.cluster):
 		return identity{}, otherCluster(to.addr, who.cluster, own.Cluster)
 	case differ(to.store, who.store):
 		return identity{}, otherStore(to.addr, to.store, who.store)
 	}
+
 	if both && g.self != nil {
 		if _, err := g.self.Meet(theirs.Introduction); err != nil {
 			return identity{}, &Foreign{Addr: to.addr, Reason: "it is not to be spoken with", Cause: err}
 		}
 	}
+
 	return who, nil
 }
 
@@ -193,25 +212,31 @@ func (g *Guard) receive(conn net.Conn, local, remote string, who identity, said 
 	if err != nil {
 		return who, fmt.Errorf("no statement from %s: %w", remote, err)
 	}
+
 	proof := make([]byte, sha256.Size)
 	if _, err := io.ReadFull(conn, proof); err != nil {
 		return who, fmt.Errorf("no proof from %s: %w", remote, err)
 	}
+
 	refuse := func(verdict byte, text string, err error) (identity, error) {
 		_, _ = conn.Write(append([]byte{verdict, byte(len(text) >> 8), byte(len(text))}, text...))
 		return who, err
 	}
+
 	said.statements = b
-	if said.session, err = session(conn); err != nil {
+	said.session, err = session(conn)
+	if err != nil {
 		return who, err
 	}
 	if both && !g.proves("dialler", said, proof) {
 		return refuse(verdictSecret, "", noSecret(remote))
 	}
+
 	theirs, err := decodeStatement(b)
 	if err != nil {
 		return who, fmt.Errorf("%s: %w", remote, err)
 	}
+
 	own := g.introduction()
 	switch {
 	// With a secret and without TLS, only the address in the statement shows that a proof was relayed.
@@ -220,8 +245,12 @@ func (g *Guard) receive(conn net.Conn, local, remote string, who identity, said 
 	case differ(own.Cluster, theirs.Cluster):
 		return refuse(verdictCluster, own.Cluster, otherCluster(remote, theirs.Cluster, own.Cluster))
 	case differ(own.Store, theirs.destination.store):
-		return refuse(verdictStore, own.Store, &Foreign{Addr: remote, Reason: fmt.Sprintf("it means to reach store %s, and this is %s", theirs.destination.store, own.Store)})
+		return refuse(verdictStore, own.Store, &Foreign{
+			Addr:   remote,
+			Reason: fmt.Sprintf("it means to reach store %s, and this is %s", theirs.destination.store, own.Store),
+		})
 	}
+
 	who.cluster = theirs.Cluster
 	if both {
 		who.store = theirs.Store
@@ -235,10 +264,12 @@ func (g *Guard) receive(conn net.Conn, local, remote string, who identity, said 
 			}
 		}
 	}
+
 	answer, err := statement{Introduction: own}.encode()
 	if err != nil {
 		return who, err
 	}
+
 	said.statements = append(b, answer...)
 	_, err = conn.Write(append(append([]byte{verdictWelcome}, answer...), g.proof("acceptor", said, both)...))
 	return who, err
@@ -251,6 +282,7 @@ func (g *Guard) isHere(s statement, local string, channel byte) bool {
 	if s.remote == local || s.addr == g.addr || g.addr == "" {
 		return true
 	}
+
 	host, _, err := net.SplitHostPort(s.addr)
 	own, _, wrong := net.SplitHostPort(g.addr)
 	return channel == logChannel && err == nil && wrong == nil && host == own
@@ -274,6 +306,7 @@ func (g *Guard) refused(verdict byte, to destination, own Introduction, text str
 		}
 		return err
 	}
+
 	return &Foreign{Addr: to.addr, Reason: fmt.Sprintf("it refuses this node, for a reason of a newer version (%d)", verdict)}
 }
 
@@ -289,7 +322,11 @@ func (e *moved) Unwrap() error { return &e.Foreign }
 func differ(a, b string) bool { return a != "" && b != "" && a != b }
 
 func otherCluster(addr, theirs, own string) error {
-	return &Foreign{Addr: addr, Cluster: theirs, Reason: fmt.Sprintf("it is of cluster %s, and this node of %s: compare the addresses and the data directories", theirs, own)}
+	return &Foreign{
+		Addr:    addr,
+		Cluster: theirs,
+		Reason:  fmt.Sprintf("it is of cluster %s, and this node of %s: compare the addresses and the data directories", theirs, own),
+	}
 }
 
 func otherStore(addr, meant, is string) error {

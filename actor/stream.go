@@ -47,13 +47,17 @@ func (w *streamWriter) write() (more bool, err error) {
 		runtime.Gosched()
 		w.take()
 	}
-	if w.fill(); len(w.buf) == 0 {
+
+	w.fill()
+	if len(w.buf) == 0 {
 		return w.link.hasWaiting(), nil
 	}
+
 	w.wrote.Store(true)
 	if _, err := w.conn.Write(w.buf); err != nil {
 		return false, err
 	}
+
 	w.done()
 	return true, nil
 }
@@ -76,6 +80,7 @@ func (w *streamWriter) fill() {
 			w.append(o.env)
 			o.sent()
 		}
+
 		*o = outgoing{}
 	}
 }
@@ -83,7 +88,8 @@ func (w *streamWriter) fill() {
 // done says that buf has been written.
 func (w *streamWriter) done() {
 	w.link.written(w.held)
-	w.held, w.buf = 0, w.buf[:0]
+	w.held = 0
+	w.buf = w.buf[:0]
 	if cap(w.buf) > keptBytes {
 		w.buf = nil
 	}
@@ -95,15 +101,20 @@ func (w *streamWriter) take() {
 	if cap(spare) > keptQueue {
 		spare = nil
 	}
+
 	w.link.mu.Lock()
-	w.taken, w.next = w.link.waiting, 0
+	w.taken = w.link.waiting
+	w.next = 0
 	w.link.waiting = spare
 	w.link.mu.Unlock()
 }
 
 // rest frees the writer's buffers, and the link's queue too if that is empty.
 func (w *streamWriter) rest() {
-	w.buf, w.taken, w.next = nil, nil, 0
+	w.buf = nil
+	w.taken = nil
+	w.next = 0
+
 	w.link.mu.Lock()
 	if len(w.link.waiting) == 0 {
 		w.link.waiting = nil
@@ -124,6 +135,8 @@ func (w *streamWriter) pending() int {
 	if len(left) > 0 {
 		w.link.waiting = append(left[:len(left):len(left)], w.link.waiting...)
 	}
-	w.taken, w.next = nil, 0
+
+	w.taken = nil
+	w.next = 0
 	return w.held
 }

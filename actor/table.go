@@ -45,21 +45,26 @@ func (s *shard[K, V]) get(id uint64, key K) *V {
 // put adds what is not there.
 func (s *shard[K, V]) put(id uint64, key K, v *V) {
 	if slot := &s.slots[id%shardSlots]; slot.value == nil {
-		slot.key, slot.value = key, v
+		slot.key = key
+		slot.value = v
 		return
 	}
+
 	if s.others == nil {
 		s.others = map[K]*V{}
 	}
+
 	s.others[key] = v
 }
 
 func (s *shard[K, V]) delete(id uint64, key K) {
 	if slot := &s.slots[id%shardSlots]; slot.value != nil && slot.key == key {
 		var none K
-		slot.key, slot.value = none, nil
+		slot.key = none
+		slot.value = nil
 		return
 	}
+
 	delete(s.others, key)
 }
 

@@ -46,24 +46,29 @@ func startTCP(n *Node) error {
 	if err != nil {
 		return err
 	}
+
 	n.guard.addr = n.addr
 	t := &tcp{node: n, listener: l, accepting: make(chan struct{}), pace: pace{rate: float64(n.cfg.BulkRate)}, quiet: clientIdleTime}
 	n.transport = t
 	n.workerPool.most = maxIdleWorkers
 	holdFloor(n)
 	go t.accept()
+
 	return nil
 }
 
 // listen opens the port and sets the node's address.
 func listen(n *Node) (l net.Listener, err error) {
-	if l = n.cfg.Listener; l == nil {
-		if l, err = net.Listen("tcp", n.cfg.Addr); errors.Is(err, syscall.EADDRINUSE) {
+	l = n.cfg.Listener
+	if l == nil {
+		l, err = net.Listen("tcp", n.cfg.Addr)
+		if errors.Is(err, syscall.EADDRINUSE) {
 			return nil, &PortInUse{Addr: n.cfg.Addr, Cause: err}
 		} else if err != nil {
 			return nil, fmt.Errorf("actor: listening on %q: %w", n.cfg.Addr, err)
 		}
 	}
+
 	a, ok := l.Addr().(*net.TCPAddr)
 	n.addr = n.cfg.Advertise
 	switch {
@@ -74,15 +79,18 @@ func listen(n *Node) (l net.Listener, err error) {
 	case n.addr == "":
 		n.addr = a.String()
 	}
+
 	if err != nil {
 		return nil, errors.Join(err, l.Close())
 	}
+
 	return l, nil
 }
 
 // accept lets connections in until the listener is closed.
 func (t *tcp) accept() {
 	defer close(t.accepting)
+
 	order := uint64(0)
 	for pause := time.Duration(0); ; {
 		conn, err := t.listener.Accept()
@@ -108,6 +116,7 @@ func (t *tcp) admit(raw net.Conn, order uint64) {
 		_ = conn.Close()
 		err = &Foreign{Addr: raw.RemoteAddr().String(), Reason: "it takes this port for another: compare addresses and ports"}
 	}
+
 	if err != nil {
 		_ = raw.Close()
 		if errors.As(err, new(*Foreign)) || errors.As(err, new(*LimitReached)) {
@@ -115,6 +124,7 @@ func (t *tcp) admit(raw net.Conn, order uint64) {
 		}
 		return
 	}
+
 	t.serve(conn, Channel(ch), who, order)
 }
 
@@ -124,6 +134,7 @@ func (t *tcp) send(o outgoing) error {
 	if t.closed.Load() {
 		return errStopped
 	}
+
 	if o.to == t.node.addr { // a message to this node itself needs no connection
 		if o.begin() {
 			a := new(arrival) // what o points to may be used again
@@ -131,8 +142,10 @@ func (t *tcp) send(o outgoing) error {
 			a.env.Payload = bytes.Clone(o.env.Payload)
 			t.node.receive(a, origin{identity: identity{silo: t.node.cfg.Silo, store: t.node.store}, channel: o.channel()})
 		}
+
 		return nil
 	}
+
 	ch := o.channel()
 	if o.peer != nil {
 		if l := o.peer.on[ch].link.Load(); l != nil {
@@ -141,11 +154,13 @@ func (t *tcp) send(o outgoing) error {
 			}
 		}
 	}
+
 	for {
 		l := t.link(o.to, ch)
 		if o.peer != nil {
 			o.peer.on[ch].link.Store(l)
 		}
+
 		if err := l.send(o); err != errLinkOver {
 			return err
 		}
@@ -165,10 +180,12 @@ func (t *tcp) link(addr string, ch Channel) *link {
 	if l, ok := t.links.Load(key); ok {
 		return l.(*link)
 	}
+
 	l, _ := t.links.LoadOrStore(key, newLink(t, addr, ch))
 	if t.closed.Load() { // close may have looked before
 		l.(*link).close()
 	}
+
 	return l.(*link)
 }
 
@@ -178,6 +195,7 @@ func (t *tcp) link(addr string, ch Channel) *link {
 func (t *tcp) enter(in *incoming) bool {
 	t.speaking.Lock()
 	defer t.speaking.Unlock()
+
 	key, last := inputKey{in.sender, in.from.channel}, t.node.ids.Load()
 	if known, ok := t.inputs.Load(key); ok {
 		switch other := known.(*incoming); {
@@ -190,6 +208,7 @@ func (t *tcp) enter(in *incoming) bool {
 			other.last = last
 		}
 	}
+
 	t.inputs.Store(key, in)
 	return true
 }
@@ -198,10 +217,13 @@ func (t *tcp) enter(in *incoming) bool {
 // requests whose replies would have. After an idle close it does neither. The end of an impostor's connection fails no
 // request of this node.
 func (t *tcp) leave(in *incoming) {
-	n, ch := t.node, in.from.channel
+	n := t.node
+	ch := in.from.channel
 	t.speaking.Lock()
-	latest, last := t.inputs.CompareAndDelete(inputKey{in.sender, ch}, in), in.last
+	latest := t.inputs.CompareAndDelete(inputKey{in.sender, ch}, in)
+	last := in.last
 	t.speaking.Unlock()
+
 	switch {
 	case in.closedIdle:
 	case !in.from.silo && in.from.peer.silo.Load(), // in a silo's name, which was not known to be one
@@ -236,11 +258,13 @@ func (t *tcp) reset(addr string, ch Channel) {
 func (t *tcp) flush(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
+
 	var all sync.WaitGroup
 	t.links.Range(func(_, l any) bool {
 		all.Go(func() { l.(*link).flush(ctx) })
 		return true
 	})
+
 	all.Wait()
 }
 
@@ -252,6 +276,7 @@ func (t *tcp) close() {
 		l.(*link).close()
 		return true
 	})
+
 	t.ins.Range(func(in, _ any) bool {
 		_ = in.(*incoming).conn.Close()
 		return true

@@ -23,6 +23,7 @@ func (n *Node) Received(addr string) Traffic {
 	if !ok {
 		return Traffic{}
 	}
+
 	t := &p.(*peer).received
 	return Traffic{t.messages.Load(), t.bytes.Load()}
 }

@@ -21,11 +21,14 @@ func Watch(ctx context.Context) *Watcher {
 	if !ok || s.endsSoon() {
 		return nil
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.err != nil {
 		return nil
 	}
+
 	return (*Watcher)(s)
 }
 
@@ -33,6 +36,7 @@ func Watch(ctx context.Context) *Watcher {
 func (w *Watcher) AfterFunc(f func()) (stop func() bool) {
 	s := (*served)(w)
 	s.mu.Lock()
+
 	// A request has room for one watcher (served.watcher). A second one, and a request that has ended, ends soon or has a
 	// timer already, use package context.
 	if s.err != nil || s.watcher != nil || s.timed || s.endsSoon() {
@@ -43,16 +47,20 @@ func (w *Watcher) AfterFunc(f func()) (stop func() bool) {
 	s.watcher = f
 	number := s.watchers
 	s.mu.Unlock()
+
 	// One timer serves all requests of the node. watched says that it is set.
 	if t := s.table; !t.watched.Load() && !t.watched.Swap(true) {
 		time.AfterFunc(watchTime, t.giveTimers)
 	}
+
 	return func() bool {
 		s.mu.Lock()
 		defer s.mu.Unlock()
+
 		if s.watcher == nil || s.watchers != number {
 			return false
 		}
+
 		s.watcher = nil
 		return true
 	}
@@ -65,16 +73,19 @@ func (s *served) endsSoon() bool { return time.Until(s.deadline) <= 2*watchTime 
 func (t *servedTable) giveTimers() {
 	t.watched.Store(false) // first: a request that is missed below sets it again
 	var all []*served
+
 	// This deletes nothing. It only lists the requests.
 	t.deleteIf(func(_ callKey, s *served) bool {
 		all = append(all, s)
 		return false
 	})
+
 	for _, s := range all {
 		s.mu.Lock()
 		lacks := s.watcher != nil && !s.timed
 		s.timed = s.timed || lacks
 		s.mu.Unlock()
+
 		if lacks {
 			context.AfterFunc(s, s.tellWatcher)
 		}
@@ -87,6 +98,7 @@ func (s *served) tellWatcher() {
 	f := s.watcher
 	s.watcher = nil
 	s.mu.Unlock()
+
 	if f != nil {
 		f()
 	}

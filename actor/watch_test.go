@@ -19,13 +19,16 @@ func held(t *testing.T, limit time.Duration) (ctx context.Context, cancel, finis
 		<-let.Done()
 		return nil, nil
 	})
+
 	asking, cancel := context.WithTimeout(t.Context(), limit)
 	go func() { _, _ = a.Request(asking, "b", hang, nil) }() // it ends with the test
 	ctx = <-got
 	t.Cleanup(cancel)
+
 	if limit == unheardEnd { // the caller's cancellation would come in the same moment as the deadline
 		a.cfg.Network.Drop("a", "b", true)
 	}
+
 	return ctx, cancel, finish
 }
 
@@ -50,18 +53,21 @@ func TestWatchersHearOfEachEndOfARequest(t *testing.T) {
 			w := Watch(ctx)
 			stopped := w.AfterFunc(hear)
 			require.True(t, stopped(), name)
+
 			stop := w.AfterFunc(hear)
 			require.False(t, stopped(), "%s: it has stopped a later function", name)
 			w.AfterFunc(hear)
 			time.Sleep(c.after - time.Nanosecond)
 			synctest.Wait()
 			require.Empty(t, heard, name)
+
 			time.Sleep(time.Nanosecond)
 			c.end(cancel, finish)
 			synctest.Wait()
 			require.Len(t, heard, 2, name)
 			require.False(t, stop(), name)
 			require.Nil(t, Watch(ctx), name)
+
 			w.AfterFunc(hear)
 			for range 3 {
 				require.Equal(t, c.want, <-heard, name)
@@ -83,7 +89,9 @@ func TestAWatcherThatWasKeptHearsOfTheDeadlineInTime(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		ctx, _, _ := held(t, unheardEnd)
-		w, began, heard := Watch(ctx), time.Now(), make(chan struct{})
+		w := Watch(ctx)
+		began := time.Now()
+		heard := make(chan struct{})
 		time.Sleep(unheardEnd - time.Millisecond)
 		w.AfterFunc(func() { close(heard) })
 		<-heard

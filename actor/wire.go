@@ -21,11 +21,13 @@ func decodeEnvelope(env *Envelope, b []byte, known string) error {
 	if takeEnvelope(b, env, knownText(known)) == nil {
 		return nil
 	}
+
 	// Protobuf allows more than nodes write, such as groups. Its library judges that. It would move env to the heap.
 	var unusual Envelope
 	err := proto.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(b, &unusual)
 	*env = Envelope{Payload: unusual.Payload}
 	unusual.bare(env)
+
 	return err
 }
 
@@ -40,6 +42,7 @@ func (known knownText) read(f wire.Field) (string, error) {
 	case !utf8.Valid(b):
 		return "", f.Errorf("a text that is not UTF-8")
 	}
+
 	return string(b), err
 }
 
@@ -52,7 +55,16 @@ func skipField(f wire.Field) error {
 
 // bare sets to, which is empty, to env without its payload.
 func (env *Envelope) bare(to *Envelope) {
-	to.Codec, to.Kind, to.Id, to.Service, to.Sender = env.Codec, env.Kind, env.Id, env.Service, env.Sender
-	to.SenderIncarnation, to.TargetIncarnation, to.Remaining = env.SenderIncarnation, env.TargetIncarnation, env.Remaining
-	to.Status, to.Text, to.Size, to.Limit = env.Status, env.Text, env.Size, env.Limit
+	to.Codec = env.Codec
+	to.Kind = env.Kind
+	to.Id = env.Id
+	to.Service = env.Service
+	to.Sender = env.Sender
+	to.SenderIncarnation = env.SenderIncarnation
+	to.TargetIncarnation = env.TargetIncarnation
+	to.Remaining = env.Remaining
+	to.Status = env.Status
+	to.Text = env.Text
+	to.Size = env.Size
+	to.Limit = env.Limit
 }

@@ -35,9 +35,11 @@ func TestEnvelopesAreEncodedAsProtobufDoes(t *testing.T) {
 		require.NoError(t, err)
 		b := putEnvelope(nil, env)
 		require.Equal(t, string(want), string(b))
+
 		got := &Envelope{Text: "of the one before", Payload: []byte{1}}
 		require.NoError(t, decodeEnvelope(got, b, rapid.SampledFrom([]string{"", env.Sender, "other"}).Draw(t, "known")))
 		require.True(t, proto.Equal(env, got), "%v\n%v", env, got)
+
 		bare := proto.Clone(env).(*Envelope)
 		bare.Payload = nil
 		got = new(Envelope)
@@ -55,6 +57,7 @@ func likeProtobuf(t require.TestingT, b []byte, known string) {
 		require.Error(t, ours, "%x: %v", b, err)
 		return
 	}
+
 	require.NoError(t, ours, "%x", b)
 	require.True(t, proto.Equal(want, got), "%x\n%v\n%v", b, want, got)
 }
@@ -80,13 +83,25 @@ func TestEnvelopesAreDecodedAsProtobufDoes(t *testing.T) {
 				b = append(b, rapid.SliceOfN(rapid.Byte(), 0, 12).Draw(t, "bytes")...)
 			}
 		}
+
 		likeProtobuf(t, b, "")
 	})
 }
 
 func FuzzEnvelope(f *testing.F) {
-	f.Add(putEnvelope(nil, &Envelope{Codec: 1, Kind: Kind_KIND_REQUEST, Id: 7, Service: 3, Sender: "a:1", SenderIncarnation: 9, Remaining: -1, Payload: []byte("x")}))
+	f.Add(putEnvelope(nil, &Envelope{
+		Codec:             1,
+		Kind:              Kind_KIND_REQUEST,
+		Id:                7,
+		Service:           3,
+		Sender:            "a:1",
+		SenderIncarnation: 9,
+		Remaining:         -1,
+		Payload:           []byte("x"),
+	}))
+
 	f.Add(putEnvelope(nil, &Envelope{Codec: 1, Kind: Kind_KIND_REPLY, Id: 1 << 60, Status: Status_STATUS_FAILED, Text: "no", Size: 1, Limit: 2}))
+
 	// A group, a text that is not UTF-8, a varint that is too long, a number beyond those of fields.
 	f.Add([]byte{0x0b, 0x0c})
 	f.Add([]byte{0x2a, 0x01, 0xff})

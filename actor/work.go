@@ -32,6 +32,7 @@ type refused struct {
 func (w *work) begin(cfg *Config, p *peer, ch Channel, size int) *refused {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	switch {
 	case w.stopping:
 		return &refused{text: "the node is stopping: ask another"}
@@ -42,16 +43,19 @@ func (w *work) begin(cfg *Config, p *peer, ch Channel, size int) *refused {
 	case p.on[ch].serving.Load() >= int64(cfg.PeerServing):
 		return &refused{fmt.Sprintf("requests of one peer being served on %v", ch), cfg.PeerServing}
 	}
+
 	p.on[ch].serving.Add(1)
 	w.requests[ch]++
 	w.bytes[ch] += size
 	w.all++
+
 	return nil
 }
 
 func (w *work) end(p *peer, ch Channel, size int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	p.on[ch].serving.Add(-1)
 	w.requests[ch]--
 	w.bytes[ch] -= size
@@ -65,13 +69,16 @@ func (w *work) end(p *peer, ch Channel, size int) {
 func (w *work) stop() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	if w.stopping {
 		return false
 	}
+
 	w.stopping = true
 	if w.all == 0 {
 		close(w.idle)
 	}
+
 	return true
 }
 
@@ -97,10 +104,14 @@ func (n *Node) reserve(env *Envelope, from origin, size uint64) bool {
 		default:
 			n.garbage("a notification over the limit", env)
 		}
+
 		return false
 	}
-	a, room := &n.arrives, uint64(n.cfg.BulkBytes)
+
+	a := &n.arrives
+	room := uint64(n.cfg.BulkBytes)
 	a.mu.Lock()
+
 	// whole says that the room of the node or of all clients is used up, and own that this peer's is. One peer gets half of
 	// the room, and so do all clients together, so that they do not keep silos out. Their first payload may exceed that
 	// half.
@@ -110,6 +121,7 @@ func (n *Node) reserve(env *Envelope, from origin, size uint64) bool {
 		if a.peers == nil {
 			a.peers = map[string]uint64{}
 		}
+
 		a.bytes += size
 		a.peers[env.Sender] += size
 		if !from.silo {
@@ -117,13 +129,16 @@ func (n *Node) reserve(env *Envelope, from origin, size uint64) bool {
 		}
 	}
 	a.mu.Unlock()
+
 	if !whole && !own {
 		return true
 	}
+
 	reached := &LimitReached{What: "bytes arriving on bulk at " + n.addr, Limit: n.cfg.BulkBytes}
 	if !whole {
 		reached = &LimitReached{What: "bytes of one peer arriving on bulk at " + n.addr, Limit: n.cfg.BulkBytes / 2}
 	}
+
 	switch env.Kind {
 	case Kind_KIND_REQUEST:
 		n.answer(env, &Envelope{Status: Status_STATUS_NOT_EXECUTED, Text: reached.What, Limit: uint64(reached.Limit)})
@@ -132,6 +147,7 @@ func (n *Node) reserve(env *Envelope, from origin, size uint64) bool {
 	default:
 		n.garbage("a notification: "+reached.What, env)
 	}
+
 	return false
 }
 
@@ -139,11 +155,14 @@ func (n *Node) unreserve(sender string, from origin, size uint64) {
 	a := &n.arrives
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	a.bytes -= size
 	if !from.silo {
 		a.clients -= size
 	}
-	if a.peers[sender] -= size; a.peers[sender] == 0 {
+
+	a.peers[sender] -= size
+	if a.peers[sender] == 0 {
 		delete(a.peers, sender)
 	}
 }

@@ -61,27 +61,35 @@ func (c *workerPool) run(n *Node, s *served) {
 		}()
 		return
 	}
+
 	r := s.from.requestQueue
 	if r == nil {
 		r = &c.own
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if r.first == nil {
-		r.first, r.last = s, s
+		r.first = s
+		r.last = s
 		c.push(r)
 	} else {
-		r.last.next, r.last = s, s
+		r.last.next = s
+		r.last = s
 	}
+
 	c.call(n)
 }
 
 // push gives r the last turn. c.mu is held.
 func (c *workerPool) push(r *requestQueue) {
 	if c.first == nil {
-		c.first, c.last = r, r
+		c.first = r
+		c.last = r
 	} else {
-		c.last.next, c.last = r, r
+		c.last.next = r
+		c.last = r
 	}
 }
 
@@ -90,6 +98,7 @@ func (c *workerPool) call(n *Node) {
 	if c.standby || c.first == nil {
 		return
 	}
+
 	c.standby = true
 	if last := len(c.idle) - 1; last >= 0 {
 		c.idle[last] <- struct{}{} // has room
@@ -97,6 +106,7 @@ func (c *workerPool) call(n *Node) {
 		c.unused = min(c.unused, last)
 		return
 	}
+
 	go c.work(n)
 }
 
@@ -104,19 +114,26 @@ func (c *workerPool) call(n *Node) {
 func (c *workerPool) take(n *Node, isNew bool) *served {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if isNew {
 		c.standby = false
 	}
+
 	r := c.first
 	if r == nil {
 		return nil
 	}
-	c.first, r.next = r.next, nil
+
+	c.first = r.next
+	r.next = nil
 	s := r.first
-	r.first, s.next = s.next, nil
+	r.first = s.next
+	s.next = nil
+
 	if r.first != nil {
 		c.push(r)
 	}
+
 	c.call(n)
 	return s
 }
@@ -137,6 +154,7 @@ func (c *workerPool) work(n *Node) {
 			}
 			s = c.take(n, false)
 		}
+
 		if !c.rest(n, called) {
 			return
 		}
@@ -150,9 +168,11 @@ func (c *workerPool) work(n *Node) {
 func (c *workerPool) rest(n *Node, called chan struct{}) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.stopped || len(c.idle) >= c.most {
 		return false
 	}
+
 	c.idle = append(c.idle, called)
 	if c.sweeper == nil {
 		c.unused = 1
@@ -161,6 +181,7 @@ func (c *workerPool) rest(n *Node, called chan struct{}) bool {
 			n.served.shrink()
 		})
 	}
+
 	return true
 }
 
@@ -169,17 +190,22 @@ func (c *workerPool) rest(n *Node, called chan struct{}) bool {
 func (c *workerPool) sweep() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.stopped {
 		return
 	}
+
 	for _, called := range c.idle[:c.unused] {
 		close(called)
 	}
+
 	c.idle = slices.Delete(c.idle, 0, c.unused)
-	if c.unused = len(c.idle); c.unused == 0 {
+	c.unused = len(c.idle)
+	if c.unused == 0 {
 		c.sweeper = nil
 		return
 	}
+
 	c.sweeper.Reset(workerIdleTime)
 }
 
@@ -187,10 +213,12 @@ func (c *workerPool) sweep() {
 func (c *workerPool) stop() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	c.stopped = true
 	for _, called := range c.idle {
 		close(called)
 	}
+
 	c.idle = nil
 	if c.sweeper != nil {
 		c.sweeper.Stop()

@@ -148,25 +148,31 @@ func (o *Operator) Drain(ctx context.Context, name string, progress func(Progres
 	if w.silo.stranded && w.silo.lacksHandover() {
 		return notHandedOver
 	}
+
 	if w.silo.lacksHandover() && progress != nil {
 		progress(Progress{State: w.silo.State, Log: w.silo.Log, NoHandover: true})
 	}
+
 	if w.silo.State == stateDead {
 		return nil
 	}
 	if w.silo.State == stateAbsent {
 		return w.refused(ErrUnknownSilo, "its store takes part in a log, but the membership does not have it. Start it, or remove it")
 	}
+
 	request := &link.AdminRequest{Op: link.AdminDrain, Silo: w.silo.ID}
 	if err := w.give(ctx, func() []string { return []string{w.silo.Addr} }, request); err != nil {
 		return err
 	}
-	lastAlive, lacksHandover := time.Now(), false
+
+	lastAlive := time.Now()
+	lacksHandover := false
 	err := w.until(ctx, func(s SiloReport) string {
 		lacksHandover = s.lacksHandover()
 		if s.State != stateDead {
 			lastAlive = time.Now()
 		}
+
 		switch {
 		// A removal of the store would cut the handover short.
 		case s.State == stateDead && !s.handedOver && (s.Silent == "" || lacksHandover) && time.Since(lastAlive) < handOverLimit:
@@ -180,11 +186,13 @@ func (o *Operator) Drain(ctx context.Context, name string, progress func(Progres
 		case s.State == view.Leaving.String() && s.Slots == 0:
 			return "it hands its variables over"
 		}
+
 		return fmt.Sprintf("it is %s and holds %d slots", s.State, s.Slots)
 	}, nil)
 	if err == nil && lacksHandover {
 		return notHandedOver
 	}
+
 	return err
 }
 
@@ -200,10 +208,12 @@ func (o *Operator) Remove(ctx context.Context, name string, force bool, progress
 	if err := w.find(ctx); err != nil {
 		return err
 	}
+
 	request := &link.AdminRequest{Op: link.AdminRemove, Silo: w.silo.ID, Force: force}
 	if err := w.give(ctx, w.others, request); err != nil {
 		return err
 	}
+
 	again := time.Now()
 	return w.until(ctx, func(s SiloReport) string {
 		switch {
@@ -212,6 +222,7 @@ func (o *Operator) Remove(ctx context.Context, name string, force bool, progress
 		case s.Log != LogNone:
 			return "it is still a " + s.Log + " in the logs"
 		}
+
 		return ""
 	}, func() error { // repeat the order each second: a new leader of the membership log does not know of it
 		if time.Since(again) < time.Second {
@@ -256,19 +267,23 @@ func (w *siloOrder) find(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	var found []SiloReport
 	for _, s := range r.Silos {
 		if string(s.ID) == w.name {
 			found = []SiloReport{s}
 			break
 		}
+
 		if s.Addr == w.name {
 			found = append(found, s)
 		}
 	}
+
 	if len(found) > 1 && !w.exact { // the living one is meant
 		found = slices.DeleteFunc(found, func(s SiloReport) bool { return s.State == stateDead || s.State == stateAbsent })
 	}
+
 	var names []string
 	switch len(found) {
 	case 1:
@@ -280,9 +295,11 @@ func (w *siloOrder) find(ctx context.Context) error {
 		}
 		return w.refused(ErrUnknownSilo, "the members are %s", strings.Join(names, ", "))
 	}
+
 	for _, s := range found {
 		names = append(names, fmt.Sprintf("%s, which is %s", s.ID, s.State))
 	}
+
 	return w.refused(ErrAmbiguous, "say which by its store id: %s", strings.Join(names, "; "))
 }
 
@@ -294,10 +311,12 @@ func (w *siloOrder) look(ctx context.Context) (*Report, error) {
 			seeds = append(slices.Clone(seeds), addr)
 		}
 	}
+
 	r, err := inspect(ctx, nodeOf(w.Operator), seeds, Inspection{})
 	if err != nil {
 		return nil, err
 	}
+
 	w.addrs = w.addrs[:0]
 	for _, s := range r.Silos {
 		if s.Leads {
@@ -306,6 +325,7 @@ func (w *siloOrder) look(ctx context.Context) (*Report, error) {
 			w.addrs = append(w.addrs, s.Addr)
 		}
 	}
+
 	return r, nil
 }
 
@@ -323,6 +343,7 @@ func (w *siloOrder) others() []string {
 func (w *siloOrder) give(ctx context.Context, to func() []string, r *link.AdminRequest) error {
 	patient, cancel := context.WithTimeout(ctx, notNowLimit)
 	defer cancel()
+
 	var later error // the last reason that a silo gave
 	for {
 		last := w.refused(ErrUnreachable, "no silo can be asked")
@@ -339,12 +360,15 @@ func (w *siloOrder) give(ctx context.Context, to func() []string, r *link.AdminR
 			case reply.Status == link.AdminOK:
 				return nil
 			}
+
 			last = w.refused(causes[reply.Status], "%s", reply.Detail)
 			if reply.Status != link.AdminLater {
 				return last
 			}
+
 			later = last
 		}
+
 		if !backoff.Sleep(patient, orderEvery) {
 			return last
 		}
@@ -355,10 +379,12 @@ func (w *siloOrder) give(ctx context.Context, to func() []string, r *link.AdminR
 func (o *Operator) ask(ctx context.Context, addr string, r *link.AdminRequest) (*link.AdminReply, error) {
 	ctx, cancel := context.WithTimeout(ctx, orderTimeout)
 	defer cancel()
+
 	b, err := nodeOf(o).Request(ctx, addr, link.ServiceAdmin, r.Append(nil))
 	if err != nil {
 		return nil, err
 	}
+
 	return link.DecodeAdminReply(b)
 }
 
@@ -376,24 +402,29 @@ func (w *siloOrder) until(ctx context.Context, missing func(SiloReport) string, 
 				now = Progress{State: s.State, Held: s.Slots, Log: s.Log}
 				unfinished.Waiting = missing(s)
 			}
+
 			unfinished.Last = now
 			if w.progress != nil {
 				w.progress(now)
 			}
+
 			if i < 0 || unfinished.Waiting == "" {
 				return nil
 			}
 		} else {
 			unfinished.Waiting = err.Error()
 		}
+
 		if !backoff.Sleep(ctx, orderEvery) {
 			unfinished.Cause = context.Cause(ctx)
 			return unfinished
 		}
+
 		if again != nil {
 			// A repeated order may find no silo that can take it, or find the store gone already. The next inspection
 			// decides.
-			if err := again(); err != nil && ctx.Err() == nil && !errors.Is(err, ErrNotNow) && !errors.Is(err, ErrUnreachable) && !errors.Is(err, ErrUnknownSilo) {
+			if err := again(); err != nil && ctx.Err() == nil && !errors.Is(err, ErrNotNow) &&
+				!errors.Is(err, ErrUnreachable) && !errors.Is(err, ErrUnknownSilo) {
 				return err
 			}
 		}
@@ -412,6 +443,7 @@ func (w *siloOrder) until(ctx context.Context, missing func(SiloReport) string, 
 func (o *Operator) Init(ctx context.Context, addrs []string) (cluster string, err error) {
 	patient, cancel := context.WithTimeout(ctx, notNowLimit)
 	defer cancel()
+
 	for {
 		// First ask whether each silo would accept the list. That changes nothing.
 		_, err = o.each(patient, addrs, link.AdminAsk, addrs)
@@ -420,12 +452,14 @@ func (o *Operator) Init(ctx context.Context, addrs []string) (cluster string, er
 		}
 		backoff.Sleep(patient, orderEvery)
 	}
+
 	if err != nil {
 		return "", err
 	}
 	if _, err := o.each(ctx, addrs, link.AdminInit, addrs); err != nil {
 		return "", &Unfinished{Order: "init", Silo: strings.Join(addrs, ","), Waiting: "some have been told: " + err.Error(), Cause: err}
 	}
+
 	for {
 		// Without a list, AdminAsk only asks whether a silo belongs to a cluster by now.
 		replies, err := o.each(ctx, addrs, link.AdminAsk, nil)
@@ -433,11 +467,13 @@ func (o *Operator) Init(ctx context.Context, addrs []string) (cluster string, er
 		if err != nil {
 			waiting = err.Error()
 		}
+
 		for addr, r := range replies {
 			if r.Cluster == "" || r.Waiting {
 				waiting = addr + " has not founded it yet"
 			}
 		}
+
 		if waiting == "" {
 			return commonCluster(replies)
 		}
@@ -451,10 +487,18 @@ func (o *Operator) Init(ctx context.Context, addrs []string) (cluster string, er
 func commonCluster(replies map[string]*link.AdminReply) (cluster string, err error) {
 	for addr, r := range replies {
 		if cluster != "" && r.Cluster != cluster {
-			return "", &Refused{"init", addr, ErrFounded, fmt.Sprintf("it has become a member of cluster %s meanwhile, and others of %s: their Config.Join names silos of different clusters", r.Cluster, cluster)}
+			return "", &Refused{
+				"init",
+				addr,
+				ErrFounded,
+				fmt.Sprintf("it has become a member of cluster %s meanwhile, and others of %s: their Config.Join names silos of different clusters",
+					r.Cluster, cluster),
+			}
 		}
+
 		cluster = r.Cluster
 	}
+
 	return cluster, nil
 }
 
@@ -464,6 +508,7 @@ func (o *Operator) each(ctx context.Context, addrs []string, op link.AdminOp, li
 	replies := map[string]*link.AdminReply{}
 	var asks errgroup.Group
 	asks.SetLimit(asksAtOnce)
+
 	for _, addr := range addrs {
 		asks.Go(func() error {
 			r, err := o.ask(ctx, addr, &link.AdminRequest{Op: op, Addrs: list})
@@ -475,11 +520,14 @@ func (o *Operator) each(ctx context.Context, addrs []string, op link.AdminOp, li
 			case r.Status != link.AdminOK:
 				return &Refused{"init", addr, causes[r.Status], r.Detail}
 			}
+
 			mu.Lock()
 			defer mu.Unlock()
+
 			replies[addr] = r
 			return nil
 		})
 	}
+
 	return replies, asks.Wait()
 }

@@ -86,7 +86,8 @@ const backupTries = 8
 // Backup writes a consistent copy of what the cluster holds into a new directory: the state of all grains that is
 // changed in atomic blocks, and all variables, at one position of the ledger. Every block up to it is there whole,
 // and none after it; variables also contain what was written to them outside of blocks until that moment. The
-// membership is not part of it. The events and states in the silos' own NATS servers are, and so are the files of package grains/files. Blocks wait for some milliseconds until all silos are at one position. Their data is
+// membership is not part of it. The events and states in the silos' own NATS servers are, and so are the files of package
+// grains/files. Blocks wait for some milliseconds until all silos are at one position. Their data is
 // then fetched while the cluster goes on. It needs memory for the largest variable.
 //
 // Several ledgers (silo.Config.Ledgers) are captured at one moment, and one silo merges them on its disk. The backup can be
@@ -99,19 +100,23 @@ const backupTries = 8
 func (o *Operator) Backup(ctx context.Context, dir string, options BackupOptions) (_ *Backup, err error) {
 	b := &backingUp{Operator: o, options: options, id: rand.Uint64()}
 	if options.Base != "" {
-		if b.base, err = backup.Open(options.Base); err != nil {
+		b.base, err = backup.Open(options.Base)
+		if err != nil {
 			return nil, fmt.Errorf("cluster: backup: %w. Name another, or take a full backup: %w", ErrBackupBase, err)
 		}
 		defer b.closeBase()
 	}
+
 	if _, err := os.Lstat(dir); errors.Is(err, os.ErrNotExist) {
 		defer func() { _ = os.Remove(dir) }() // only if it is still empty: the backup was refused
 	}
+
 	w, err := backup.CreateOn(dir, b.base)
 	if err != nil {
 		return nil, err
 	}
 	defer b.all(context.WithoutCancel(ctx), link.BackupRequest{Op: link.BackupEnd}) // a silo that misses this drops its capture after a while
+
 	for try := 1; ; try++ {
 		err := b.capture(ctx)
 		if err == nil {
@@ -120,29 +125,35 @@ func (o *Operator) Backup(ctx context.Context, dir string, options BackupOptions
 		if !errors.Is(err, ErrNotNow) || try == backupTries || ctx.Err() != nil {
 			return nil, err
 		}
+
 		backoff.Sleep(ctx, orderEvery)
 	}
 	defer b.keep(ctx)()
+
 	if err := w.Write(backup.Ledger, func(to io.Writer) error {
 		_, err := io.Copy(to, b.pulled(ctx, b.addrs[0], link.BackupLedger))
 		return err
 	}); err != nil {
 		return nil, err
 	}
+
 	if err := w.Write(backup.Variables, func(to io.Writer) error { return b.variables(ctx, to) }); err != nil {
 		return nil, err
 	}
 	if err := b.streams(ctx, w); err != nil {
 		return nil, err
 	}
+
 	m := Backup{Cluster: b.cluster, Taken: b.taken, Position: b.position, Silos: b.addrs, Missing: b.missing}
 	var lost error
-	if m.Stored, lost = b.files(ctx, w); lost != nil && !errors.Is(lost, ErrLostFile) {
+	m.Stored, lost = b.files(ctx, w)
+	if lost != nil && !errors.Is(lost, ErrLostFile) {
 		return nil, lost
 	}
 	if err := w.Finish(m); err != nil {
 		return nil, err
 	}
+
 	finished, err := backup.Read(dir)
 	return finished, cmp.Or(err, lost)
 }
@@ -159,7 +170,11 @@ func (b *backingUp) keep(ctx context.Context) (stop func()) {
 			_, _ = b.all(ctx, link.BackupRequest{Op: link.BackupPull, Part: link.BackupOwed}) // pull 0 is refused, and counts as a use
 		}
 	})
-	return func() { cancel(); keeps.Wait() }
+
+	return func() {
+		cancel()
+		keeps.Wait()
+	}
 }
 
 // backingUp is a backup that is being taken.
@@ -208,8 +223,10 @@ func (b *backingUp) members(ctx context.Context) (incarnations []string, err err
 // After an error both lists stay, so that BackupEnd reaches each silo with a capture.
 func (b *backingUp) choose(r *Report) (incarnations []string, err error) {
 	if b.base != nil && b.base.Cluster != r.Cluster {
-		return nil, fmt.Errorf("cluster: backup: %w: %s is of cluster %s, and this is cluster %s: take a full backup", ErrBackupBase, b.options.Base, b.base.Cluster, r.Cluster)
+		return nil, fmt.Errorf("cluster: backup: %w: %s is of cluster %s, and this is cluster %s: take a full backup",
+			ErrBackupBase, b.options.Base, b.base.Cluster, r.Cluster)
 	}
+
 	var addrs, missing []string
 	for _, s := range r.Silos {
 		switch {
@@ -227,14 +244,20 @@ func (b *backingUp) choose(r *Report) (incarnations []string, err error) {
 			incarnations = append(incarnations, fmt.Sprint(s.ID, s.Incarnation))
 		}
 	}
+
 	if len(missing) > 0 && !b.options.Partial {
-		return nil, b.refused(strings.Join(missing, ", "), ErrIncomplete, "start it, remove it if it is gone permanently, or take a partial backup, without what it alone has")
+		return nil, b.refused(strings.Join(missing, ", "), ErrIncomplete,
+			"start it, remove it if it is gone permanently, or take a partial backup, without what it alone has")
 	}
 	if len(addrs) == 0 { // a silo that is still starting may report that all are dead
 		return nil, b.refused("", ErrNotNow, "no silo is up: wait until one has started")
 	}
-	b.cluster, b.addrs, b.missing = r.Cluster, addrs, missing
+
+	b.cluster = r.Cluster
+	b.addrs = addrs
+	b.missing = missing
 	slices.Sort(incarnations)
+
 	return incarnations, nil
 }
 
@@ -247,27 +270,34 @@ func (b *backingUp) capture(ctx context.Context) error {
 	if err := b.prepare(ctx); err != nil {
 		return err
 	}
+
 	err = b.captureHeld(ctx)
+
 	// A silo that misses this request goes on by itself.
 	stayed, late := b.all(context.WithoutCancel(ctx), link.BackupRequest{Op: link.BackupGoOn})
 	if err != nil {
 		return err
 	}
+
 	for i, r := range stayed {
 		if r != nil && r.Status == link.AdminOK && !r.Stayed {
 			return b.refused(b.addrs[i], errOldBuild, "upgrade it, and back up when all silos have the new build")
 		}
 	}
+
 	if late != nil {
 		return late
 	}
+
 	b.taken = time.Now().UTC().Truncate(time.Second)
+
 	// A silo that has come meanwhile was not held, and what it had applied may have reached the others. One that has
 	// finished its handover meanwhile may have done so after the capture.
 	after, err := b.members(ctx)
 	if err == nil && !slices.Equal(before, after) {
 		err = b.refused("", ErrNotNow, "silos come and go")
 	}
+
 	return err
 }
 
@@ -282,16 +312,20 @@ func (b *backingUp) prepare(ctx context.Context) error {
 		if round > 1 {
 			backoff.Sleep(ctx, orderEvery) // if ctx has ended, the next request fails
 		}
+
 		err := b.prepareAny(ctx)
 		if err != nil && !errors.Is(err, ErrNotNow) {
 			return err
 		}
+
 		// A round may fail at once: a stream that has just got a new replica has no leader for a moment.
 		enough := round >= prepareRounds && time.Since(began) >= notNowLimit
-		if b.prepared = err == nil || enough; b.prepared && !b.options.Partial { // their servers may have no majority
+		b.prepared = err == nil || enough
+		if b.prepared && !b.options.Partial { // their servers may have no majority
 			b.unprepared = err
 		}
 	}
+
 	return b.unprepared
 }
 
@@ -301,7 +335,8 @@ func (b *backingUp) prepareAny(ctx context.Context) (failed error) {
 		reply, err := b.step(ctx, b.addrs[i], link.BackupRequest{Op: link.BackupPrepare})
 		switch {
 		case errors.Is(err, ErrNotNow):
-			i, failed = i+1, err
+			i = i + 1
+			failed = err
 		case err != nil:
 			return err
 		case !reply.Archives:
@@ -311,6 +346,7 @@ func (b *backingUp) prepareAny(ctx context.Context) (failed error) {
 			return nil
 		}
 	}
+
 	return failed
 }
 
@@ -319,12 +355,14 @@ func (b *backingUp) streams(ctx context.Context, w *backup.Writer) error {
 	if b.archiver == "" {
 		return nil
 	}
+
 	from := bufio.NewReader(b.pulled(ctx, b.archiver, link.BackupStreams))
 	if _, err := from.Peek(1); errors.Is(err, io.EOF) {
 		return nil
 	} else if err != nil {
 		return err
 	}
+
 	return w.Write(backup.Streams, func(to io.Writer) error {
 		_, err := io.Copy(to, from)
 		return err
@@ -337,18 +375,22 @@ func (b *backingUp) captureHeld(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	b.position = 0
 	for _, r := range held {
 		b.position = max(b.position, r.Position)
 	}
+
 	leaders, err := b.leaders(held)
 	if err != nil {
 		return err
 	}
+
 	captured, err := b.all(ctx, link.BackupRequest{Op: link.BackupCapture, Position: b.position, Leaders: leaders, KnowsFiles: true})
 	if err == nil {
 		b.chooseForFiles(captured)
 	}
+
 	return err
 }
 
@@ -357,6 +399,7 @@ func (b *backingUp) leaders(held []*link.BackupReply) (addrs []string, err error
 	if len(held) == 0 || held[0].Ledgers == 0 {
 		return nil, nil
 	}
+
 	for number := 0; number <= held[0].Ledgers; number++ {
 		i := slices.IndexFunc(held, func(r *link.BackupReply) bool { return slices.Contains(r.Leads, number) })
 		if i < 0 {
@@ -364,16 +407,19 @@ func (b *backingUp) leaders(held []*link.BackupReply) (addrs []string, err error
 		}
 		addrs = append(addrs, b.addrs[i])
 	}
+
 	return addrs[1:], nil
 }
 
 // all asks all that take part at once.
 func (b *backingUp) all(ctx context.Context, r link.BackupRequest) ([]*link.BackupReply, error) {
-	replies, errs := make([]*link.BackupReply, len(b.addrs)), make([]error, len(b.addrs))
+	replies := make([]*link.BackupReply, len(b.addrs))
+	errs := make([]error, len(b.addrs))
 	var asks sync.WaitGroup
 	for i, addr := range b.addrs {
 		asks.Go(func() { replies[i], errs[i] = b.step(ctx, addr, r) })
 	}
+
 	asks.Wait()
 	return replies, errors.Join(errs...)
 }
@@ -382,6 +428,7 @@ func (b *backingUp) all(ctx context.Context, r link.BackupRequest) ([]*link.Back
 func (b *backingUp) step(ctx context.Context, addr string, r link.BackupRequest) (*link.BackupReply, error) {
 	asking, cancel := context.WithTimeout(ctx, 2*orderTimeout)
 	defer cancel()
+
 	r.Backup = b.id
 	answer, err := nodeOf(b.Operator).Request(asking, addr, link.ServiceBackup, r.Append(nil))
 	if err != nil {
@@ -394,12 +441,15 @@ func (b *backingUp) step(ctx context.Context, addr string, r link.BackupRequest)
 		case strings.Contains(err.Error(), "no handler for service"): // the first release has no status for it
 			advice = "the silo is starting, or has the first release: back up when all silos are upgraded and active"
 		}
+
 		return nil, b.refused(addr, ErrUnreachable, "%v: %s", err, advice)
 	}
+
 	reply, err := link.DecodeBackupReply(answer)
 	if err == nil && reply.Status != link.AdminOK {
 		err = b.refused(addr, causes[reply.Status], "%s", reply.Detail)
 	}
+
 	return reply, err
 }
 
@@ -431,6 +481,7 @@ func (p *pull) Read(into []byte) (int, error) {
 			return 0, err
 		}
 	}
+
 	n := copy(into, p.rest)
 	p.rest = p.rest[n:]
 	return n, nil
@@ -448,21 +499,27 @@ func (p *pull) next() error {
 		}
 		p.b.opened, p.receiver, p.request.Outlined = append(p.b.opened, f), backup.NewReceiver(name, f), name
 	}
+
 	p.request.Seq++
 	reply, err := p.b.step(p.ctx, p.addr, p.request)
 	for try := 1; errors.Is(err, ErrUnreachable) && try < pullTries && p.ctx.Err() == nil; try++ {
 		reply, err = p.b.step(p.ctx, p.addr, p.request)
 	}
+
 	if err != nil {
 		return err
 	}
+
 	p.b.came(len(reply.Data) + len(reply.Outline))
 	if p.receiver != nil {
-		if reply.Data, p.request.Wanted, err = p.receiver.Next(reply.Data, reply.Outline); err != nil {
+		reply.Data, p.request.Wanted, err = p.receiver.Next(reply.Data, reply.Outline)
+		if err != nil {
 			return err
 		}
 	}
-	p.rest, p.end = reply.Data, reply.End
+
+	p.rest = reply.Data
+	p.end = reply.End
 	return nil
 }
 
@@ -470,6 +527,7 @@ func (p *pull) next() error {
 func (b *backingUp) came(n int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	b.bytes += int64(n)
 	if b.options.Progress != nil {
 		b.options.Progress(b.bytes)
@@ -483,13 +541,16 @@ func (b *backingUp) variables(ctx context.Context, to io.Writer) error {
 		from *bufio.Reader
 		next *backup.Record
 	}
+
 	var sources []*source
 	advance := func(s *source) (err error) {
-		if s.next, err = backup.ReadRecord(s.from); errors.Is(err, io.EOF) {
+		s.next, err = backup.ReadRecord(s.from)
+		if errors.Is(err, io.EOF) {
 			return nil
 		}
 		return err
 	}
+
 	for _, addr := range b.addrs {
 		s := &source{from: bufio.NewReaderSize(b.pulled(ctx, addr, link.BackupVariables), 64<<10)}
 		if err := advance(s); err != nil {
@@ -497,6 +558,7 @@ func (b *backingUp) variables(ctx context.Context, to io.Writer) error {
 		}
 		sources = append(sources, s)
 	}
+
 	for {
 		var first *backup.Record
 		for _, s := range sources {
@@ -504,9 +566,11 @@ func (b *backingUp) variables(ctx context.Context, to io.Writer) error {
 				first = s.next
 			}
 		}
+
 		if first == nil {
 			break
 		}
+
 		var written [][]byte
 		for _, s := range sources {
 			for s.next != nil && s.next.ID == first.ID {
@@ -517,12 +581,14 @@ func (b *backingUp) variables(ctx context.Context, to io.Writer) error {
 						return err
 					}
 				}
+
 				if err := advance(s); err != nil {
 					return err
 				}
 			}
 		}
 	}
+
 	// What blocks did to variables whose replicas are all down is in the ledger still.
 	_, err := io.Copy(to, b.pulled(ctx, b.addrs[0], link.BackupOwed))
 	return err

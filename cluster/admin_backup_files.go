@@ -36,22 +36,27 @@ func (b *backingUp) files(ctx context.Context, w *backup.Writer) (*backup.Stored
 			return nil, err
 		}
 	}
+
 	switch {
 	case b.options.WithoutFiles:
 		return &backup.Stored{LeftOut: true}, nil
 	case b.filesAt == "":
 		return nil, b.refused(b.addrs[0], errNoFiles, "upgrade the silos again, or set BackupOptions.WithoutFiles")
 	}
+
 	stored, err := w.WriteFiles(b.options.Partial, func(name string, to io.Writer) error {
 		_, err := io.Copy(to, &pull{b: b, ctx: ctx, addr: b.filesAt, request: link.BackupRequest{Op: link.BackupFile, File: name}})
 		return err
 	})
 	if errors.Is(err, ErrLostFile) {
-		err = b.refused(b.filesAt, err, "the backup has everything else, and can be restored. Upload those files again, delete them, or copy their bytes from an earlier backup")
+		err = b.refused(b.filesAt, err,
+			"the backup has everything else, and can be restored. Upload those files again, delete them, or copy their bytes from an earlier backup")
 	} else if refused, is := errors.AsType[*Refused](err); is {
 		if detail, is := strings.CutPrefix(refused.Detail, seam.ErrStorage.Error()+": "); is {
-			refused.Cause, refused.Detail = fmt.Errorf("%w: %w", refused.Cause, seam.ErrStorage), detail
+			refused.Cause = fmt.Errorf("%w: %w", refused.Cause, seam.ErrStorage)
+			refused.Detail = detail
 		}
 	}
+
 	return stored, err
 }

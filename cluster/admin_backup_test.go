@@ -77,11 +77,13 @@ func TestABackupRequiresThatAllHaveStayed(t *testing.T) {
 					n.Handle(link.ServiceReport, func(context.Context, actor.Peer, []byte) ([]byte, error) {
 						return (&link.Report{Silo: view.SiloID(addr), Cluster: "ours", View: 3, Leads: addr == "a", Members: members}).Append(nil), nil
 					})
+
 					n.Handle(link.ServiceBackup, func(_ context.Context, _ actor.Peer, b []byte) ([]byte, error) {
 						r, err := link.DecodeBackupRequest(b)
 						if err != nil {
 							return nil, err
 						}
+
 						reply := link.BackupReply{Status: link.AdminOK, Stayed: r.Op == link.BackupGoOn}
 						if addr == "b" && r.Op == link.BackupHold {
 							holds.Add(1)
@@ -89,9 +91,11 @@ func TestABackupRequiresThatAllHaveStayed(t *testing.T) {
 						if addr == "b" && r.Op == link.BackupGoOn {
 							reply = c.goOn
 						}
+
 						return reply.Append(nil), nil
 					})
 				}
+
 				o := &Operator{nodeOn(t, network, "operator"), []string{"a"}}
 				dir := filepath.Join(t.TempDir(), "backup")
 				_, err := o.Backup(t.Context(), dir, BackupOptions{})
@@ -107,11 +111,13 @@ func TestABackupRequiresThatAllHaveStayed(t *testing.T) {
 
 // earlierSilo returns the Operator of a silo that knows neither outlines nor files. Its ledger has one state.
 func earlierSilo(t *testing.T, kind string, value []byte) *Operator {
-	ledger, key := commit.NewLedger(commit.Config{}), commit.StateKey{Grain: wire.NewID(kind, "k"), State: seam.State}
+	ledger := commit.NewLedger(commit.Config{})
+	key := commit.StateKey{Grain: wire.NewID(kind, "k"), State: seam.State}
 	ledger.Apply(1, commit.EncodeEntry(commit.Register{}, commit.Decision{
 		Attempt: commit.Attempt{ID: commit.ID{Client: ledger.NextClient(), Seq: 1}, N: 1},
 		Reads:   []commit.Read{{Key: key}}, Writes: []commit.Write{{Key: key, Value: value}},
 	}))
+
 	var snapshot bytes.Buffer
 	require.NoError(t, ledger.Snapshot().Write(&snapshot))
 	chunks := slices.Collect(slices.Chunk(snapshot.Bytes(), 1000))
@@ -122,17 +128,21 @@ func earlierSilo(t *testing.T, kind string, value []byte) *Operator {
 		members := []link.ReportMember{{ID: "a", Addr: "a", State: "active", Log: link.Voter}}
 		return (&link.Report{Silo: "a", Cluster: "ours", View: 3, Leads: true, Members: members}).Append(nil), nil
 	})
+
 	n.Handle(link.ServiceBackup, func(_ context.Context, _ actor.Peer, b []byte) ([]byte, error) {
 		r, err := link.DecodeBackupRequest(b)
 		if err != nil {
 			return nil, err
 		}
+
 		reply := link.BackupReply{Status: link.AdminOK, Stayed: true, End: int(r.Seq) == len(chunks)}
 		if r.Part == link.BackupLedger && r.Seq > 0 {
 			reply.Data = chunks[r.Seq-1]
 		}
+
 		return reply.Append(nil), nil
 	})
+
 	return &Operator{nodeOn(t, network, "operator"), []string{"a"}}
 }
 
@@ -144,6 +154,7 @@ func TestABackupAfterARollbackLacksNoFile(t *testing.T) {
 		without, err := o.Backup(t.Context(), base, BackupOptions{WithoutFiles: true})
 		require.NoError(t, err)
 		require.Equal(t, &backup.Stored{LeftOut: true}, without.Stored)
+
 		for _, options := range []BackupOptions{{}, {Partial: true}, {Base: base}} {
 			_, err := o.Backup(t.Context(), t.TempDir(), options)
 			require.ErrorIs(t, err, errNoFiles)
@@ -160,6 +171,7 @@ func TestAnIncrementalBackupOfASiloThatSendsEverything(t *testing.T) {
 		require.NoError(t, err)
 		_, err = o.Backup(t.Context(), dir, BackupOptions{Base: base})
 		require.NoError(t, err)
+
 		next, err := VerifyBackup(dir)
 		require.NoError(t, err)
 		require.Equal(t, full.Files, next.Files)

@@ -38,21 +38,26 @@ func newFleet(t *testing.T) *fleet {
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 		defer cancel()
+
 		var stops sync.WaitGroup
 		for _, s := range f.silos {
 			stops.Go(func() { _ = s.Stop(ctx) })
 		}
+
 		stops.Wait()
 	})
+
 	return f
 }
 
 func (f *fleet) config(addr string) silo.Config {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	if f.memory[addr] == nil {
 		f.memory[addr] = silo.NewMemory()
 	}
+
 	return silo.Config{Grains: f.kinds, Advertise: addr, Network: f.network, Memory: f.memory[addr], Logger: slog.New(slog.DiscardHandler)}
 }
 
@@ -63,17 +68,21 @@ func (f *fleet) start(ctx context.Context, join string, addrs ...string) {
 	for _, addr := range addrs {
 		c := f.config(addr)
 		c.Join = join
+
 		starts.Go(func() {
 			s, err := silo.Start(ctx, c)
 			if err != nil {
 				f.t.Errorf("silo %s: %v", addr, err)
 				return
 			}
+
 			f.mu.Lock()
 			defer f.mu.Unlock()
+
 			f.silos[addr] = s
 		})
 	}
+
 	starts.Wait()
 	require.False(f.t, f.t.Failed())
 }
@@ -105,6 +114,7 @@ func (f *fleet) deposit(ctx context.Context, at, account string) (balance int64)
 		balance, err = bank.GetAccount(f.silos[at], bank.AccountID(account)).Deposit(ctx, 1)
 		return !errors.Is(err, grains.ErrNotExecuted)
 	}, 30*time.Second, 10*time.Millisecond)
+
 	require.NoError(f.t, err)
 	return balance
 }
@@ -120,12 +130,14 @@ func (f *fleet) operator(ctx context.Context, silos string) *cluster.Operator {
 // await waits for what is to show in a report.
 func await(ctx context.Context, t *testing.T, o *cluster.Operator, what string, shows func(*cluster.Report) bool) *cluster.Report {
 	t.Helper()
+
 	var r *cluster.Report
 	require.Eventually(t, func() bool {
 		var err error
 		r, err = o.Inspect(ctx, cluster.Inspection{})
 		return err == nil && shows(r)
 	}, 30*time.Second, 20*time.Millisecond, "%s: %+v", what, r)
+
 	return r
 }
 
@@ -135,6 +147,7 @@ func of(r *cluster.Report, addr string) cluster.SiloReport {
 			return s
 		}
 	}
+
 	return cluster.SiloReport{}
 }
 
@@ -144,6 +157,7 @@ func voters(r *cluster.Report) (n int) {
 			n++
 		}
 	}
+
 	return n
 }
 
@@ -186,7 +200,11 @@ func TestDrainAndRemove(t *testing.T) {
 	r = await(ctx, t, o, "two that vote", func(r *cluster.Report) bool { return r.Healthy() && voters(r) == 2 })
 	require.Len(t, r.Silos, 2)
 
-	_, err := silo.Start(ctx, func() silo.Config { c := f.config("b:1"); c.Join = "a:1,c:1"; return c }())
+	_, err := silo.Start(ctx, func() silo.Config {
+		c := f.config("b:1")
+		c.Join = "a:1,c:1"
+		return c
+	}())
 	require.ErrorIs(t, err, consensus.ErrRemoved)
 	f.memory["b:1"] = nil
 	f.start(ctx, "a:1,c:1", "b:1")
@@ -218,6 +236,7 @@ func TestTheLastSiloStays(t *testing.T) {
 // A silo that lives is removed by force alone, and does not come back.
 func TestRemoveByForce(t *testing.T) {
 	t.Parallel()
+
 	ctx := within(t, 90*time.Second)
 	f := newFleet(t)
 	const all = "a:1,b:1,c:1"
@@ -227,6 +246,7 @@ func TestRemoveByForce(t *testing.T) {
 	leader := r.Leader
 	require.NoError(t, o.Remove(ctx, leader, true, nil))
 	require.ErrorIs(t, f.failed(ctx, leader), consensus.ErrRemoved)
+
 	r = await(ctx, t, o, "two that vote", func(r *cluster.Report) bool { return r.Healthy() && voters(r) == 2 })
 	require.Len(t, r.Silos, 2)
 
@@ -237,6 +257,7 @@ func TestRemoveByForce(t *testing.T) {
 			dead = s.Addr
 		}
 	}
+
 	f.kill(dead)
 	await(ctx, t, o, "nobody leads", func(r *cluster.Report) bool { return r.Leader == "" })
 	err := o.Remove(within(t, 2*time.Second), dead, false, nil)
@@ -247,6 +268,7 @@ func TestRemoveByForce(t *testing.T) {
 // Who lives is not removed where those that vote besides are too few.
 func TestRemoveNeedsAMajority(t *testing.T) {
 	t.Parallel()
+
 	ctx := within(t, 90*time.Second)
 	f := newFleet(t)
 	const all = "a:1,b:1,c:1"
@@ -255,6 +277,7 @@ func TestRemoveNeedsAMajority(t *testing.T) {
 	await(ctx, t, o, "three that serve", func(r *cluster.Report) bool { return r.Healthy() && voters(r) == 3 })
 	f.kill("b:1")
 	require.ErrorIs(t, o.Drain(ctx, "b:1", nil), cluster.ErrUnreachable)
+
 	r := await(ctx, t, o, "one is dead", func(r *cluster.Report) bool { return of(r, "b:1").State == "dead" && r.Leader != "" })
 	err := o.Remove(ctx, "c:1", true, nil)
 	require.ErrorIs(t, err, cluster.ErrNoMajority)
@@ -268,16 +291,19 @@ func TestRemoveNeedsAMajority(t *testing.T) {
 // Where silos have a secret, who does not show it gives no orders.
 func TestOrdersNeedTheSecret(t *testing.T) {
 	t.Parallel()
+
 	ctx := within(t, 60*time.Second)
 	f := newFleet(t)
 	c := f.config("a:1")
 	c.Secret = "s"
 	s, err := silo.Start(ctx, c)
 	require.NoError(t, err)
+
 	f.silos["a:1"] = s
 	o := f.operator(ctx, "a:1")
 	require.ErrorIs(t, o.Drain(ctx, "a:1", nil), cluster.ErrNotOperator)
 	require.ErrorIs(t, o.Remove(ctx, "a:1", true, nil), cluster.ErrNotOperator)
+
 	_, err = o.Init(ctx, []string{"a:1"})
 	require.ErrorIs(t, err, cluster.ErrNotOperator)
 	shown, err := cluster.Operate(ctx, cluster.Config{Silos: "a:1", Network: f.network.Messages, Logger: slog.New(slog.DiscardHandler)}, "s")
@@ -312,7 +338,8 @@ func TestInit(t *testing.T) {
 	f.start(ctx, "", "alone:1")
 	require.ErrorIs(t, refusal("a:1", "alone:1"), cluster.ErrFounded)
 	expects := f.config("x:1")
-	expects.Join, expects.Expect = "file:"+path+"-none", 2
+	expects.Join = "file:" + path + "-none"
+	expects.Expect = 2
 	never, end := context.WithCancel(ctx)
 	starts.Go(func() { _, _ = silo.Start(never, expects) })
 	require.Eventually(t, func() bool {
@@ -323,7 +350,10 @@ func TestInit(t *testing.T) {
 	end()
 
 	var id string
-	require.Eventually(t, func() bool { id, err = o.Init(ctx, addrs); return err == nil }, 30*time.Second, 50*time.Millisecond)
+	require.Eventually(t, func() bool {
+		id, err = o.Init(ctx, addrs)
+		return err == nil
+	}, 30*time.Second, 50*time.Millisecond)
 	starts.Wait()
 	r := await(ctx, t, o, "three that serve", func(r *cluster.Report) bool { return r.Healthy() && voters(r) == 3 })
 	require.Equal(t, id, r.Cluster)

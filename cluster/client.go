@@ -95,6 +95,7 @@ func (c Config) withDefaults() Config {
 	if c.Logger == nil {
 		c.Logger = slog.Default()
 	}
+
 	return c
 }
 
@@ -112,11 +113,17 @@ func (c Config) trusts(addrs []string) error {
 	if !c.TLS.IsZero() || c.TrustNetwork || c.Network != nil {
 		return nil
 	}
+
 	for _, addr := range addrs {
 		if !actor.Loopback(addr) {
-			return &ConfigError{"TLS", fmt.Sprintf("is empty, and %q is not a loopback address: anybody on the network could read and change everything. Set TLS. If you trust everybody on the network, set TrustNetwork", addr)}
+			return &ConfigError{
+				"TLS",
+				fmt.Sprintf("is empty, and %q is not a loopback address: anybody on the network could read and change everything. Set TLS. "+
+					"If you trust everybody on the network, set TrustNetwork", addr),
+			}
 		}
 	}
+
 	return nil
 }
 
@@ -130,8 +137,10 @@ func (c Config) kinds() (map[string]wire.Kind, error) {
 		if v := k.Variable(); v != nil && v.Problem != nil {
 			return nil, &ConfigError{"Grains", fmt.Sprintf("variable %q: %v", k.Name(), v.Problem)}
 		}
+
 		kinds[k.Name()] = k
 	}
+
 	kinds[record.Name] = record.Kind() // dataflow.Unmoved reads it
 	return kinds, nil
 }
@@ -209,49 +218,63 @@ func Connect(ctx context.Context, c Config) (_ *Client, err error) {
 	if c.Token != nil || c.HTTPClient != nil {
 		return nil, &ConfigError{"Silos", "names no wss:// URL, and Token and HTTPClient are only for those. Remove them, or connect by WebSocket"}
 	}
+
 	cl := withClient(&connected{views: &view.Holder{Lull: idle.From(ctx)}, log: c.Logger})
 	cl.life, cl.end = context.WithCancel(context.Background())
-	if cl.seeds.source, err = discovery.Parse(c.Silos); err != nil {
+	cl.seeds.source, err = discovery.Parse(c.Silos)
+	if err != nil {
 		return nil, &ConfigError{"Silos", err.Error()}
 	}
+
 	for i, one := range c.Outgoing {
 		if one == nil {
 			return nil, &ConfigError{"Outgoing", fmt.Sprintf("has a nil function at index %d. Remove it", i)}
 		}
 	}
+
 	if err := c.TLS.Check(); err != nil {
 		return nil, &ConfigError{"TLS", err.Error()}
 	}
+
 	list, _ := cl.seeds.source.(discovery.Static)
 	if err := c.trusts(append([]string{c.Listen}, list...)); err != nil {
 		return nil, err
 	}
+
 	cl.seeds.trusted = c.trusts
-	if cl.kinds, err = c.kinds(); err != nil {
+	cl.kinds, err = c.kinds()
+	if err != nil {
 		return nil, err
 	}
+
 	cl.node, err = startNode(c, "")
 	if err != nil {
 		return nil, fmt.Errorf("cluster: Config.Listen: %w", err)
 	}
+
 	defer func() {
 		if err != nil {
 			cl.end()
 			err = errors.Join(err, cl.node.Stop(context.WithoutCancel(ctx)))
 		}
 	}()
+
 	cl.addr = cl.node.Addr()
 	cl.peers = link.Peers{Node: cl.node, Views: cl.views}
-	cl.outbox.Limit, cl.outbox.Logger = c.MaxMessage, c.Logger
+	cl.outbox.Limit = c.MaxMessage
+	cl.outbox.Logger = c.Logger
 	cl.door.Node = "client " + cl.addr
 	cl.caller = wire.NewCaller(&cl.door)
 	cl.router = &link.Router{Peers: cl.peers.With(link.ServiceCalls), Refresh: cl.awaitView, Barred: cl.door.Barred}
-	if err = cl.find(ctx); err != nil {
+	err = cl.find(ctx)
+	if err != nil {
 		return nil, err
 	}
+
 	limit := c.MaxMessage + link.Overhead/2
 	requests := link.Transport{Peers: cl.peers.With(link.ServiceVariables)}
 	cl.variables = variables.NewClient(cl.views, cl.kinds, requests, limit).InZone(c.Zone)
+
 	// The coordinator runs the attempts of this client's blocks, and submits their commit records to the ledger's leader.
 	// Tell sends an attempt's progress to the silos where it has been. Ask asks another coordinator about one of its
 	// attempts.
@@ -269,39 +292,58 @@ func Connect(ctx context.Context, c Config) (_ *Client, err error) {
 			return link.AskStatus(ctx, cl.node, addr, a)
 		},
 	})
+
 	cl.observers = link.Observers{Node: cl.node, Limit: c.MaxMessage, Logger: c.Logger}
+
 	// Calls have ids, by which their outcome can be asked for, from the first on.
-	if err = cl.register(ctx); err != nil {
+	err = cl.register(ctx)
+	if err != nil {
 		return nil, fmt.Errorf("cluster: %w", err)
 	}
+
 	flows := link.Transport{Peers: cl.peers.With(link.ServiceSnapshots), Notified: link.ServiceDataflow}
 	cl.flows = dataflow.NewFollower(dataflow.FollowerConfig{
 		Views: cl.views, Kinds: cl.kinds, Transport: flows, Logger: c.Logger,
 	})
-	cl.door.Open(&engine.Engine{Route: cl.route, Variables: cl.variables, Flows: cl.flows, Blocks: cl.blocks, Kinds: cl.kinds, Observers: &cl.observers, Outgoing: c.Outgoing, MaxMessage: c.MaxMessage})
+	cl.door.Open(&engine.Engine{
+		Route:      cl.route,
+		Variables:  cl.variables,
+		Flows:      cl.flows,
+		Blocks:     cl.blocks,
+		Kinds:      cl.kinds,
+		Observers:  &cl.observers,
+		Outgoing:   c.Outgoing,
+		MaxMessage: c.MaxMessage,
+	})
+
 	cl.node.Handle(link.ServiceObservers, func(ctx context.Context, from actor.Peer, b []byte) ([]byte, error) {
 		if !from.Silo {
 			return nil, actor.Refuse("only silos call observers")
 		}
 		return cl.observers.Serve(ctx, b)
 	})
+
 	cl.node.Handle(link.ServiceChanges, func(ctx context.Context, from actor.Peer, b []byte) ([]byte, error) {
 		if !from.Silo {
 			return nil, actor.Refuse("only silos fetch the changes of a transaction")
 		}
 		return cl.router.ServeChanges(ctx, b)
 	})
+
 	cl.node.HandleNotify(link.ServiceBlocks, cl.notice)
 	cl.node.Handle(link.ServiceStatus, cl.serveStatus)
+
 	cl.node.HandleNotify(link.ServiceDataflow, func(from actor.Peer, b []byte) {
 		if from.Silo {
 			cl.flows.ServeNotify(from.Addr, b)
 		}
 	})
+
 	cl.views.Subscribe(cl.moved)
 	cl.moved(cl.views.Current()) // the first change is compared with this membership
 	cl.loops.Add(1)
 	go cl.watchViews()
+
 	return cl.Client, nil
 }
 
@@ -314,6 +356,7 @@ const registerTime = 5 * time.Second
 func (c *connected) register(ctx context.Context) error {
 	bounded, cancel := context.WithTimeout(ctx, registerTime)
 	defer cancel()
+
 	for {
 		err := c.blocks.Register(bounded)
 		switch {
@@ -338,9 +381,11 @@ func (c *connected) route(ctx context.Context, to wire.ID, inv wire.Invocation, 
 		}
 		return err
 	}
+
 	if ctx.Err() != nil {
 		return wire.Ended(ctx, to, inv.Method().Info().Name)
 	}
+
 	// root is the call's id, and retry says that the call was made before. Answered tells the silo up to which id this
 	// client has its answers, so that the ledger may forget those.
 	how := link.Calling{Root: root, Retry: retry, Answered: c.blocks.Answered(root.Client), In: link.BranchOf(wire.BlockOf(ctx))}
@@ -352,6 +397,7 @@ func (c *connected) route(ctx context.Context, to wire.ID, inv wire.Invocation, 
 	if use, ok := grainhost.ClientUseOf(ctx); ok {
 		return c.routeInTurn(ctx, use, to, inv, how)
 	}
+
 	return c.router.Call(ctx, "", to, inv, how)
 }
 
@@ -410,9 +456,11 @@ func (c *Client) Close() error {
 			cl.closeRemote()
 			return
 		}
+
 		cl.door.Close()
 		ctx, cancel := context.WithTimeout(context.Background(), calling.CloseTime)
 		defer cancel()
+
 		_ = cl.observers.Close(ctx)
 		cl.outbox.Drain(ctx)
 		cl.end()
@@ -421,9 +469,11 @@ func (c *Client) Close() error {
 		cl.blocks.Stop()
 		ctx, cancel = context.WithTimeout(context.Background(), 5*time.Second)
 		defer cancel()
+
 		cl.sayGoodbye(ctx)
 		cl.err = cl.node.Stop(ctx)
 	})
+
 	return cl.err
 }
 
@@ -432,8 +482,10 @@ func (c *connected) sayGoodbye(ctx context.Context) {
 	if c.door.Barred() != nil { // its number may be another client's now
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, goodbyeTime)
 	defer cancel()
+
 	_ = c.blocks.End(ctx)
 }
 
@@ -463,23 +515,29 @@ func (c *Client) Audit(ctx context.Context) (map[string]map[string]map[string]ui
 	if cl.remote != nil {
 		return nil, errByWebSocket
 	}
+
 	all := map[string]map[string]map[string]uint64{}
 	for _, s := range cl.views.Current().Members {
 		if !s.Keeps() {
 			continue
 		}
+
 		kinds := map[string]map[string]uint64{}
 		for name, k := range cl.kinds {
 			if k.Variable() == nil || name == record.Name {
 				continue
 			}
+
 			hashes, err := cl.variables.RemoteHashes(ctx, s.ID, name)
 			if err != nil {
 				return nil, fmt.Errorf("variables %s on silo %s: %w", name, s.Addr, err)
 			}
+
 			kinds[name] = hashes
 		}
+
 		all[s.Addr] = kinds
 	}
+
 	return all, nil
 }

@@ -39,22 +39,28 @@ type Data struct {
 // Data reads the schemas of the cluster. The result works until the Operator is closed, and knows the kinds of that moment.
 func (o *Operator) Data(ctx context.Context) (*Data, error) {
 	d := &Data{operator: o}
+
 	// An empty request asks for the schemas.
 	reply, err := d.ask(ctx, "read", "the schemas", "", records.Request{})
 	if err != nil {
 		return nil, err
 	}
+
 	known, err := builds.Decode(reply.Known)
 	if err != nil {
 		return nil, fmt.Errorf("cluster: the schemas: %w", err)
 	}
-	d.Catalog, d.ledgers = Catalog{records.NewCatalog(known)}, reply.Ledgers
+
+	d.Catalog = Catalog{records.NewCatalog(known)}
+	d.ledgers = reply.Ledgers
+
 	for _, k := range d.Kinds() {
 		// Outside has the kinds that a provider keeps. A txn.State is in the ledger all the same.
 		if slices.Contains(reply.Outside, k.Name) && slices.ContainsFunc(k.States, func(s StoredState) bool { return s.Is != "txn.State" }) {
 			d.Elsewhere = append(d.Elsewhere, k.Name)
 		}
 	}
+
 	return d, nil
 }
 
@@ -128,17 +134,20 @@ func (d *Data) All(ctx context.Context, kind string) iter.Seq2[Record, error] {
 		}
 		return reply, err
 	}
+
 	return func(yield func(Record, error) bool) {
 		if _, err := d.Kind(kind); err != nil {
 			yield(Record{}, fmt.Errorf("%w: %w", ErrNoProvider, err))
 			return
 		}
+
 		for from, more := "", true; more; {
 			keys, next, err := reader.Keys(ctx, kind, "", from, records.MostKeys)
 			if err != nil {
 				yield(Record{}, err)
 				return
 			}
+
 			for _, key := range keys {
 				for r, err := range reader.Get(ctx, kind, key) {
 					if !yield(r, err) || err != nil {
@@ -146,7 +155,9 @@ func (d *Data) All(ctx context.Context, kind string) iter.Seq2[Record, error] {
 					}
 				}
 			}
-			from, more = next, next != ""
+
+			from = next
+			more = next != ""
 		}
 	}
 }
@@ -169,26 +180,33 @@ func (d *Data) ask(ctx context.Context, order, about, first string, r records.Re
 	if err != nil {
 		return reply, err
 	}
+
 	timeout := recordsTimeout
 	if r.Feed != nil {
 		timeout = feedTimeout
 	}
+
 	timeout += time.Duration(len(request)/bytesPerTimeout) * recordsTimeout
 	for began, again := time.Now(), false; ; again = true {
 		silos, err := d.silosUp(ctx, again)
 		if err != nil {
 			return reply, err
 		}
+
 		var asked, reasons []string
 		var lost records.Reply
 		for next := append([]string{first}, silos...); len(next) > 0; {
 			addr := next[0]
-			if next = next[1:]; addr == "" || slices.Contains(asked, addr) {
+			next = next[1:]
+			if addr == "" || slices.Contains(asked, addr) {
 				continue
 			}
+
 			one, cancel := context.WithTimeout(ctx, timeout)
 			reply, err = d.askOne(one, addr, request)
-			switch cancel(); {
+			cancel()
+
+			switch {
 			// The put may have arrived. putBatch (data_put.go) decides what to do with records whose outcome is unknown.
 			case err != nil && r.Put != nil && !errors.Is(err, actor.ErrNotExecuted):
 				d.forgetSilos()
@@ -199,7 +217,8 @@ func (d *Data) ask(ctx context.Context, order, about, first string, r records.Re
 				}
 				reply.Detail = err.Error()
 			case reply.Feed != nil && reply.Feed.Lost: // another replica may remember older changes
-				lost, reply.Detail = reply, "it lacks the changes after the position"
+				lost = reply
+				reply.Detail = "it lacks the changes after the position"
 			case reply.Status == link.AdminOK:
 				return reply, nil
 			case reply.Status == link.AdminDenied:
@@ -207,12 +226,17 @@ func (d *Data) ask(ctx context.Context, order, about, first string, r records.Re
 			case reply.Refusal != "":
 				return reply, fmt.Errorf("cluster: %s %s: %s", order, about, reply.Refusal)
 			}
-			asked, reasons, next = append(asked, addr), append(reasons, addr+": "+reply.Detail), append([]string{reply.Elsewhere}, next...)
+
+			asked = append(asked, addr)
+			reasons = append(reasons, addr+": "+reply.Detail)
+			next = append([]string{reply.Elsewhere}, next...)
 		}
+
 		// No silo has the changes after the feed's position. That is believed after a second round, or after notNowLimit.
 		if lost.Feed != nil && (again || time.Since(began) > notNowLimit) && ctx.Err() == nil {
 			return lost, nil
 		}
+
 		if time.Since(began) > notNowLimit || !backoff.Sleep(ctx, orderEvery) {
 			advice := "run siloctl status to see whether a majority of the silos is up, and has this release"
 			return reply, &Refused{order, about, ErrNotNow, strings.Join(append([]string{advice}, reasons...), "; ")}
@@ -239,15 +263,19 @@ func (d *Data) silosUp(ctx context.Context, anew bool) ([]string, error) {
 	d.mu.Lock()
 	silos := d.silos
 	d.mu.Unlock() // not held over the requests: simulated time stands still while a goroutine waits for a mutex
+
 	if !anew && len(silos) > 0 {
 		return silos, nil
 	}
+
 	nodeOf(d.operator).Resolve(ctx, d.operator.seeds...)
 	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
+
 	silos, err := d.operator.silosUp(ctx)
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	d.silos = silos
 	return silos, err
 }

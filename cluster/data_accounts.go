@@ -47,11 +47,14 @@ func (d *Data) DeleteAccount(ctx context.Context, principal string) error {
 			return fmt.Errorf("cluster: %w: region %s has not confirmed. It erases by itself once its links work and all its silos are up. "+
 				"Run siloctl status here until it shows no erasure as due", ErrNotErased, list.Unconfirmed[0])
 		}
+
 		if !backoff.Sleep(ctx, orderEvery) {
 			return fmt.Errorf("cluster: the login has ended, and the erasure continues: %w", context.Cause(ctx))
 		}
+
 		list, err = d.orderAccounts(ctx, "await", records.AccountsOrder{Principal: principal})
 	}
+
 	return err
 }
 

@@ -89,10 +89,12 @@ func (c Catalog) State(kind, name string) (StoredState, error) {
 	if err != nil {
 		return StoredState{}, err
 	}
+
 	p, err := k.State(name)
 	if err != nil {
 		return StoredState{}, err
 	}
+
 	return storedState(p), nil
 }
 
@@ -172,15 +174,22 @@ func (c Catalog) Check(r Record) (Checked, error) {
 	if r.Is != "" && r.Is != string(wire.IsTxnState) && r.Is != string(wire.IsState) && r.Is != records.IsVariable && r.Is != records.IsEntry {
 		return Checked{}, fmt.Errorf("the record is a %.50s, and only a txn.State, a grains.State or a variable can be put", r.Is)
 	}
+
 	k, err := c.kinds.Find(r.Kind)
 	if err != nil {
 		return Checked{}, err
 	}
+
 	e, err := k.Encode(r)
 	if err != nil {
 		return Checked{}, err
 	}
-	r.Kind, r.State, r.Problem, r.Encoded = k.Schema.Name, e.Part.Name, "", nil
+
+	r.Kind = k.Schema.Name
+	r.State = e.Part.Name
+	r.Problem = ""
+	r.Encoded = nil
+
 	return Checked{r, e.Lacks, e.Entry}, nil
 }
 

@@ -123,10 +123,13 @@ func (d *Data) Erase(ctx context.Context, keys []EraseKey, o EraseOptions) (Eras
 	if err == nil && e.Regions != nil && e.Regions.Global {
 		err = e.awaitRegions(ctx)
 	}
+
 	slices.Sort(e.Remains)
-	if e.Remains = slices.Compact(e.Remains); err == nil && len(e.Remains) > 0 {
+	e.Remains = slices.Compact(e.Remains)
+	if err == nil && len(e.Remains) > 0 {
 		err = fmt.Errorf("cluster: %w: %s", ErrNotErased, strings.Join(e.Remains, "; "))
 	}
+
 	e.Erased = err == nil
 	return e.Erasure, err
 }
@@ -152,10 +155,12 @@ func (e *erasing) atAny(ctx context.Context, order records.Erase, grains ...reco
 	if len(grains) == 1 {
 		about = fmt.Sprintf("%s/%.100s", grains[0].Kind, grains[0].Key)
 	}
+
 	reply, err := e.ask(ctx, "erase", about, "", records.Request{Erase: &order})
 	if err != nil || reply.Erased == nil {
 		return records.Erased{}, cmp.Or(err, errCannotErase)
 	}
+
 	return *reply.Erased, nil
 }
 
@@ -170,6 +175,7 @@ func (e *erasing) at(ctx context.Context, addr string, step records.EraseStep, g
 		if err == nil {
 			err = json.Unmarshal(b, &reply)
 		}
+
 		switch {
 		case err != nil:
 			return records.Erased{}, fmt.Errorf("it does not answer: %w. Start it, or remove it and destroy its directory", err)
@@ -187,20 +193,24 @@ func (e *erasing) check(ctx context.Context, keys []EraseKey) error {
 	if len(keys) == 0 || len(keys) > records.MostErased {
 		return fmt.Errorf("cluster: an erasure takes 1 to %d keys, and was given %d", records.MostErased, len(keys))
 	}
+
 	for i, key := range keys {
 		e.tell("checking key %d of %d", i+1, len(keys))
 		k, err := e.kinds.Erasable(key.Kind)
 		if err == nil {
 			err = k.CheckKey(key.Key)
 		}
+
 		if err == nil {
 			e.grains = append(e.grains, records.Grain{Kind: k.Schema.Name, Key: []byte(key.Key)})
 			_, err = e.atAny(ctx, records.Erase{Step: records.StepCheck}, e.grains[i])
 		}
+
 		if err != nil {
 			return fmt.Errorf("%w. Nothing was deleted", err)
 		}
 	}
+
 	return nil
 }
 
@@ -212,24 +222,30 @@ func (e *erasing) delete(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+
 		for i, some := range done.Found {
 			found[i] = append(found[i], some...)
 		}
 	}
+
 	for i, g := range e.grains {
 		e.tell("deleting key %d of %d", i+1, len(e.grains))
 		done, err := e.atAny(ctx, records.Erase{Step: records.StepDelete, Found: found[i]}, g)
 		if err != nil {
 			return err
 		}
+
 		e.Deleted, e.Remains = append(e.Deleted, done.Deleted), append(e.Remains, done.Remains...)
 	}
+
 	e.tell("dropping dead letters and kept replies")
 	done, err := e.atAny(ctx, records.Erase{Step: records.StepSweep, AwaitsRegions: true}, e.grains...)
 	e.Letters, e.Remains = done.Deleted, append(e.Remains, done.Remains...)
-	if e.Regions = (*RegionErasure)(done.Regions); e.Regions != nil && e.Regions.Global {
+	e.Regions = (*RegionErasure)(done.Regions)
+	if e.Regions != nil && e.Regions.Global {
 		e.Regions.Unconfirmed = e.Regions.Linked
 	}
+
 	return err
 }
 
@@ -240,16 +256,20 @@ func (e *erasing) awaitRegions(ctx context.Context) error {
 		if err != nil || done.Regions == nil {
 			return cmp.Or(err, errCannotErase)
 		}
+
 		e.Regions = (*RegionErasure)(done.Regions)
 		if len(e.Regions.Unconfirmed) == 0 || time.Now().After(end) || !backoff.Sleep(ctx, orderEvery) {
 			break
 		}
+
 		e.tell("waiting for other regions: %s", strings.Join(e.Regions.Unconfirmed, ", "))
 	}
+
 	for _, name := range e.Regions.Unconfirmed {
 		e.Remains = append(e.Remains, fmt.Sprintf("region %s has not confirmed. It erases by itself once its links work and all its silos are up. "+
 			"Run siloctl status here until it shows no erasure as due", name))
 	}
+
 	return nil
 }
 
@@ -266,11 +286,15 @@ func (e *erasing) survey(ctx context.Context) (map[string]*surveyed, error) {
 	for store, addr := range first.Stores {
 		soon, cancel := context.WithTimeout(ctx, recordsTimeout)
 		own, err := e.at(soon, addr, records.StepSurvey)
-		if cancel(); err == nil && own.Store != store {
+		cancel()
+
+		if err == nil && own.Store != store {
 			err = fmt.Errorf("its former store %s is still a member. Remove that, and destroy its directory", store)
 		}
+
 		all[store] = &surveyed{addr, own.Stamp, err}
 	}
+
 	return all, err
 }
 
@@ -283,17 +307,21 @@ func (e *erasing) purge(ctx context.Context) error {
 		remains := e.purgeEach(ctx, before)
 		var after map[string]*surveyed
 		after, err = e.survey(ctx)
+
 		// Steady: the stores are the same, and each has the stamp that its purge returned. One that has failed is in remains
 		// already.
 		steady := maps.EqualFunc(before, after, func(a, b *surveyed) bool { return a.err != nil || a.stamp == b.stamp })
 		if !steady && err == nil {
 			remains = append(remains, "silos have started or fetched a ledger meanwhile: erase again when siloctl status shows a healthy cluster")
 		}
-		if before = after; steady || err != nil || try == purgeTries {
+
+		before = after
+		if steady || err != nil || try == purgeTries {
 			e.Remains = append(e.Remains, remains...)
 			break
 		}
 	}
+
 	return err
 }
 
@@ -306,13 +334,17 @@ func (e *erasing) purgeEach(ctx context.Context, all map[string]*surveyed) (rema
 			e.tell("silo %s replaces its files", s.addr)
 			done, s.err = e.at(ctx, s.addr, records.StepPurge, e.grains...)
 		}
+
 		if s.err != nil {
 			remains = append(remains, fmt.Sprintf("silo %s: %v. Then erase again", s.addr, s.err))
 			continue
 		}
-		if s.stamp, remains = done.Stamp, append(remains, done.Remains...); len(done.Remains) == 0 {
+
+		s.stamp, remains = done.Stamp, append(remains, done.Remains...)
+		if len(done.Remains) == 0 {
 			e.Silos = append(e.Silos, s.addr)
 		}
 	}
+
 	return remains
 }

@@ -90,5 +90,6 @@ func (f *Feed) Elsewhere() (kinds []string) {
 			kinds = append(kinds, k.Schema.Name)
 		}
 	}
+
 	return kinds
 }

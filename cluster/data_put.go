@@ -75,16 +75,20 @@ func (d *Data) Put(ctx context.Context, r Record, o PutOptions) (PutResult, erro
 	if r.Tag == "" {
 		return PutResult{}, errors.New("cluster: put: the record has no tag: get the state first")
 	}
+
 	results, err := d.putAll(ctx, o.rule(true), []Record{r}, false)
 	if wrong, ok := errors.AsType[*RecordError](err); ok {
 		err = fmt.Errorf("cluster: put %s/%s: %w", r.Kind, r.Key, wrong.Err)
 	}
+
 	if err != nil {
 		return PutResult{}, err
 	}
+
 	if results[0].Outcome == Kept {
 		err = fmt.Errorf("cluster: put %s/%s: %w: its tag is %s now. Get it again", r.Kind, r.Key, ErrChanged, results[0].Tag)
 	}
+
 	return results[0], err
 }
 
@@ -139,27 +143,37 @@ const putBytes = 4 << 20
 
 // putAll sends records in batches. A state that comes again begins a new batch, so that the later record is put later.
 func (d *Data) putAll(ctx context.Context, rule records.Rule, all []Record, checkOnly bool) ([]PutResult, error) {
-	named, entries, results := make([]Record, len(all)), make([]string, len(all)), make([]PutResult, len(all))
+	named := make([]Record, len(all))
+	entries := make([]string, len(all))
+	results := make([]PutResult, len(all))
 	for i, r := range all {
 		checked, err := d.Check(r)
 		if err != nil {
 			return results, &RecordError{i, err}
 		}
-		named[i], entries[i] = checked.Record, checked.Entry
+
+		named[i] = checked.Record
+		entries[i] = checked.Entry
 	}
+
 	for from := 0; from < len(all); {
 		var batch []int
 		seen := map[[3]string]map[string]bool{} // the states and variables, with their entries. "" is the whole value
 		for bytes := 0; from < len(all) && len(batch) < records.MostEntries && bytes < putBytes; from++ {
-			r, entry := named[from], entries[from]
+			r := named[from]
+			entry := entries[from]
 			state := [3]string{r.Kind, r.Key, r.State}
 			if has := seen[state]; has == nil && len(seen) < records.MostPuts {
 				seen[state] = map[string]bool{}
 			} else if has == nil || entry == "" || has[""] || has[entry] {
 				break
 			}
-			batch, bytes, seen[state][entry] = append(batch, from), bytes+len(r.Value)+len(r.Key), true
+
+			batch = append(batch, from)
+			bytes = bytes + len(r.Value) + len(r.Key)
+			seen[state][entry] = true
 		}
+
 		if err := d.putBatch(ctx, rule, checkOnly, named, batch, results); err != nil {
 			for _, i := range batch {
 				// putBatch has set this tag, so the record may have been stored before the error.
@@ -167,12 +181,18 @@ func (d *Data) putAll(ctx context.Context, rule records.Rule, all []Record, chec
 					results[i].Outcome = InDoubt
 				}
 			}
+
 			return results, err
 		}
 	}
+
 	if i := slices.IndexFunc(results, func(r PutResult) bool { return r.Outcome == InDoubt }); i >= 0 {
-		return results, &RecordError{i, fmt.Errorf("%w: a silo has failed, and the record may have been stored and changed again: get the state", wire.ErrUnknown)}
+		return results, &RecordError{
+			i,
+			fmt.Errorf("%w: a silo has failed, and the record may have been stored and changed again: get the state", wire.ErrUnknown),
+		}
 	}
+
 	return results, nil
 }
 
@@ -181,21 +201,26 @@ func (d *Data) putAll(ctx context.Context, rule records.Rule, all []Record, chec
 // in all to Doubted if the record may have been stored.
 func (d *Data) putBatch(ctx context.Context, rule records.Rule, checkOnly bool, all []Record, batch []int, results []PutResult) error {
 	var refused *RecordError
+
 	// left has the records that still need an answer, by the silo to ask first. "" is any silo.
 	for left, began, round := map[string][]int{"": batch}, time.Now(), 0; ; round++ {
-		next, detail := map[string][]int{}, ""
+		next := map[string][]int{}
+		detail := ""
 		if round == 1 { // the first may have waited for a silo that hangs
 			began = time.Now()
 		}
+
 		for addr, indexes := range left {
 			order := &records.Put{Rule: rule}
 			for _, i := range indexes {
 				order.Records = append(order.Records, all[i])
 			}
+
 			request := records.Request{Put: order}
 			if checkOnly {
 				request = records.Request{Check: order}
 			}
+
 			reply, err := d.ask(ctx, "put", all[indexes[0]].Kind, addr, request)
 			if err == nil && len(reply.Puts) != len(indexes) {
 				for _, i := range indexes {
@@ -203,9 +228,11 @@ func (d *Data) putBatch(ctx context.Context, rule records.Rule, checkOnly bool, 
 				}
 				err = fmt.Errorf("cluster: put: a silo has answered for %d of %d records", len(reply.Puts), len(indexes))
 			}
+
 			if err != nil {
 				return err
 			}
+
 			for at, done := range reply.Puts {
 				switch i := indexes[at]; {
 				case done.Outcome == Kept && all[i].Tag == records.Doubted: // only compared, and the state has another value
@@ -218,13 +245,16 @@ func (d *Data) putBatch(ctx context.Context, rule records.Rule, checkOnly bool, 
 					if done.Unknown {
 						all[i].Tag = records.Doubted
 					}
-					next[done.Elsewhere], detail = append(next[done.Elsewhere], i), done.Detail
+					next[done.Elsewhere] = append(next[done.Elsewhere], i)
+					detail = done.Detail
 				case refused == nil || i < refused.Index: // the first refused record is reported when all others are done
 					refused = &RecordError{i, errors.New(done.Refusal)}
 				}
 			}
 		}
-		switch left = next; {
+
+		left = next
+		switch {
 		case len(left) == 0 && refused != nil:
 			return refused
 		case len(left) == 0:

@@ -74,6 +74,7 @@ func (o *Operator) DeadLetters(ctx context.Context, q DeadLetterQuery) (DeadLett
 	if err != nil {
 		return DeadLetterPage{}, err
 	}
+
 	reply, err := o.askLetters(ctx, "list", silos, letterRequest{List: &q})
 	return reply.Page, err
 }
@@ -99,6 +100,7 @@ func (o *Operator) changeLetters(ctx context.Context, order string, ids []string
 	if err != nil {
 		return err
 	}
+
 	var missing []string
 	for some := range slices.Chunk(ids, lettersPerRequest) {
 		reply, err := o.askLetters(ctx, order, silos, request(some))
@@ -107,6 +109,7 @@ func (o *Operator) changeLetters(ctx context.Context, order string, ids []string
 		}
 		missing = append(missing, reply.Missing...)
 	}
+
 	return link.NoDeadLetters(missing)
 }
 
@@ -116,11 +119,13 @@ func (o *Operator) silosUp(ctx context.Context) (addrs []string, err error) {
 	if err != nil {
 		return nil, err
 	}
+
 	for _, s := range r.Silos {
 		if s.State != stateDead && s.State != stateAbsent && s.Silent == "" {
 			addrs = append(addrs, s.Addr)
 		}
 	}
+
 	return addrs, nil
 }
 
@@ -130,6 +135,7 @@ func (o *Operator) askLetters(ctx context.Context, order string, silos []string,
 	if err != nil {
 		return letterReply{}, err
 	}
+
 	reasons := []string{"run siloctl status to see whether a majority of the silos is up, and has this release"}
 	for _, addr := range silos {
 		var reply letterReply
@@ -137,6 +143,7 @@ func (o *Operator) askLetters(ctx context.Context, order string, silos []string,
 		if err == nil {
 			err = json.Unmarshal(b, &reply)
 		}
+
 		switch {
 		case err != nil:
 			reply.Detail = err.Error()
@@ -145,7 +152,9 @@ func (o *Operator) askLetters(ctx context.Context, order string, silos []string,
 		case reply.Status == link.AdminDenied:
 			return letterReply{}, &Refused{order, "dead letters", ErrNotOperator, reply.Detail}
 		}
+
 		reasons = append(reasons, fmt.Sprintf("%s: %s", addr, reply.Detail))
 	}
+
 	return letterReply{}, &Refused{order, "dead letters", ErrNotNow, strings.Join(reasons, "; ")}
 }

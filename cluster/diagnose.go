@@ -56,10 +56,12 @@ func (s *SiloReport) setFigures(r *link.Report, clock trouble.Clock, compared bo
 		ahead := math.Round(clock.Ahead.Seconds()*1000) / 1000
 		s.ClockAhead, s.clockWrong = &ahead, clock.Wrong()
 	}
+
 	s.CallRate = r.CallRate
 	if r.DiskFree+r.DiskUsed > 0 {
 		s.Disk = &Disk{Free: r.DiskFree, Used: r.DiskUsed}
 	}
+
 	for _, t := range r.Turns {
 		s.Turns = append(s.Turns, LongTurn{
 			Kind: t.Kind, Key: t.Key, KeyHidden: t.KeyHidden, Method: t.Method,
@@ -79,6 +81,7 @@ func (r *Report) wrongWith(s *SiloReport) string {
 			others++
 		}
 	}
+
 	// Suspect is what the leader of the membership log thinks of the silo. Votes counts the silos that do not reach it.
 	unreached := s.Suspect != nil && others > 0 && s.Suspect.Votes >= others
 	switch {
@@ -92,7 +95,8 @@ func (r *Report) wrongWith(s *SiloReport) string {
 		return fmt.Sprintf("silo %s is %s: %s. %sUnless its directory will be used again, remove it permanently: siloctl remove %s",
 			s.Addr, s.State, s.Silent, s.describeHandover(), s.ID)
 	case s.State != stateUp && s.Silent == "":
-		return fmt.Sprintf("silo %s answers, but it is %s in version %d of the membership. If this lasts, see its log, and whether the other silos reach both of its ports", s.Addr, s.State, r.View)
+		return fmt.Sprintf("silo %s answers, but it is %s in version %d of the membership. If this lasts, see its log, "+
+			"and whether the other silos reach both of its ports", s.Addr, s.State, r.View)
 	case s.State != stateUp && !slices.ContainsFunc(r.Silos, func(o SiloReport) bool { return o.Leads }):
 		return fmt.Sprintf("silo %s is %s: %s. Start it: the others may require its vote", s.Addr, s.State, s.Silent)
 	case s.State != stateUp:
@@ -106,8 +110,10 @@ func (r *Report) wrongWith(s *SiloReport) string {
 	case s.restarting:
 		return fmt.Sprintf("silo %s has restarted, and does not serve yet. That takes a few seconds after a crash. If it lasts, see its log", s.Addr)
 	case s.View < r.View:
-		return fmt.Sprintf("silo %s is behind: it has version %d of the membership, the newest is %d. If this lasts, see whether the other silos reach both of its ports", s.Addr, s.View, r.View)
+		return fmt.Sprintf("silo %s is behind: it has version %d of the membership, the newest is %d. If this lasts, "+
+			"see whether the other silos reach both of its ports", s.Addr, s.View, r.View)
 	}
+
 	return ""
 }
 
@@ -120,10 +126,14 @@ func (r *Report) wrongMachines() (problems, warnings []string) {
 			if *s.ClockAhead < 0 {
 				way = "behind"
 			}
-			problems = append(problems, fmt.Sprintf("the clock of silo %s is %.1f s %s the other silos' clocks. Set it, and keep it right with NTP: of two values of a register the one with the later time counts", s.Addr, math.Abs(*s.ClockAhead), way))
+
+			problems = append(problems, fmt.Sprintf("the clock of silo %s is %.1f s %s the other silos' clocks. Set it, "+
+				"and keep it right with NTP: of two values of a register the one with the later time counts", s.Addr, math.Abs(*s.ClockAhead), way))
 		}
+
 		if s.Disk != nil && s.Disk.Full() >= DiskAlmostFull {
-			says := fmt.Sprintf("the disk of silo %s is %.0f %% full, with %.1f GB left. Free some space or enlarge it: a silo stops when its disk is full", s.Addr, math.Floor(100*s.Disk.Full()), float64(s.Disk.Free)/1e9)
+			says := fmt.Sprintf("the disk of silo %s is %.0f %% full, with %.1f GB left. Free some space or enlarge it: a silo stops when its disk is full",
+				s.Addr, math.Floor(100*s.Disk.Full()), float64(s.Disk.Free)/1e9)
 			if s.Disk.Free < diskNeeds {
 				problems = append(problems, says)
 			} else {
@@ -131,5 +141,6 @@ func (r *Report) wrongMachines() (problems, warnings []string) {
 			}
 		}
 	}
+
 	return problems, warnings
 }

@@ -21,7 +21,8 @@ import (
 // A client calls the grains of a silo, which usually runs in another process. This one connects by WebSocket. In the silos'
 // own network, Silos can list their Listen addresses instead.
 func ExampleConnect() {
-	ctx, quiet := context.Background(), slog.New(slog.DiscardHandler)
+	ctx := context.Background()
+	quiet := slog.New(slog.DiscardHandler)
 	s, err := silo.Start(ctx, silo.Config{Grains: bank.Grains(), Logger: quiet})
 	if err != nil {
 		log.Fatal(err)
@@ -74,6 +75,7 @@ func ExampleData_Put() {
 		return
 	}
 	defer o.Close()
+
 	data, err := o.Data(ctx)
 	if err != nil {
 		log.Print(err)
@@ -85,6 +87,7 @@ func ExampleData_Put() {
 			record.Value = []byte("1250")
 			_, err = data.Put(ctx, record, cluster.PutOptions{}) // cluster.ErrChanged if a block came between
 		}
+
 		if err != nil {
 			log.Print(err)
 			return
@@ -101,6 +104,7 @@ func ExampleData_Erase() {
 		return
 	}
 	defer o.Close()
+
 	data, err := o.Data(ctx)
 	if err != nil {
 		log.Print(err)
@@ -131,13 +135,16 @@ func ExampleOperator_Feed() {
 		kind, key string
 		place     uint32
 	}
+
 	copied := map[part][]cluster.Record{}
 	feed, err := o.Feed(ctx, cluster.FeedOptions{Kinds: []string{"Account"}})
 	for err == nil {
 		var batch cluster.FeedBatch
-		if batch, err = feed.Next(ctx); err != nil {
+		batch, err = feed.Next(ctx)
+		if err != nil {
 			break
 		}
+
 		maps.DeleteFunc(copied, func(p part, _ []cluster.Record) bool { return slices.Contains(batch.Drop, p.kind) })
 		for _, c := range batch.Changes {
 			if p := (part{c.Kind, c.Key, c.Place}); len(c.Records) == 0 {
@@ -146,10 +153,12 @@ func ExampleOperator_Feed() {
 				copied[p] = c.Records
 			}
 		}
+
 		if batch.Position != "" { // the copy has whole blocks only
 			fmt.Println(len(copied), "as of", batch.AsOf)
 			time.Sleep(time.Second)
 		}
 	}
+
 	log.Print(err)
 }

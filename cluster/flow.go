@@ -33,6 +33,7 @@ func (id FlowID) Label() string {
 	if id.Code != "" {
 		id.Name += "@" + id.Code
 	}
+
 	switch {
 	case id.Copy:
 		return id.Name + " (copy)"
@@ -41,6 +42,7 @@ func (id FlowID) Label() string {
 	case id.Part > 0:
 		return fmt.Sprintf("%s (%d/%d)", id.Name, id.Part, id.Parts)
 	}
+
 	return id.Name
 }
 

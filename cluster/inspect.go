@@ -161,6 +161,7 @@ func Inspect(ctx context.Context, c Config, what Inspection) (_ *Report, err err
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, stopAdminNode(ctx, node)) }()
+
 	return inspect(ctx, node, seeds, what)
 }
 
@@ -170,28 +171,35 @@ func startAdminNode(ctx context.Context, c Config, secret string) (*actor.Node, 
 	if c.byWebSocket() {
 		return nil, nil, &ConfigError{"Silos", "is a URL, and Inspect and Operate ask each silo. Name the silos' own addresses"}
 	}
+
 	source, err := discovery.Parse(c.Silos)
 	if err != nil {
 		return nil, nil, &ConfigError{"Silos", err.Error()}
 	}
+
 	seeds, err := source.Seeds(ctx)
 	if err != nil {
 		return nil, nil, &NoSilo{map[string]string{source.String(): err.Error()}, errAskedOnce}
 	}
+
 	if c.Listen == "" && c.Network == nil {
 		c.Listen = localAddrFacing(ctx, seeds)
 	}
+
 	if err := c.TLS.Check(); err != nil {
 		return nil, nil, &ConfigError{"TLS", err.Error()}
 	}
+
 	c = c.withDefaults()
 	if err := c.trusts(append([]string{c.Listen}, seeds...)); err != nil {
 		return nil, nil, err
 	}
+
 	node, err := startNode(c, secret)
 	if err != nil {
 		return nil, nil, &ConfigError{"Listen", err.Error()}
 	}
+
 	return node, seeds, nil
 }
 
@@ -208,10 +216,12 @@ func (c *Client) Inspect(ctx context.Context, what Inspection) (*Report, error) 
 	if cl.remote != nil {
 		return nil, errByWebSocket
 	}
+
 	var addrs []string
 	for _, s := range cl.views.Current().Members {
 		addrs = append(addrs, s.Addr)
 	}
+
 	return inspect(ctx, cl.node, addrs, what)
 }
 
@@ -225,12 +235,14 @@ func localAddrFacing(ctx context.Context, addrs []string) string {
 		if err != nil {
 			continue
 		}
+
 		host, _, err := net.SplitHostPort(conn.LocalAddr().String())
 		_ = conn.Close() // nothing was written
 		if err == nil {
 			return net.JoinHostPort(host, "0")
 		}
 	}
+
 	return "127.0.0.1:0"
 }
 
@@ -249,7 +261,14 @@ type inspection struct {
 }
 
 func newInspection(node *actor.Node, what Inspection) *inspection {
-	return &inspection{node: node, what: what, reports: map[string]*link.Report{}, silent: map[string]string{}, clocks: map[string]trouble.Clock{}, heard: map[string]time.Time{}}
+	return &inspection{
+		node:    node,
+		what:    what,
+		reports: map[string]*link.Report{},
+		silent:  map[string]string{},
+		clocks:  map[string]trouble.Clock{},
+		heard:   map[string]time.Time{},
+	}
 }
 
 func inspect(ctx context.Context, node *actor.Node, seeds []string, what Inspection) (*Report, error) {
@@ -261,6 +280,7 @@ func inspect(ctx context.Context, node *actor.Node, seeds []string, what Inspect
 	if what.Flow > 0 {
 		return in.sampleFlow(ctx)
 	}
+
 	return in.report(), nil
 }
 
@@ -276,10 +296,12 @@ func (in *inspection) collect(ctx context.Context, seeds []string) error {
 	if reasons := askAny(ctx, seeds, in.ask); reasons != nil {
 		return &NoSilo{texts(reasons), errors.Join(append(foreigners(reasons), cmp.Or(context.Cause(ctx), errAskedOnce))...)}
 	}
+
 	// A silo that is just joining answers before it knows any member, and must not stand for the cluster.
 	if !in.knowsMembers() {
 		in.askEach(ctx, slices.DeleteFunc(slices.Clone(seeds), func(addr string) bool { return in.reports[addr] != nil }))
 	}
+
 	in.askAll(ctx)
 	in.catchUp(ctx)
 	return nil
@@ -301,6 +323,7 @@ func (in *inspection) askAll(ctx context.Context) {
 func (in *inspection) askEach(ctx context.Context, addrs []string) {
 	var asks errgroup.Group
 	asks.SetLimit(asksAtOnce)
+
 	for _, addr := range addrs {
 		asks.Go(func() error {
 			if err := in.ask(ctx, addr); err != nil {
@@ -308,9 +331,11 @@ func (in *inspection) askEach(ctx context.Context, addrs []string) {
 				defer in.mu.Unlock()
 				in.silent[addr] = err.Error()
 			}
+
 			return nil
 		})
 	}
+
 	_ = asks.Wait() // what they say is in silent
 }
 
@@ -322,6 +347,7 @@ const catchUpTime = 2 * time.Second
 func (in *inspection) catchUp(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, catchUpTime)
 	defer cancel()
+
 	for {
 		behind := in.behind()
 		if len(behind) == 0 {
@@ -330,14 +356,17 @@ func (in *inspection) catchUp(ctx context.Context) {
 		if !backoff.Sleep(ctx, catchUpTime/40) {
 			return
 		}
+
 		var asks errgroup.Group
 		asks.SetLimit(asksAtOnce)
+
 		for _, addr := range behind {
 			asks.Go(func() error {
 				_ = in.ask(ctx, addr) // it did answer once, and that is what counts
 				return nil
 			})
 		}
+
 		_ = asks.Wait() // nil, as above
 		in.askAll(ctx)  // a newer membership may have new members
 	}
@@ -349,11 +378,13 @@ func (in *inspection) behind() (all []string) {
 	for _, r := range in.reports {
 		newest = max(newest, r.View)
 	}
+
 	for addr, r := range in.reports {
 		if r.View < newest {
 			all = append(all, addr)
 		}
 	}
+
 	return all
 }
 
@@ -362,25 +393,34 @@ func (in *inspection) ask(ctx context.Context, addr string) error {
 
 	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
+
 	asked := time.Now()
-	b, err := in.node.Request(ctx, addr, link.ServiceReport, link.ReportRequest{Grains: in.what.Grains, Flow: in.what.Flow > 0, Schema: in.what.Schema}.Append(nil))
+	b, err := in.node.Request(ctx, addr, link.ServiceReport,
+		link.ReportRequest{Grains: in.what.Grains, Flow: in.what.Flow > 0, Schema: in.what.Schema}.Append(nil))
 	if err != nil {
 		return err
 	}
+
 	answered := time.Now()
 	r, err := link.DecodeReport(b)
 	if err != nil {
 		return err
 	}
+
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if in.cluster = cmp.Or(in.cluster, r.Cluster); r.Cluster != in.cluster {
+
+	in.cluster = cmp.Or(in.cluster, r.Cluster)
+	if r.Cluster != in.cluster {
 		return fmt.Errorf("%w, %s", errUnrelated, r.Cluster)
 	}
-	in.reports[addr], in.heard[addr] = r, answered
+
+	in.reports[addr] = r
+	in.heard[addr] = answered
 	if clock, told := trouble.ReadClock(r.Now, asked, answered); told {
 		in.clocks[addr] = clock
 	}
+
 	return nil
 }
 
@@ -393,6 +433,7 @@ func (in *inspection) unasked() []string {
 			all[m.Addr] = in.reports[m.Addr] == nil && !silent
 		}
 	}
+
 	maps.DeleteFunc(all, func(_ string, unasked bool) bool { return !unasked })
 	return slices.Sorted(maps.Keys(all))
 }
@@ -405,45 +446,60 @@ func (in *inspection) report() *Report {
 			newest = r
 		}
 	}
+
 	out := &Report{Cluster: in.cluster, View: newest.View, Slots: newest.Slots, Problems: []string{}}
-	suspects, off := in.suspects(), trouble.CompareClocks(in.clocks)
+	suspects := in.suspects()
+	off := trouble.CompareClocks(in.clocks)
 	for _, m := range newest.Members {
 		s := SiloReport{
-			ID: m.ID, Addr: m.Addr, Zone: m.Zone, Incarnation: m.Incarnation, State: cmp.Or(m.State, stateAbsent), Since: m.Since, Slots: m.Slots, Moving: m.Moving,
+			ID: m.ID, Addr: m.Addr, Zone: m.Zone, Incarnation: m.Incarnation, State: cmp.Or(m.State,
+				stateAbsent), Since: m.Since, Slots: m.Slots, Moving: m.Moving,
 			Log: LogNone, Suspect: suspects[m.ID], Silent: in.silent[m.Addr],
 			handedOver: in.hasHandedOver(m.ID, m.Incarnation), stranded: in.isStranded(m.ID), ineligible: m.Ineligible,
 		}
+
 		switch m.Log {
 		case link.Voter:
 			s.Log = LogVoter
 		case link.NonVoter:
 			s.Log = LogNonVoter
 		}
+
 		for _, label := range m.Labels {
 			if s.Labels == nil {
 				s.Labels = map[string]string{}
 			}
 			s.Labels[label.Name] = label.Value
 		}
+
 		// Several stores may have had one address. An answer counts only for the store that has given it.
 		if r := in.reports[m.Addr]; r != nil && r.Silo == m.ID {
-			s.Version, s.View, s.Leads, s.Term, s.Applied = r.Version, r.View, r.Leads, r.Term, r.Applied
-			s.LeadsLedger, s.LedgerTerm = r.LeadsLedger, r.LedgerTerm
+			s.Version = r.Version
+			s.View = r.View
+			s.Leads = r.Leads
+			s.Term = r.Term
+			s.Applied = r.Applied
+			s.LeadsLedger = r.LeadsLedger
+			s.LedgerTerm = r.LedgerTerm
 			s.follows = r.Leader
 			s.followsInLedger = r.Ledger
 			s.restarting = r.Incarnation > m.Incarnation
 			clock, compared := off[m.Addr]
 			s.setFigures(r, clock, compared, in.heard[m.Addr])
 			s.Grains = countsByKind(r.Kinds)
+
 			if r.Flow != nil {
 				s.Variables, s.Operators = countsByKind(r.Flow.Variables), countsByKind(r.Flow.Operators)
 			}
+
 			s.OlderBuild = r.Flow == nil && (in.what.Grains || in.what.Flow > 0)
 		} else if r != nil {
 			s.Silent = fmt.Sprintf("%s, %s", replacedSilo, r.Silo)
 		}
+
 		out.Silos = append(out.Silos, s)
 	}
+
 	slices.SortFunc(out.Silos, func(a, b SiloReport) int { return cmp.Or(cmp.Compare(a.Addr, b.Addr), cmp.Compare(a.ID, b.ID)) })
 	out.judge()
 	out.addRelocations(newest.Relocations)
@@ -453,6 +509,7 @@ func (in *inspection) report() *Report {
 	in.addRegion(out)
 	in.addTroubles(out)
 	in.checkOwnCertificate(out)
+
 	return out
 }
 
@@ -461,10 +518,12 @@ func countsByKind(all []link.KindCount) map[string]int {
 	if len(all) == 0 {
 		return nil
 	}
+
 	counts := map[string]int{}
 	for _, k := range all {
 		counts[k.Kind] += k.Count
 	}
+
 	return counts
 }
 
@@ -476,13 +535,16 @@ func (in *inspection) suspects() map[view.SiloID]*Suspicion {
 			leader = r
 		}
 	}
+
 	if leader == nil {
 		return nil
 	}
+
 	all := map[view.SiloID]*Suspicion{}
 	for _, x := range leader.Suspects {
 		all[x.ID] = &Suspicion{Votes: x.Votes, Silent: x.Silent.Seconds(), Condemned: x.Condemned}
 	}
+
 	return all
 }
 
@@ -510,7 +572,9 @@ func (s *SiloReport) cutOff() bool {
 // judge finds the leader, and what is wrong.
 func (r *Report) judge() {
 	wrong := func(format string, args ...any) { r.Problems = append(r.Problems, fmt.Sprintf(format, args...)) }
-	up, voters, leaders := 0, 0, 0
+	up := 0
+	voters := 0
+	leaders := 0
 	var ledgerTerm uint64
 	lacksVoter := slices.ContainsFunc(r.Silos, func(s SiloReport) bool { return s.Log == LogVoter && s.Silent != "" })
 	for _, s := range r.Silos {
@@ -520,15 +584,20 @@ func (r *Report) judge() {
 				up++
 			}
 		}
+
 		if s.Leads {
 			leaders++
 			if s.Term >= r.Term {
-				r.Leader, r.Term = s.Addr, s.Term
+				r.Leader = s.Addr
+				r.Term = s.Term
 			}
 		}
+
 		if s.LeadsLedger && s.LedgerTerm >= ledgerTerm {
-			r.LedgerLeader, ledgerTerm = s.Addr, s.LedgerTerm
+			r.LedgerLeader = s.Addr
+			ledgerTerm = s.LedgerTerm
 		}
+
 		switch says := r.wrongWith(&s); {
 		case says == "":
 		case s.downWithoutVote() && !lacksVoter && !s.lacksHandover(): // the others have all votes and data, as after scaling down
@@ -537,10 +606,12 @@ func (r *Report) judge() {
 			r.Problems = append(r.Problems, says)
 		}
 	}
+
 	r.findUnreachedLeaders()
 	if 2*up <= voters {
 		r.Problems = append(r.Problems, r.describeMinority(up, voters))
 	}
+
 	switch {
 	case r.UnreachedLeader != "":
 		wrong("the other silos follow silo %s as the leader of the membership log, but it does not answer this machine", r.UnreachedLeader)
@@ -549,11 +620,13 @@ func (r *Report) judge() {
 	case leaders > 1:
 		wrong("%d silos claim to lead the membership log: all except %s are cut off, or have not heard yet that they were replaced", leaders, r.Leader)
 	}
+
 	problems, warnings := r.wrongMachines()
 	r.Problems, r.Warnings = append(r.Problems, problems...), append(r.Warnings, warnings...)
 	for _, s := range r.Silos {
 		if s.OlderBuild {
-			r.Warnings = append(r.Warnings, fmt.Sprintf("silo %s has an older build (%s), which does not report its variables and operators", s.Addr, s.Version))
+			r.Warnings = append(r.Warnings,
+				fmt.Sprintf("silo %s has an older build (%s), which does not report its variables and operators", s.Addr, s.Version))
 		}
 	}
 }

@@ -24,10 +24,12 @@ func (in *inspection) sampleFlow(ctx context.Context) (*Report, error) {
 		r.Warnings = append(r.Warnings, "the edges have no rates: the time ran out before the second sample")
 		return r, nil
 	}
+
 	second.cluster, second.silent = in.cluster, in.silent // silent silos are not waited for twice
 	if err := second.collect(ctx, slices.Sorted(maps.Keys(in.reports))); err != nil {
 		return nil, err
 	}
+
 	r := second.report()
 	addFlow(r, in, second)
 	return r, nil
@@ -36,25 +38,33 @@ func (in *inspection) sampleFlow(ctx context.Context) (*Report, error) {
 // addFlow makes one graph of what the silos have said, and says what is wrong with it.
 func addFlow(r *Report, before, now *inspection) {
 	r.Flow = &Flow{Nodes: []FlowNode{}, Edges: []FlowEdge{}}
-	nodes, complete, codes := flowNodes{}, map[string]bool{}, flowCodes{}
+	nodes := flowNodes{}
+	complete := map[string]bool{}
+	codes := flowCodes{}
 	for _, s := range r.Silos {
 		told := now.reports[s.Addr]
 		if s.Silent != "" || told == nil || told.Flow == nil {
 			continue
 		}
+
 		r.Flow.Declared = max(r.Flow.Declared, told.Flow.Declared)
 		for _, instance := range told.Flow.Stations {
 			nodes.add(s.Addr, instance)
 			codes.add(instance.Site.Node, s.Addr, instance.Code)
 		}
+
 		r.Flow.Edges = append(r.Flow.Edges, edgesInto(s.Addr, before, now)...)
-		if complete[s.Addr] = told.Flow.Omitted == 0; !complete[s.Addr] {
-			r.Warnings = append(r.Warnings, fmt.Sprintf("silo %s left out %d nodes and edges: they do not fit in its Config.MaxMessage", s.Addr, told.Flow.Omitted))
+		complete[s.Addr] = told.Flow.Omitted == 0
+		if !complete[s.Addr] {
+			r.Warnings = append(r.Warnings,
+				fmt.Sprintf("silo %s left out %d nodes and edges: they do not fit in its Config.MaxMessage", s.Addr, told.Flow.Omitted))
 		}
 	}
+
 	for _, e := range r.Flow.Edges {
 		nodes.connect(e, complete)
 	}
+
 	r.Flow.arrange(nodes)
 	codes.mark(r.Flow)
 	r.judgeFlow()
@@ -78,19 +88,23 @@ func (all flowCodes) mark(f *Flow) {
 	maps.DeleteFunc(all, func(_ string, bySilo map[string]uint64) bool {
 		return len(slices.Compact(slices.Sorted(maps.Values(bySilo)))) < 2
 	})
+
 	for _, e := range f.Edges {
 		if bySilo := all[e.From.Name]; e.To.Copy && bySilo[e.From.Silo] != 0 {
 			bySilo[e.To.Silo] = bySilo[e.From.Silo]
 		}
 	}
+
 	mark := func(id *FlowID) {
 		if code := all[id.Name][id.Silo]; code != 0 {
 			id.Code = fmt.Sprintf("%06x", code&0xffffff)
 		}
 	}
+
 	for i := range f.Nodes {
 		mark(&f.Nodes[i].FlowID)
 	}
+
 	for i := range f.Edges {
 		mark(&f.Edges[i].From)
 		mark(&f.Edges[i].To)
@@ -109,14 +123,17 @@ func edgesInto(silo string, before, now *inspection) (all []FlowEdge) {
 			counted[l.ID] = l.Elements
 		}
 	}
+
 	seconds := now.heard[silo].Sub(before.heard[silo]).Seconds()
 	for _, l := range now.reports[silo].Flow.Links {
 		// Delay is that of the last change. Behind is for how long the receiver has not been known to be up to date.
 		e := FlowEdge{From: flowID(l.Silo, l.From), To: flowID(silo, l.To), State: FlowRunning, Lag: max(l.Delay, l.Behind).Seconds()}
+
 		// An edge without a target leads to the copy of an output that the silo's readers share.
 		if l.To == (link.ReportSite{}) {
 			e.To = FlowID{Name: l.From.Node, Copy: true, Silo: silo}
 		}
+
 		// An edge has the same ID in both samples, and ID 0 if it is closed. Elements counts all that it has carried.
 		if n, ok := counted[l.ID]; ok && l.ID != 0 && n <= l.Elements && seconds > 0 {
 			e.Rate = new(float64(l.Elements-n) / seconds)
@@ -124,6 +141,7 @@ func edgesInto(silo string, before, now *inspection) (all []FlowEdge) {
 				e.Lag = l.Behind.Seconds()
 			}
 		}
+
 		switch {
 		case l.ID == 0:
 			e.State = FlowClosed
@@ -132,8 +150,10 @@ func edgesInto(silo string, before, now *inspection) (all []FlowEdge) {
 		case l.Behind > 0:
 			e.State = FlowBehind
 		}
+
 		all = append(all, e)
 	}
+
 	return all
 }
 
@@ -149,6 +169,7 @@ func (all flowNodes) add(silo string, s link.ReportStation) {
 	case s.Counted:
 		n.Elements = &s.Elements
 	}
+
 	all[n.FlowID] = n
 }
 
@@ -165,6 +186,7 @@ func (all flowNodes) connect(e FlowEdge, complete map[string]bool) {
 			all[id] = &FlowNode{FlowID: id, State: FlowUnknown}
 		}
 	}
+
 	if to := all[e.To]; e.State == FlowCutOff || e.State == FlowBehind && to.State == FlowRunning {
 		to.State = e.State
 	}
@@ -172,10 +194,13 @@ func (all flowNodes) connect(e FlowEdge, complete map[string]bool) {
 
 // arrange puts each node one layer after the last of its inputs, and sorts nodes and edges.
 func (f *Flow) arrange(nodes flowNodes) {
-	inputs, seen := map[FlowID][]FlowID{}, map[FlowID]bool{}
+	inputs := map[FlowID][]FlowID{}
+	seen := map[FlowID]bool{}
+
 	for _, e := range f.Edges {
 		inputs[e.To] = append(inputs[e.To], e.From)
 	}
+
 	var layer func(FlowID) int
 	layer = func(id FlowID) int {
 		n := nodes[id]
@@ -185,15 +210,19 @@ func (f *Flow) arrange(nodes flowNodes) {
 				n.Layer = max(n.Layer, min(layer(from)+1, len(nodes)))
 			}
 		}
+
 		return n.Layer
 	}
+
 	order := func(a, b FlowID) int {
 		return cmp.Or(cmp.Compare(layer(a), layer(b)), cmp.Compare(a.Name, b.Name), cmp.Compare(a.Part, b.Part),
 			cmp.Compare(a.Label(), b.Label()), cmp.Compare(a.Silo, b.Silo))
 	}
+
 	for _, id := range slices.SortedFunc(maps.Keys(nodes), order) {
 		f.Nodes = append(f.Nodes, *nodes[id])
 	}
+
 	slices.SortFunc(f.Edges, func(a, b FlowEdge) int { return cmp.Or(order(a.To, b.To), order(a.From, b.From)) })
 }
 

@@ -44,5 +44,6 @@ func (in *inspection) hasHandedOver(id view.SiloID, incarnation uint64) bool {
 			}
 		}
 	}
+
 	return false
 }

@@ -59,7 +59,8 @@ func (r *Report) describeMinority(answered, voters int) string {
 	if led := r.Leader != "" || r.UnreachedLeader != ""; led && 2*possible > voters {
 		return fmt.Sprintf("%d of %d voting silos answer this machine. The membership log still has a leader, so the others may be running", answered, voters)
 	}
-	return fmt.Sprintf("%d of %d voting silos answer. Nothing can be decided without a majority: start the others with their data directories. %s", answered, voters, adviceRecover)
+	return fmt.Sprintf("%d of %d voting silos answer. Nothing can be decided without a majority: start the others with their data directories. %s",
+		answered, voters, adviceRecover)
 }
 
 // describeLeaderless returns the problem of one of several ledgers that no answering silo leads. Replicas do not report whom

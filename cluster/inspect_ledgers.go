@@ -47,24 +47,30 @@ func (in *inspection) ledgers(out *Report, of view.Ledgers) {
 	for _, s := range out.Silos {
 		addrs[s.ID] = s.Addr
 	}
+
 	for number := 1; number <= of.Count; number++ {
 		by, told := in.bestReplica(number)
 		l := LedgerReport{Number: number, Term: told.Term, Applied: told.Applied, Prepares: told.Prepares, Replicas: []LedgerReplica{}}
 		for _, m := range told.Replicas {
 			l.Replicas = append(l.Replicas, LedgerReplica{m.ID, addrs[m.ID], m.Voter, m.Current})
 		}
+
 		slices.SortFunc(l.Replicas, func(a, b LedgerReplica) int { return cmp.Or(cmp.Compare(a.Addr, b.Addr), cmp.Compare(a.ID, b.ID)) })
 		if told.Leads {
 			l.Leader = by
 		} else {
 			out.Problems = append(out.Problems, out.describeLeaderless(l))
 		}
+
 		for _, m := range l.Replicas {
 			if told.Leads && m.Voter && !m.Current {
-				out.Problems = append(out.Problems, fmt.Sprintf("the replica of ledger %d on silo %s does not answer its leader, or is behind", number, cmp.Or(m.Addr, string(m.ID))))
+				out.Problems = append(out.Problems,
+					fmt.Sprintf("the replica of ledger %d on silo %s does not answer its leader, or is behind", number, cmp.Or(m.Addr, string(m.ID))))
 			}
 		}
+
 		out.Ledgers = append(out.Ledgers, l)
+
 		// If an active silo has no vote in this ledger, each voter could hand its replica over. Operator.Drain waits for
 		// that.
 		spare := slices.ContainsFunc(out.Silos, func(s SiloReport) bool { return s.State == stateUp && !l.votes(s.ID) })
@@ -84,12 +90,15 @@ func (in *inspection) bestReplica(number int) (addr string, best link.ReportLedg
 		}
 		return 0
 	}
+
 	for _, at := range slices.Sorted(maps.Keys(in.reports)) {
 		for _, l := range in.reports[at].Replicas {
 			if l.Number == number && (addr == "" || cmp.Or(cmp.Compare(leaderTerm(l), leaderTerm(best)), cmp.Compare(l.Applied, best.Applied)) > 0) {
-				addr, best = at, l
+				addr = at
+				best = l
 			}
 		}
 	}
+
 	return addr, best
 }

@@ -52,30 +52,40 @@ func (in *inspection) addSchema(out *Report) {
 		if s.State == stateDead || s.State == stateAbsent {
 			continue
 		}
+
 		living = append(living, s.Addr)
-		told, r := in.reports[s.Addr], &link.ReportSchema{}
+		told := in.reports[s.Addr]
+		r := &link.ReportSchema{}
 		if s.Silent != "" || told == nil || json.Unmarshal(told.Schema, r) != nil { // an earlier release sends nothing
 			continue
 		}
+
 		if r.Counting {
 			out.Warnings = append(out.Warnings, fmt.Sprintf("silo %s is still counting its undeclared data: ask again in a moment", s.Addr))
 		}
+
 		if newest == nil || told.View > newestView {
-			newest, newestView = r, told.View
+			newest = r
+			newestView = told.View
 		}
+
 		counts = append(counts, r.Undeclared...)
 	}
+
 	if newest == nil {
 		return
 	}
+
 	for _, k := range newest.Kinds {
 		kind := KindReport{Name: k.Name, Is: k.Is, Schemas: k.Schemas, Lacking: slices.Clone(living)}
 		for _, id := range slices.Sorted(maps.Keys(k.Running)) {
 			kind.Running = append(kind.Running, RunningSchema{id, slices.Sorted(slices.Values(k.Running[id]))})
 			kind.Lacking = slices.DeleteFunc(kind.Lacking, func(addr string) bool { return slices.Contains(k.Running[id], addr) })
 		}
+
 		out.Kinds = append(out.Kinds, kind)
 	}
+
 	out.Undeclared = mergeUndeclared(counts)
 }
 
@@ -91,11 +101,16 @@ func mergeUndeclared(counts []link.ReportUndeclared) (all []Undeclared) {
 			most.States, most.Reminders, most.Variables = max(most.States, c.States), max(most.Reminders, c.Reminders), max(most.Variables, c.Variables)
 			most.Firsts += c.Firsts
 		}
+
 		if len(all) == 0 || all[len(all)-1].Kind != first.Kind {
 			all = append(all, Undeclared{Kind: first.Kind})
 		}
+
 		u := &all[len(all)-1]
-		u.States, u.Reminders, u.Variables = u.States+most.States, u.Reminders+most.Reminders, u.Variables+max(most.Variables, most.Firsts)
+		u.States = u.States + most.States
+		u.Reminders = u.Reminders + most.Reminders
+		u.Variables = u.Variables + max(most.Variables, most.Firsts)
 	}
+
 	return all
 }

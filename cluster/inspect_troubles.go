@@ -84,21 +84,27 @@ func (in *inspection) addTroubles(out *Report) {
 		if s.Silent != "" || told == nil || told.Troubles == nil {
 			continue
 		}
+
 		var some []trouble.Trouble
 		if err := json.Unmarshal(told.Troubles, &some); err != nil {
 			out.Warnings = append(out.Warnings, fmt.Sprintf("the troubles of silo %s cannot be read: %v. See its log", s.Addr, err))
 			continue
 		}
-		if all = append(all, trouble.From(s.Addr, some)...); in.heard[s.Addr].After(heard) {
+
+		all = append(all, trouble.From(s.Addr, some)...)
+		if in.heard[s.Addr].After(heard) {
 			heard = in.heard[s.Addr]
 		}
 	}
+
 	wrongClock := slices.ContainsFunc(out.Silos, func(s SiloReport) bool { return s.clockWrong })
 	for _, t := range trouble.Merge(all) {
 		if t.Area == trouble.AreaNetwork && !out.answers(t.Unreached()) {
 			continue // that silo is probably down, which the report says already
 		}
+
 		out.Troubles = append(out.Troubles, Trouble{t.Area, t.Name, t.What, t.Next, t.Cause, t.Count, heard.Add(-t.Age()).Round(time.Second).UTC(), t.Silos})
+
 		// The report has a sentence already for a wrong clock (wrongMachines), and for a link with a problem (addRegion).
 		ofClock := wrongClock && t.Area == wire.AreaSilo && t.Name == trouble.ClockName
 		ofLink := t.Area == trouble.AreaRegion && out.Region.hasProblem(t.Name)

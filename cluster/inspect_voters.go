@@ -25,6 +25,7 @@ func (in *inspection) checkVoters(out *Report, layout view.Ledgers) {
 	if membership := in.voters(out.Leader, func(r *link.Report) []string { return r.LogVoters }); membership != nil {
 		out.requireVoters("the membership log", most, nil, func(s SiloReport) bool { return slices.Contains(membership, string(s.ID)) })
 	}
+
 	if ledger := in.voters(out.LedgerLeader, func(r *link.Report) []string { return r.LedgerVoters }); ledger != nil {
 		name := "the ledger"
 		if layout.Count > 0 {
@@ -32,16 +33,19 @@ func (in *inspection) checkVoters(out *Report, layout view.Ledgers) {
 		}
 		out.requireVoters(name, most, nil, func(s SiloReport) bool { return slices.Contains(ledger, string(s.ID)) })
 	}
+
 	for _, l := range out.Ledgers {
 		if l.Leader == "" {
 			continue // that is a problem already
 		}
+
 		var copying []string
 		for _, m := range l.Replicas {
 			if !m.Voter {
 				copying = append(copying, cmp.Or(m.Addr, string(m.ID)))
 			}
 		}
+
 		out.requireVoters(fmt.Sprint("ledger ", l.Number), layout.Replicas, copying, func(s SiloReport) bool { return l.votes(s.ID) })
 	}
 }
@@ -53,6 +57,7 @@ func (in *inspection) voters(leader string, of func(*link.Report) []string) []st
 			return of(r)
 		}
 	}
+
 	return nil
 }
 
@@ -70,16 +75,21 @@ func (r *Report) requireVoters(log string, most int, copying []string, votes fun
 			others = append(others, s.Addr)
 		}
 	}
+
 	wanted := min(voters+len(others), most)
 	if wanted%2 == 0 {
 		wanted-- // an even number of voters survives no more failures than one voter fewer
 	}
+
 	if wanted < 3 || voters >= wanted {
 		return
 	}
+
 	if len(copying) > 0 {
 		others = copying
 	}
-	r.Problems = append(r.Problems, fmt.Sprintf("%s has %d of %d voters, and waits for silo %s to catch up and get a vote. Do not stop a silo until then. If this lasts, see the log of its leader",
+
+	r.Problems = append(r.Problems, fmt.Sprintf("%s has %d of %d voters, and waits for silo %s to catch up and get a vote. "+
+		"Do not stop a silo until then. If this lasts, see the log of its leader",
 		log, voters, wanted, strings.Join(others, " or ")))
 }

@@ -24,47 +24,109 @@ func fine(addr string) SiloReport {
 
 func TestProblems(t *testing.T) {
 	t.Parallel()
+
 	with := func(addr string, change func(*SiloReport)) SiloReport {
 		s := fine(addr)
 		change(&s)
 		return s
 	}
+
 	leads := func(s *SiloReport) { s.Leads = true }
-	down := func(s *SiloReport) { s.State, s.Silent, s.View, s.Term = "dead", "refused", 0, 0 }
+	down := func(s *SiloReport) {
+		s.State = "dead"
+		s.Silent = "refused"
+		s.View = 0
+		s.Term = 0
+	}
+
 	for name, c := range map[string]struct {
 		silos []SiloReport
 		want  []string
 	}{
 		"healthy":    {[]SiloReport{with("a", leads), fine("b"), fine("c")}, nil},
 		"one is one": {[]SiloReport{with("a", leads)}, nil},
-		"down":       {[]SiloReport{with("a", leads), fine("b"), with("c", down)}, []string{"silo c is dead: refused. It has recorded no handover, so it may have the only copy of some writes. Start it, or remove it permanently: siloctl remove c"}},
+		"down": {
+			[]SiloReport{with("a", leads), fine("b"), with("c", down)},
+			[]string{"silo c is dead: refused. It has recorded no handover, so it may have the only copy of some writes. Start it, " +
+				"or remove it permanently: siloctl remove c"},
+		},
 		"silent": {[]SiloReport{with("a", leads), fine("b"), with("c", func(s *SiloReport) { s.Silent = "timeout" })},
 			[]string{"silo c does not answer: timeout. See whether its process runs, and whether this machine reaches its port"}},
 		"back, and not up yet": {[]SiloReport{with("a", leads), fine("b"), with("c", func(s *SiloReport) { s.State = "dead" })},
-			[]string{"silo c answers, but it is dead in version 5 of the membership. If this lasts, see its log, and whether the other silos reach both of its ports"}},
-		"back without a vote, and not admitted": {[]SiloReport{with("a", leads), with("b", func(s *SiloReport) { s.State, s.Since, s.Log = stateDead, 5, LogNonVoter })},
-			[]string{"silo b answers, but it is dead in version 5 of the membership. If this lasts, see its log, and whether the other silos reach both of its ports"}},
-		"at the end of a graceful shutdown": {[]SiloReport{with("a", leads), with("b", func(s *SiloReport) { s.State, s.Since, s.Log, s.handedOver = stateDead, 5, LogNonVoter, true })}, nil},
+			[]string{"silo c answers, but it is dead in version 5 of the membership. If this lasts, see its log, " +
+				"and whether the other silos reach both of its ports"}},
+		"back without a vote, and not admitted": {[]SiloReport{with("a", leads), with("b", func(s *SiloReport) {
+			s.State = stateDead
+			s.Since = 5
+			s.Log = LogNonVoter
+		})},
+			[]string{"silo b answers, but it is dead in version 5 of the membership. If this lasts, see its log, " +
+				"and whether the other silos reach both of its ports"}},
+		"at the end of a graceful shutdown": {[]SiloReport{with("a", leads), with("b", func(s *SiloReport) {
+			s.State = stateDead
+			s.Since = 5
+			s.Log = LogNonVoter
+			s.handedOver = true
+		})}, nil},
 		"behind": {[]SiloReport{with("a", leads), fine("b"), with("c", func(s *SiloReport) { s.View = 4 })},
-			[]string{"silo c is behind: it has version 4 of the membership, the newest is 5. If this lasts, see whether the other silos reach both of its ports"}},
+			[]string{"silo c is behind: it has version 4 of the membership, the newest is 5. If this lasts, " +
+				"see whether the other silos reach both of its ports"}},
 		"half is no majority": {[]SiloReport{with("a", leads), with("b", down)},
-			[]string{"silo b is dead: refused. It has recorded no handover, so it may have the only copy of some writes. Start it, or remove it permanently: siloctl remove b", "1 of 2 voting silos answer. Nothing can be decided without a majority: start the others with their data directories. " + adviceRecover}},
-		"ended, and without a vote": {[]SiloReport{with("a", leads), with("b", func(s *SiloReport) { down(s); s.Log, s.handedOver = LogNonVoter, true }),
-			with("c", func(s *SiloReport) { down(s); s.State, s.Log = stateAbsent, LogNonVoter })}, nil},
-		"two are down, and one of them votes": {[]SiloReport{with("a", leads), fine("b"), with("c", down), with("d", func(s *SiloReport) { down(s); s.Log = LogNonVoter })},
-			[]string{"silo c is dead: refused. It has recorded no handover, so it may have the only copy of some writes. Start it, or remove it permanently: siloctl remove c", "silo d is dead: refused. It has recorded no handover, so it may have the only copy of some writes. Start it, or remove it permanently: siloctl remove d"}},
-		"never came, and votes": {[]SiloReport{with("a", leads), fine("b"), with("c", func(s *SiloReport) { down(s); s.State = stateAbsent })},
+			[]string{
+				"silo b is dead: refused. It has recorded no handover, so it may have the only copy of some writes. Start it, " +
+					"or remove it permanently: siloctl remove b",
+				"1 of 2 voting silos answer. Nothing can be decided without a majority: start the others with their data directories. " + adviceRecover,
+			}},
+		"ended, and without a vote": {[]SiloReport{with("a", leads), with("b", func(s *SiloReport) {
+			down(s)
+			s.Log = LogNonVoter
+			s.handedOver = true
+		}),
+			with("c", func(s *SiloReport) {
+				down(s)
+				s.State = stateAbsent
+				s.Log = LogNonVoter
+			})}, nil},
+		"two are down, and one of them votes": {[]SiloReport{with("a", leads), fine("b"), with("c", down), with("d", func(s *SiloReport) {
+			down(s)
+			s.Log = LogNonVoter
+		})},
+			[]string{
+				"silo c is dead: refused. It has recorded no handover, so it may have the only copy of some writes. Start it, " +
+					"or remove it permanently: siloctl remove c",
+				"silo d is dead: refused. It has recorded no handover, so it may have the only copy of some writes. Start it, " +
+					"or remove it permanently: siloctl remove d",
+			}},
+		"never came, and votes": {[]SiloReport{with("a", leads), fine("b"), with("c", func(s *SiloReport) {
+			down(s)
+			s.State = stateAbsent
+		})},
 			[]string{"silo c is absent: refused. Start it, or remove it permanently: siloctl remove c"}},
 		"no leader, and one is down": {[]SiloReport{fine("a"), fine("b"), with("c", down)},
-			[]string{"silo c is dead: refused. Start it: the others may require its vote", "the membership log has no leader: nothing is decided until it has one"}},
-		"a recovered cluster is at the address": {[]SiloReport{with("a", leads), fine("b"), with("c", func(s *SiloReport) { down(s); s.Silent = errUnrelated.Error() })},
-			[]string{"silo c does not answer for this cluster: it is a silo of another cluster. If one of the two clusters was restored or recovered from the other, " +
+			[]string{
+				"silo c is dead: refused. Start it: the others may require its vote",
+				"the membership log has no leader: nothing is decided until it has one",
+			}},
+		"a recovered cluster is at the address": {[]SiloReport{with("a", leads), fine("b"), with("c", func(s *SiloReport) {
+			down(s)
+			s.Silent = errUnrelated.Error()
+		})},
+			[]string{"silo c does not answer for this cluster: it is a silo of another cluster. " +
+				"If one of the two clusters was restored or recovered from the other, " +
 				"stop the silos of the old one, and start them with empty directories"}},
-		"a new store is at the address": {[]SiloReport{with("a", leads), fine("b"), with("c", func(s *SiloReport) { down(s); s.Silent, s.handedOver = replacedSilo, true })},
-			[]string{"silo c is dead: another silo is there. It has handed its variables over, but those without another replica are unavailable while it has a vote. " +
+		"a new store is at the address": {[]SiloReport{with("a", leads), fine("b"), with("c", func(s *SiloReport) {
+			down(s)
+			s.Silent = replacedSilo
+			s.handedOver = true
+		})},
+			[]string{"silo c is dead: another silo is there. It has handed its variables over, " +
+				"but those without another replica are unavailable while it has a vote. " +
 				"Unless its directory will be used again, remove it permanently: siloctl remove c"}},
 		"no leader": {[]SiloReport{fine("a"), fine("b")}, []string{"the membership log has no leader: nothing is decided until it has one"}},
-		"two leaders": {[]SiloReport{with("a", leads), with("b", func(s *SiloReport) { s.Leads, s.Term = true, 3 }), fine("c")},
+		"two leaders": {[]SiloReport{with("a", leads), with("b", func(s *SiloReport) {
+			s.Leads = true
+			s.Term = 3
+		}), fine("c")},
 			[]string{"2 silos claim to lead the membership log: all except b are cut off, or have not heard yet that they were replaced"}},
 	} {
 		r := &Report{View: 5, Silos: c.silos}
@@ -76,6 +138,7 @@ func TestProblems(t *testing.T) {
 
 func TestADeadSiloWithoutAVoteIsNamed(t *testing.T) {
 	t.Parallel()
+
 	r := &Report{View: 5, Silos: []SiloReport{fine("a"), {ID: "b", Addr: "b", State: stateDead, Log: LogNonVoter, Silent: "refused", handedOver: true}}}
 	r.Silos[0].Leads = true
 	r.judge()
@@ -86,24 +149,29 @@ func TestADeadSiloWithoutAVoteIsNamed(t *testing.T) {
 // Silos of another cluster, and others than a view says, are not taken for members, and rubbish is no report.
 func TestReportsOfStrangers(t *testing.T) {
 	t.Parallel()
+
 	network := &actor.Network{}
 	reports := map[string][]byte{
 		"a": (&link.Report{Silo: "a", Cluster: "ours", View: 3, Leads: true, Term: 1, Members: []link.ReportMember{
-			{ID: "a", Addr: "a", State: "active", Log: link.Voter}, {ID: "b", Addr: "b", State: "active"}, {ID: "c", Addr: "c", State: "active"}, {ID: "d", Addr: "d", State: "active"},
+			{ID: "a", Addr: "a", State: "active", Log: link.Voter}, {ID: "b", Addr: "b", State: "active"},
+			{ID: "c", Addr: "c", State: "active"}, {ID: "d", Addr: "d", State: "active"},
 		}}).Append(nil),
 		"b": (&link.Report{Silo: "b", Cluster: "theirs", View: 9, Leads: true, Term: 9}).Append(nil),
 		"c": (&link.Report{Silo: "x", Cluster: "ours", View: 3, Leads: true, Term: 9}).Append(nil),
 		"d": {0xff, 0xff},
 	}
+
 	start := func(addr string) *actor.Node {
 		n, err := actor.Start(actor.Config{Network: network, Addr: addr, Logger: slog.New(slog.DiscardHandler)})
 		require.NoError(t, err)
 		t.Cleanup(func() { _ = n.Stop(context.Background()) })
 		return n
 	}
+
 	for addr, b := range reports {
 		start(addr).Handle(link.ServiceReport, func(context.Context, actor.Peer, []byte) ([]byte, error) { return b, nil })
 	}
+
 	r, err := inspect(t.Context(), start("client"), []string{"a"}, Inspection{})
 	require.NoError(t, err)
 	require.Equal(t, "ours", r.Cluster)
@@ -127,6 +195,7 @@ func TestWhoHearsLaterIsNotBehind(t *testing.T) {
 			t.Cleanup(func() { _ = n.Stop(context.Background()) })
 			return n
 		}
+
 		members := []link.ReportMember{{ID: "a", Addr: "a", State: "active", Log: link.Voter}, {ID: "b", Addr: "b", State: "active", Log: link.Voter}}
 		views := map[string]func() uint64{"a": func() uint64 { return 3 + uint64(len(members)) }, "c": func() uint64 { return 6 }}
 		for _, addr := range []string{"a", "b", "c"} {
@@ -134,18 +203,25 @@ func TestWhoHearsLaterIsNotBehind(t *testing.T) {
 				return (&link.Report{Silo: view.SiloID(addr), Cluster: "ours", View: views[addr](), Leads: addr == "a", Members: members}).Append(nil), nil
 			})
 		}
-		client, asked := start("client"), uint64(0)
+
+		client := start("client")
+		asked := uint64(0)
 		for _, c := range []struct {
 			b       func() uint64
 			healthy bool
 		}{
-			{func() uint64 { asked++; return 2 + min(asked, 3) }, true}, // it hears when it is asked for the third time
+			{func() uint64 {
+				asked++
+				return 2 + min(asked, 3)
+			}, true}, // it hears when it is asked for the third time
 			{func() uint64 { return 4 }, false},
 			{func() uint64 { // a silo joins meanwhile
-				if asked++; asked > 8 {
+				asked++
+				if asked > 8 {
 					members = append(members[:2:2], link.ReportMember{ID: "c", Addr: "c", State: "active", Log: link.Voter})
 					return 6
 				}
+
 				return 4
 			}, true},
 		} {
@@ -180,6 +256,7 @@ func TestADeadSiloIsAProblemUnlessItHasHandedItsVariablesOver(t *testing.T) {
 			{ID: "a", Addr: "a", State: stateUp, Log: link.Voter},
 			{ID: "b", Addr: "b", State: stateDead, Log: link.NonVoter, HandedOver: handedOver},
 		}}
+
 		require.Equal(t, handedOver, in.report().Healthy(), in.report().Problems)
 	}
 }
@@ -197,6 +274,7 @@ func TestASiloThatIsNotAdmittedAfterARestartIsAProblem(t *testing.T) {
 
 func TestALogThatLacksVotersIsAProblem(t *testing.T) {
 	t.Parallel()
+
 	// Each letter is a silo. In replicas, a capital letter has no vote.
 	for name, c := range map[string]struct {
 		silos, log, ledger, replicas string
@@ -204,17 +282,45 @@ func TestALogThatLacksVotersIsAProblem(t *testing.T) {
 		zone                         string
 		want                         []string
 	}{
-		"complete":                  {silos: "abc", log: "abc", ledger: "abc", replicas: "abc", most: 3},
-		"two silos":                 {silos: "ab", log: "a", ledger: "a", replicas: "aB", most: 3},
-		"four silos":                {silos: "abcd", log: "abc", ledger: "abd", replicas: "abcD", most: 5},
-		"five silos in zones":       {silos: "abcde", log: "abc", ledger: "abc", zone: "x"},
-		"the membership log":        {silos: "abc", log: "ab", ledger: "abc", want: []string{"the membership log has 2 of 3 voters, and waits for silo c "}},
-		"the only ledger":           {silos: "abcd", log: "abc", ledger: "ab", want: []string{"the ledger has 2 of 3 voters, and waits for silo c or d "}},
-		"ledger 0":                  {silos: "abc", log: "abc", ledger: "ac", replicas: "abc", most: 3, want: []string{"ledger 0 has 2 of 3 voters, and waits for silo b "}},
-		"a replica is being copied": {silos: "abcd", log: "abc", ledger: "abc", replicas: "abD", most: 3, want: []string{"ledger 1 has 2 of 3 voters, and waits for silo d "}},
-		"a replica is yet to come":  {silos: "abc", log: "abc", ledger: "abc", replicas: "ab", most: 3, want: []string{"ledger 1 has 2 of 3 voters, and waits for silo c "}},
-		"five silos":                {silos: "abcde", log: "abcd", ledger: "abcde", replicas: "abc", most: 3, want: []string{"the membership log has 4 of 5 voters"}},
-		"five replicas":             {silos: "abcde", log: "abcde", ledger: "abcde", replicas: "abcdE", most: 5, want: []string{"ledger 1 has 4 of 5 voters"}},
+		"complete":            {silos: "abc", log: "abc", ledger: "abc", replicas: "abc", most: 3},
+		"two silos":           {silos: "ab", log: "a", ledger: "a", replicas: "aB", most: 3},
+		"four silos":          {silos: "abcd", log: "abc", ledger: "abd", replicas: "abcD", most: 5},
+		"five silos in zones": {silos: "abcde", log: "abc", ledger: "abc", zone: "x"},
+		"the membership log":  {silos: "abc", log: "ab", ledger: "abc", want: []string{"the membership log has 2 of 3 voters, and waits for silo c "}},
+		"the only ledger":     {silos: "abcd", log: "abc", ledger: "ab", want: []string{"the ledger has 2 of 3 voters, and waits for silo c or d "}},
+		"ledger 0": {
+			silos:    "abc",
+			log:      "abc",
+			ledger:   "ac",
+			replicas: "abc",
+			most:     3,
+			want:     []string{"ledger 0 has 2 of 3 voters, and waits for silo b "},
+		},
+		"a replica is being copied": {
+			silos:    "abcd",
+			log:      "abc",
+			ledger:   "abc",
+			replicas: "abD",
+			most:     3,
+			want:     []string{"ledger 1 has 2 of 3 voters, and waits for silo d "},
+		},
+		"a replica is yet to come": {
+			silos:    "abc",
+			log:      "abc",
+			ledger:   "abc",
+			replicas: "ab",
+			most:     3,
+			want:     []string{"ledger 1 has 2 of 3 voters, and waits for silo c "},
+		},
+		"five silos": {
+			silos:    "abcde",
+			log:      "abcd",
+			ledger:   "abcde",
+			replicas: "abc",
+			most:     3,
+			want:     []string{"the membership log has 4 of 5 voters"},
+		},
+		"five replicas": {silos: "abcde", log: "abcde", ledger: "abcde", replicas: "abcdE", most: 5, want: []string{"ledger 1 has 4 of 5 voters"}},
 	} {
 		split := func(letters string) []string { return strings.Split(letters, "") }
 		leader := &link.Report{Silo: "a", Leads: true, LeadsLedger: true, LogVoters: split(c.log), LedgerVoters: split(c.ledger)}
@@ -223,6 +329,7 @@ func TestALogThatLacksVotersIsAProblem(t *testing.T) {
 			in.reports[id] = &link.Report{Silo: view.SiloID(id)}
 			leader.Members = append(leader.Members, link.ReportMember{ID: view.SiloID(id), Addr: id, State: stateUp, Log: link.Voter, Zone: c.zone})
 		}
+
 		in.reports["a"] = leader
 		if c.replicas != "" {
 			ledger := link.ReportLedger{Number: 1, Leads: true}
@@ -230,10 +337,13 @@ func TestALogThatLacksVotersIsAProblem(t *testing.T) {
 				id := strings.ToLower(letter)
 				ledger.Replicas = append(ledger.Replicas, link.ReportReplica{ID: view.SiloID(id), Voter: id == letter, Current: true})
 			}
+
 			leader.ReportLedgers = link.ReportLedgers{Ledgers: view.Ledgers{Count: 1, Replicas: c.most}, Replicas: []link.ReportLedger{ledger}}
 		}
+
 		problems := in.report().Problems
 		require.Len(t, problems, len(c.want), name)
+
 		for i, want := range c.want {
 			require.Contains(t, problems[i], want, name)
 		}
@@ -250,14 +360,17 @@ func TestASiloThatKnowsNoMembersYetDoesNotStandForTheCluster(t *testing.T) {
 			t.Cleanup(func() { _ = n.Stop(context.Background()) })
 			return n
 		}
+
 		start("joining").Handle(link.ServiceReport, func(context.Context, actor.Peer, []byte) ([]byte, error) {
 			return (&link.Report{Silo: "joining", Cluster: "ours"}).Append(nil), nil
 		})
+
 		start("a").Handle(link.ServiceReport, func(context.Context, actor.Peer, []byte) ([]byte, error) {
 			time.Sleep(100 * time.Millisecond) // the other silo answers first
 			members := []link.ReportMember{{ID: "a", Addr: "a", State: stateUp, Log: link.Voter}}
 			return (&link.Report{Silo: "a", Cluster: "ours", View: 3, Leads: true, Members: members}).Append(nil), nil
 		})
+
 		r, err := inspect(t.Context(), start("client"), []string{"a", "joining"}, Inspection{})
 		require.NoError(t, err)
 		require.Len(t, r.Silos, 1)

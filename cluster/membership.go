@@ -27,10 +27,12 @@ func (c *connected) find(ctx context.Context) error {
 		if wrong := (*ConfigError)(nil); errors.As(err, &wrong) {
 			return wrong
 		}
+
 		refused := askAny(ctx, addrs, c.fetchServing)
 		if refused == nil {
 			return nil
 		}
+
 		foreign := foreigners(refused)
 		if err != nil {
 			refused[c.seeds.source.String()] = err
@@ -38,6 +40,7 @@ func (c *connected) find(ctx context.Context) error {
 		if reasons == nil || ctx.Err() == nil { // a round that ctx has cut short hides the real reasons
 			reasons = texts(refused)
 		}
+
 		if len(addrs) > 0 && len(foreign) == len(addrs) { // they do not change their minds
 			return &NoSilo{reasons, errors.Join(foreign...)}
 		}
@@ -60,6 +63,7 @@ func (c *connected) fetchServing(ctx context.Context, addr string) error {
 		// From now on the handshake refuses silos of other clusters.
 		c.node.Belong(addr)
 	}
+
 	return err
 }
 
@@ -79,6 +83,7 @@ func (c *connected) fetchNewer(ctx context.Context, addr string, flags ...byte) 
 func (c *connected) fetch(ctx context.Context, addr string, flags []byte, check func(*view.Table) error) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
+
 	// The request has the number of the known view, if there is one. The silo answers with nothing unless it has a newer
 	// one.
 	var known []byte
@@ -86,10 +91,12 @@ func (c *connected) fetch(ctx context.Context, addr string, flags []byte, check 
 		known = protowire.AppendVarint(nil, had.Number)
 		known = append(known, flags...)
 	}
+
 	b, err := c.node.Request(ctx, addr, link.ServiceView, known)
 	if err != nil || known != nil && len(b) == 0 {
 		return err // or nothing is newer there
 	}
+
 	v, err := view.DecodeTable(b)
 	if err != nil {
 		return err
@@ -97,6 +104,7 @@ func (c *connected) fetch(ctx context.Context, addr string, flags []byte, check 
 	if err := check(v); err != nil {
 		return err
 	}
+
 	c.views.Set(v)
 	return nil
 }
@@ -159,7 +167,9 @@ func (c *connected) noteReplaced(err error) {
 	if (err == nil) == (c.door.Barred() == nil) || c.life.Err() != nil {
 		return
 	}
-	if c.door.Bar(err); err != nil {
+
+	c.door.Bar(err)
+	if err != nil {
 		c.log.Error("this client refuses all calls", "why", err)
 	} else {
 		c.log.Info("this client has found its cluster again")
@@ -170,6 +180,7 @@ func (c *connected) noteReplaced(err error) {
 func (c *connected) moved(t *view.Table) {
 	c.seenMu.Lock()
 	defer c.seenMu.Unlock()
+
 	if old := c.seen; old == nil || t.Number > old.Number {
 		if old == nil {
 			old = t

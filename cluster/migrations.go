@@ -58,21 +58,28 @@ func (o *Operator) Migrations(ctx context.Context) (Migrations, error) {
 	if err != nil {
 		return Migrations{}, err
 	}
+
 	up := slices.DeleteFunc(r.Silos, func(s SiloReport) bool { return s.State == stateDead || s.State == stateAbsent })
-	told, errs := make([][]Migration, len(up)), make([]error, len(up))
+	told := make([][]Migration, len(up))
+	errs := make([]error, len(up))
 	var asks errgroup.Group
 	asks.SetLimit(asksAtOnce)
+
 	for i, s := range up {
 		asks.Go(func() error {
 			ctx, cancel := context.WithTimeout(ctx, orderTimeout)
 			defer cancel()
+
 			var b []byte
-			if b, errs[i] = nodeOf(o).Request(ctx, s.Addr, link.ServiceMigrations, nil); errs[i] == nil {
+			b, errs[i] = nodeOf(o).Request(ctx, s.Addr, link.ServiceMigrations, nil)
+			if errs[i] == nil {
 				errs[i] = json.Unmarshal(b, &told[i])
 			}
+
 			return nil
 		})
 	}
+
 	_ = asks.Wait() // the errors are in errs
 	m := Migrations{All: append([]Migration{}, slices.Concat(told...)...)}
 	for i, err := range errs {
@@ -80,12 +87,14 @@ func (o *Operator) Migrations(ctx context.Context) (Migrations, error) {
 			m.Silent = append(m.Silent, fmt.Sprintf("%s: %v", up[i].Addr, err))
 		}
 	}
+
 	name := func(a, b Migration) int {
 		return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Part, b.Part), cmp.Compare(a.Version, b.Version))
 	}
 	slices.SortFunc(m.All, func(a, b Migration) int {
 		return cmp.Or(name(a, b), cmp.Compare(slices.Index(phases, a.Phase), slices.Index(phases, b.Phase)), cmp.Compare(b.Converted, a.Converted))
 	})
+
 	for i := len(m.All) - 1; i > 0; i-- { // each silo knows the failures of its own slots
 		if first := &m.All[i-1]; name(*first, m.All[i]) == 0 {
 			for _, f := range m.All[i].Failures {
@@ -95,6 +104,7 @@ func (o *Operator) Migrations(ctx context.Context) (Migrations, error) {
 			}
 		}
 	}
+
 	m.All = slices.CompactFunc(m.All, func(a, b Migration) bool { return name(a, b) == 0 })
 	return m, nil
 }

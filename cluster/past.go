@@ -37,10 +37,12 @@ type past struct {
 func (p *past) question(cluster string) []byte {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	marks := p.seen.Marks
 	if len(marks) == 0 {
 		marks = []device.Mark{{}}
 	}
+
 	return (&device.Past{Marks: marks, Cluster: cluster}).Append(nil)
 }
 
@@ -50,14 +52,18 @@ func (p *past) take(b []byte) {
 	if err != nil || len(answer.Marks) == 0 {
 		return
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if answer.Verdict > device.Same {
 		p.lost = errWentBack
 		return
 	}
+
 	p.lost = nil
 	p.seen.Confirm()
+
 	for _, mark := range answer.Marks {
 		p.seen.Note(mark)
 	}
@@ -71,8 +77,10 @@ func (p *past) err() error {
 
 // follow asks the silo of a session until that ends.
 func (p *past) follow(s *session.Session, idleClock *idle.Clock) {
-	ctx, tick := s.Context(), time.NewTicker(viewEvery)
+	ctx := s.Context()
+	tick := time.NewTicker(viewEvery)
 	defer tick.Stop()
+
 	for {
 		idleClock.Await(ctx.Done())
 		select {
@@ -80,6 +88,7 @@ func (p *past) follow(s *session.Session, idleClock *idle.Clock) {
 			return
 		case <-tick.C:
 		}
+
 		if b, err := s.Request(ctx, session.ServicePast, session.Control, nil); err == nil {
 			p.take(b)
 		}
@@ -90,7 +99,9 @@ func (p *past) follow(s *session.Session, idleClock *idle.Clock) {
 func (c *connected) askPast(addrs ...string) error {
 	ctx, cancel := context.WithTimeout(c.life, time.Second)
 	defer cancel()
-	question, first := c.past.question(""), new(sync.Once)
+
+	question := c.past.question("")
+	first := new(sync.Once)
 	askAny(ctx, addrs, func(ctx context.Context, addr string) error { // there will be another time
 		b, err := c.node.Request(ctx, addr, link.ServicePast, question)
 		if err == nil {
@@ -98,5 +109,6 @@ func (c *connected) askPast(addrs ...string) error {
 		}
 		return err
 	})
+
 	return c.past.err()
 }

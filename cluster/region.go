@@ -55,13 +55,16 @@ func (in *inspection) addRegion(out *Report) {
 			told = r.Region
 		}
 	}
+
 	if told == nil {
 		return
 	}
+
 	out.Region = new(RegionReport)
 	if err := json.Unmarshal(told, out.Region); err != nil {
 		out.Problems = append(out.Problems, fmt.Sprintf("the links from other regions cannot be read: %v. Use the siloctl of the silos' release", err))
 	}
+
 	for _, l := range out.Region.Links {
 		if l.Problem != "" {
 			out.Warnings = append(out.Warnings, l.Problem) // not one of the Problems: the link may need an upgrade to finish first

@@ -30,10 +30,12 @@ func (e *NoSilo) Error() string {
 	for addr, reason := range e.Reasons {
 		parts = append(parts, addr+": "+reason)
 	}
+
 	slices.Sort(parts)
 	if more := len(parts) - maxReasons; more > 0 {
 		parts = append(parts[:maxReasons], fmt.Sprintf("and %d more", more))
 	}
+
 	return fmt.Sprintf("cluster: no silo answered (%s): start one, or fix Config.Silos: %v", strings.Join(parts, "; "), e.Cause)
 }
 
@@ -64,8 +66,11 @@ func (s *seeds) get(ctx context.Context) ([]string, error) {
 		if err == nil {
 			s.addrs = addrs
 		}
-		s.err, s.asked = err, time.Now()
+
+		s.err = err
+		s.asked = time.Now()
 	}
+
 	return s.addrs, s.err
 }
 
@@ -143,6 +148,7 @@ func foreigners(refused map[string]error) (all []error) {
 			all = append(all, foreign)
 		}
 	}
+
 	return all
 }
 
@@ -154,5 +160,6 @@ func texts(errs map[string]error) map[string]string {
 			all[addr] = strings.TrimPrefix(foreign.Error(), addr+": ") // without the request that it ended
 		}
 	}
+
 	return all
 }

@@ -31,7 +31,13 @@ type world struct {
 
 func newWorld(t *testing.T) *world {
 	w := &world{t: t, network: &actor.Network{}, file: filepath.Join(t.TempDir(), "silos")}
-	w.client = withClient(&connected{node: w.node("client"), views: &view.Holder{}, seeds: seeds{source: discovery.File{Path: w.file}}, log: slog.New(slog.DiscardHandler)})
+	w.client = withClient(&connected{
+		node:  w.node("client"),
+		views: &view.Holder{},
+		seeds: seeds{source: discovery.File{Path: w.file}},
+		log:   slog.New(slog.DiscardHandler),
+	})
+
 	w.client.life, w.client.end = context.WithCancel(t.Context())
 	t.Cleanup(w.client.end)
 	return w
@@ -111,22 +117,28 @@ func TestOneSeedIsEnough(t *testing.T) {
 // A client whose silos have all moved finds them by its source, and takes no other cluster's for them.
 func TestSilosThatAllMoveAreFound(t *testing.T) {
 	t.Parallel()
+
 	w := newWorld(t)
 	old := w.silo("a:1", 1, "a", view.Active)
 	w.write("a:1\n")
 	require.NoError(t, w.client.find(bounded(t, 10*time.Second)))
 	w.client.loops.Add(1)
 	go w.client.watchViews()
-	t.Cleanup(func() { w.client.end(); w.client.loops.Wait() })
+	t.Cleanup(func() {
+		w.client.end()
+		w.client.loops.Wait()
+	})
 
 	var asked atomic.Int64
 	w.node("x:1").Handle(link.ServiceView, func(context.Context, actor.Peer, []byte) ([]byte, error) {
 		asked.Add(1)
 		return view.Frozen(99, nil, view.Member{Run: view.Run{ID: "x", Incarnation: 1}, Addr: "x:1"}).Append(nil), nil
 	})
+
 	w.stop(old)
 	w.write("x:1\n") // its old address, so to speak, is somebody else's now
 	require.Eventually(t, func() bool { return asked.Load() > 0 }, 10*time.Second, 10*time.Millisecond)
+
 	w.silo("b:1", 2, "a", view.Active)
 	w.write("x:1\nb:1\n")
 	require.Eventually(t, func() bool { return w.client.views.Current().Number == 2 }, 10*time.Second, 10*time.Millisecond)
@@ -135,10 +147,12 @@ func TestSilosThatAllMoveAreFound(t *testing.T) {
 
 func TestManyReasonsAreNotAllTold(t *testing.T) {
 	t.Parallel()
+
 	e := &NoSilo{Reasons: map[string]string{}, Cause: errors.New("over")}
 	for i := range 20 {
 		e.Reasons[fmt.Sprintf("silo-%02d:1", i)] = "away"
 	}
+
 	require.ErrorContains(t, e, "(silo-00:1: away; silo-01:1: away;")
 	require.ErrorContains(t, e, "and 12 more")
 }

@@ -48,10 +48,12 @@ func connectByWebSocket(ctx context.Context, c Config) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	dial, err := c.dial()
 	if err != nil {
 		return nil, err
 	}
+
 	cl := withClient(&connected{kinds: kinds, views: &view.Holder{}, copies: mirror.New(mirror.Config{Kinds: kinds})})
 	idleClock := idle.From(ctx)
 	var first string // the cluster; only the link's goroutine uses it
@@ -65,39 +67,50 @@ func connectByWebSocket(ctx context.Context, c Config) (*Client, error) {
 			if first == "" {
 				first = w.Cluster
 			}
+
 			if w.Cluster != first {
 				return nil, ErrOtherCluster
 			}
+
 			cl.past.take([]byte(w.Past))
 			if err := cl.past.err(); err != nil {
 				return nil, err
 			}
+
 			if w.Past != "" { // silos of earlier releases do not answer
 				cl.loops.Go(func() { cl.past.follow(s, idleClock) })
 			}
+
 			return cl.copies.Attach(s), nil
 		},
 	})
+
 	if wrong, ok := errors.AsType[*remote.ConfigError](err); ok {
 		cl.copies.Close()
 		return nil, &ConfigError{strings.Replace(wrong.Field, "URLs", "Silos", 1), wrong.Reason}
 	}
+
 	cl.caller = wire.NewCaller(cl.remote.Engine())
-	if err = cl.remote.AwaitAdmission(ctx); err == nil {
+	err = cl.remote.AwaitAdmission(ctx)
+	if err == nil {
 		return cl.Client, nil
 	}
+
 	// The silos have refused this client for good, or ctx has ended. why is the reason for which the link is offline.
 	_, why := cl.remote.State()
 	cl.closeRemote()
 	if refused, ok := errors.AsType[*SessionRefused](err); ok && refused.Lasting() {
 		return nil, fmt.Errorf("cluster: %w", refused)
 	}
+
 	if why == nil {
 		why = err
 	}
+
 	if _, over := errors.AsType[*wire.OverQuota](why); over {
 		return nil, fmt.Errorf("cluster: %w: %w", why, context.Cause(ctx))
 	}
+
 	return nil, &NoSilo{map[string]string{"WebSocket": strings.TrimSuffix(why.Error(), ": "+ErrOffline.Error())}, context.Cause(ctx)}
 }
 
@@ -115,16 +128,20 @@ func (c Config) dial() (session.DialFunc, error) {
 	case c.HTTPClient != nil:
 		return nil, &ConfigError{"TLS", "is set, and so is HTTPClient. Put the certificates into that client, or remove it"}
 	}
+
 	if _, err := webTLS(c.TLS); err != nil {
 		return nil, &ConfigError{"TLS", err.Error()}
 	}
+
 	return func(ctx context.Context, url string) (session.Conn, error) {
 		config, err := webTLS(c.TLS) // The files may have been renewed.
 		if err != nil {
 			return nil, fmt.Errorf("reading the files of Config.TLS: %w", err)
 		}
+
 		transport := &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: config}
 		defer transport.CloseIdleConnections()
+
 		return session.DialWith(&http.Client{Transport: transport})(ctx, url)
 	}, nil
 }
@@ -139,14 +156,18 @@ func webTLS(files TLS) (*tls.Config, error) {
 		}
 		config.Certificates = []tls.Certificate{cert}
 	}
+
 	if files.CA != "" {
 		pem, err := os.ReadFile(files.CA)
 		if err != nil {
 			return nil, fmt.Errorf("CA: %w", err)
 		}
-		if config.RootCAs = x509.NewCertPool(); !config.RootCAs.AppendCertsFromPEM(pem) {
+
+		config.RootCAs = x509.NewCertPool()
+		if !config.RootCAs.AppendCertsFromPEM(pem) {
 			return nil, fmt.Errorf("CA %s holds no certificate in PEM", files.CA)
 		}
 	}
+
 	return config, nil
 }

@@ -127,7 +127,8 @@ func (a *Admission) Refuse(fault Fault, format string, args ...any) {
 }
 
 func (a *Admission) unseen(of Actor) {
-	if a.Depends = true; a.Refused == nil {
+	a.Depends = true
+	if a.Refused == nil {
 		a.Refuse(Unseen, "the write names changes of replica %d that are not known here: read the variable, and make the change again", of)
 		a.Refused.Actor = of
 	}
@@ -141,7 +142,9 @@ func (a *Admission) Mints(held *Context) {
 		last = 0
 		held.within(Run{a.Maker, 1, farDot}, func(r Run) { last = r.To })
 	}
-	if a.Last = max(a.Last, last); last >= farDot {
+
+	a.Last = max(a.Last, last)
+	if last >= farDot {
 		a.Refuse(Full, "a removal has named all additions that replica %d can still make: use another variable", a.Maker)
 	}
 }
@@ -149,13 +152,16 @@ func (a *Admission) Mints(held *Context) {
 // lacks handles a write that names a change of a replica, which the state lacks. If that replica is a member, the write is
 // refused as Unseen. Otherwise lacks returns true: the replica is gone, so its change may never arrive.
 func (a *Admission) lacks(of Actor) (gone bool) {
-	if a.Depends = true; a.Refused != nil {
+	a.Depends = true
+	if a.Refused != nil {
 		return false
 	}
+
 	if a.Member(of) {
 		a.unseen(of)
 		return false
 	}
+
 	return true
 }
 
@@ -177,6 +183,7 @@ func (a *Admission) observes(observed, held *Context) {
 		a.Changed = a.Stamps.rename(observed) || a.Changed
 		return
 	}
+
 	var dropped Context
 	for r := range observed.Runs() {
 		switch {
@@ -192,8 +199,10 @@ func (a *Admission) observes(observed, held *Context) {
 			dropped.push(Run{r.Actor, max(r.From, held.Max(r.Actor)+1), r.To})
 		}
 	}
+
 	if !dropped.IsEmpty() {
-		*observed, a.Changed = observed.minus(&dropped), true
+		*observed = observed.minus(&dropped)
+		a.Changed = true
 	}
 }
 
@@ -203,10 +212,13 @@ func (a *Admission) adds(n, room uint64) {
 		a.Refuse(TooMuch, "the amount is %d, and one write of a device or session adds or subtracts at most %d", n, uint64(MaxAmount))
 		return
 	}
+
 	if a.Stranger && n > SmallAmount {
-		a.Amount, a.Depends = max(a.Amount, n), true
+		a.Amount = max(a.Amount, n)
+		a.Depends = true
 		room -= min(room, addSaturated(a.Promised, uint64(bits.Len64(n))*reserve))
 	}
+
 	if n > room {
 		a.Refuse(Full, "the counter has no room left for an amount of %d: use a smaller amount, or another variable", n)
 	}
@@ -219,9 +231,12 @@ func (a *Admission) carries(of Actor, n, held, room uint64) {
 	if !a.carried || !a.Stranger || n <= held || !a.lacks(of) {
 		return
 	}
-	if a.lostRows++; a.lostRows > maxLost {
+
+	a.lostRows++
+	if a.lostRows > maxLost {
 		a.Refuse(Hopeless, "the write names many changes that no replica has: read the variable at a silo, and make the change again")
 	}
+
 	a.adds(n-held, room)
 }
 
@@ -231,11 +246,13 @@ func (a *Admission) latest() int64 { return a.Now + int64(DefaultMaxDrift) }
 // Writes checks a last-writer-wins write with the timestamp at, which replaces one with the timestamp held.
 func (a *Admission) Writes(at, held int64) {
 	a.Stamps.note(at, held)
+
 	// The ledger moves a device's timestamp back to about latest. loses says that the write would win with the device's
 	// timestamp, but not with that one.
 	ahead := a.Handed && at > a.latest()
 	loses := ahead && at >= held && held > a.latest()+int64(time.Millisecond)
 	a.Depends = a.Depends || ahead
+
 	switch {
 	case held >= DraftTime-1:
 		a.Refuse(Hopeless, "the value has the last time that there is, so no write can replace it: use another variable or key")
@@ -252,15 +269,20 @@ func (a *Admission) stamped(s stamp, held int64) stamp {
 	switch {
 	case s.actor == draftActor:
 		a.stamps++
-		if a.Writes(s.at, held); a.Stranger && !a.Handed && s.at != DraftTime && s.at > a.latest() {
-			s.at, a.Changed = a.latest(), true
+		a.Writes(s.at, held)
+		if a.Stranger && !a.Handed && s.at != DraftTime && s.at > a.latest() {
+			s.at = a.latest()
+			a.Changed = true
 		}
+
 		if a.Stamps != nil && a.Stamps.At != 0 && held == noStamp {
-			s.at, a.Changed = a.Stamps.At, true
+			s.at = a.Stamps.At
+			a.Changed = true
 		}
 	case a.carried && a.Stranger && s.at > max(a.latest(), nextStamp(0, held)): // another actor's write that is too far ahead
 		a.unseen(s.actor)
 	}
+
 	return s
 }
 
@@ -274,19 +296,24 @@ func Admit[L Lattice[L]](draft, state L, a *Admission) {
 	if draft.IsEmpty() {
 		return
 	}
+
 	if p, ok := any(draft).(admitter[L]); ok {
 		p.admit(state, a)
 		return
 	}
+
 	op, ok := any(draft).(Operation[L])
 	if !ok {
 		return
 	}
+
 	var none L
 	visit := &admissionWalk{Admission: a, whole: state}
 	m := &Minter{Actor: draftActor, draft: true, rules: draftRules{check: true, admit: visit}}
 	_, _ = op.Effect(m, none.Clone()) // its errors come again when the draft takes effect
-	if visit.whole = nil; visit.parts && (a.Stranger || a.Stamps != nil) {
+	visit.whole = nil
+
+	if visit.parts && (a.Stranger || a.Stamps != nil) {
 		_, _ = op.Effect(m, state.Clone())
 	}
 }
@@ -306,11 +333,13 @@ func admitOnly[L admitter[L]](draft, own L, m *Minter) bool {
 	if m == nil || m.rules.admit == nil {
 		return false
 	}
+
 	if v := m.rules.admit; v.whole == nil {
 		draft.admit(own, v.Admission)
 	} else {
 		v.parts = true
 	}
+
 	return true
 }
 
@@ -318,11 +347,13 @@ func admitOnly[L admitter[L]](draft, own L, m *Minter) bool {
 func (l *Layout[S]) admit(draft, own *S, v *admissionWalk) {
 	if v.whole != nil {
 		var is bool
-		if own, is = v.whole.(*S); !is {
+		own, is = v.whole.(*S)
+		if !is {
 			v.parts = true
 			return
 		}
 	}
+
 	for _, f := range l.fields {
 		f.admit(draft, own, v.Admission)
 	}

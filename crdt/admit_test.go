@@ -39,6 +39,7 @@ func admitsDots[L Lattice[L]](t *testing.T, empty func() L, write func(L, *Minte
 		write(invented, &Minter{Actor: actor, Next: 5})
 		draft := write(invented.Clone(), NewDraft())
 		require.Nil(t, judged(draft, state, &Admission{Maker: admitHere}).Refused, "the application is trusted")
+
 		a := judged(draft, state, ofStranger())
 		if actor == admitGone {
 			require.Nil(t, a.Refused, "an honest writer may have seen its last writes")
@@ -47,16 +48,20 @@ func admitsDots[L Lattice[L]](t *testing.T, empty func() L, write func(L, *Minte
 				write(other, &Minter{Actor: 100 + i})
 				invented.Join(other)
 			}
+
 			draft = write(invented, NewDraft())
 			a = judged(draft, state, ofStranger())
 			require.True(t, a.Refused == nil && a.Changed, "one run is too many")
+
 			a = judged(draft, state, ofStranger())
 			require.True(t, a.Refused == nil && !a.Changed, "it was dropped")
 			continue
 		}
+
 		requireFault(t, Unseen, a)
 		require.Equal(t, actor, a.Refused.Actor)
 	}
+
 	state := empty()
 	write(state, &Minter{Actor: admitHere, Next: 41})
 	require.EqualValues(t, 42, judged(write(empty(), NewDraft()), state, ofStranger()).Last)
@@ -138,6 +143,7 @@ func TestObservedDotsOfASetMustHaveArrived(t *testing.T) {
 	s := NewSet[string]()
 	s.Add(&Minter{Actor: 1}, "x")
 	s.Add(&Minter{Actor: 1, Next: 2}, "z")
+
 	for counter, arrived := range map[uint64]bool{1: true, 2: false, 3: true, 4: false} {
 		a := ofStranger()
 		elements := s.AdmitObserved([]Dot{{1, counter}, {FirstOpening, 1}}, StringCodec[string](), a)
@@ -147,18 +153,24 @@ func TestObservedDotsOfASetMustHaveArrived(t *testing.T) {
 }
 
 func TestARemovalLosesOnlyLostDotsThatAreTooMany(t *testing.T) {
-	state, seen, m := NewSet[uint64](), NewSet[uint64](), &Minter{Actor: admitGone}
+	state := NewSet[uint64]()
+	seen := NewSet[uint64]()
+	m := &Minter{Actor: admitGone}
+
 	for n := range uint64(3 * maxLost) {
 		seen.Add(&Minter{Actor: 100, Next: 2 * n}, n)
 	}
+
 	state.Join(seen.Add(m, 1000))
 	seen.Add(m, 1001)
-	op, draft := seen.Prepare(SetOp[uint64]{Remove: slices.Collect(seen.All())}), seen.Clone().Clear()
+	op := seen.Prepare(SetOp[uint64]{Remove: slices.Collect(seen.All())})
+	draft := seen.Clone().Clear()
 
 	a := ofStranger()
 	require.Len(t, state.AdmitObserved(op.Observed, UintCodec[uint64](), a), 1)
 	require.True(t, a.Refused == nil && a.Changed)
 	require.Nil(t, judged(draft, state, ofStranger()).Refused)
+
 	for _, delta := range []*Set[uint64]{op.Effect(nil), draft} {
 		require.Equal(t, maxLost+1, delta.Context().NumRuns())
 		require.EqualValues(t, 1, delta.Context().Max(admitGone))
@@ -167,12 +179,14 @@ func TestARemovalLosesOnlyLostDotsThatAreTooMany(t *testing.T) {
 
 func TestAMinterIsToldOfDotsThatAreDeadAlready(t *testing.T) {
 	last := func(runs ...Run) *Admission {
-		a, held := ofStranger(), &Context{runs: runs}
+		a := ofStranger()
+		held := &Context{runs: runs}
 		a.Mints(held)
 		return a
 	}
 	require.EqualValues(t, 900, last(Run{admitHere, 1, 3}, Run{admitHere, 10, 900}, Run{admitOther, 1, 1000}).Last)
 	require.EqualValues(t, 3, last(Run{admitHere, 1, 3}, Run{admitHere, math.MaxUint64, math.MaxUint64}).Last)
+
 	requireFault(t, Full, last(Run{admitHere, 1, math.MaxUint64}))
 }
 
@@ -184,6 +198,7 @@ func keepsRoom[L Lattice[L]](t *testing.T, empty func() L, add func(L, Actor, in
 	promised := ofStranger()
 	promised.Promised = math.MaxUint64
 	requireFault(t, Full, try(SmallAmount+1, promised))
+
 	for n := int64(MaxAmount); n >= 1<<50; n /= 2 {
 		writes := int64(0)
 		for ; try(n, ofStranger()).Refused == nil; writes++ {
@@ -191,14 +206,17 @@ func keepsRoom[L Lattice[L]](t *testing.T, empty func() L, add func(L, Actor, in
 		}
 		require.GreaterOrEqual(t, writes, reserve/n, "writes of %d", n)
 	}
+
 	require.Nil(t, try(1<<40, ofStranger()).Refused)
 	if signed, ok := any(state).(interface{ Value() int64 }); ok {
 		first := any(add(empty(), admitHere, 1)).(interface{ Value() int64 })
 		require.Equal(t, first.Value() > 0, signed.Value() > 0, "the value has not wrapped around")
 	}
+
 	for range 3 {
 		add(state, admitHere, math.MaxInt64)
 	}
+
 	requireFault(t, Full, try(1, &Admission{Maker: admitHere}))
 }
 
@@ -252,11 +270,13 @@ func TestAStrangerNeitherInventsNorDestroysRights(t *testing.T) {
 }
 
 func TestAStrangerChoosesNoTimeFarAhead(t *testing.T) {
-	text, bound := StringCodec[string](), admitNow+int64(DefaultMaxDrift)
+	text := StringCodec[string]()
+	bound := admitNow + int64(DefaultMaxDrift)
 	written := func(at int64, a Actor) *Register[string] { return NewRegister(text).Set(at, a, "x") }
 	register := written(math.MaxInt64-1, draftActor)
 	require.True(t, judged(register, nil, ofStranger()).Changed)
 	require.Equal(t, bound, register.Timestamp())
+
 	registers := NewRegisterMap(text, text).Remove(math.MaxInt64-1, draftActor, "k")
 	Admit(registers, nil, ofStranger())
 	require.Equal(t, bound, registers.MaxTimestamp())
@@ -267,9 +287,11 @@ func TestAStrangerChoosesNoTimeFarAhead(t *testing.T) {
 		a.Handed = true
 		return judged(written(at, draftActor), written(held, admitOther), a)
 	}
+
 	const minute, year = int64(time.Minute), int64(365 * 24 * time.Hour)
 	require.Nil(t, handed(admitNow+year, admitNow).Refused, "a wrong clock, which the ledger corrects")
 	require.Nil(t, handed(admitNow-year, admitNow+minute).Refused, "an old write, which has not seen the value")
+
 	requireFault(t, Early, handed(admitNow+minute+1, admitNow+minute))
 	requireFault(t, Hopeless, handed(admitNow+year+1, admitNow+year))
 	requireFault(t, Hopeless, judged(written(DraftTime, draftActor), written(math.MaxInt64, admitOther), &Admission{}))

@@ -18,7 +18,8 @@ import (
 //	drops      calls unseen if the dots' actor may still write (a.Member). Otherwise it is true after a few runs
 
 func (s *Set[E]) admit(state *Set[E], a *Admission) {
-	if a.observes(s.Context(), state.Context()); s.Size() > 0 {
+	a.observes(s.Context(), state.Context())
+	if s.Size() > 0 {
 		a.Mints(state.Context())
 	}
 }
@@ -43,41 +44,52 @@ func (op ORMapOp[K, S]) Admit(state *ORMap[K, S], a *Admission) { op.draft.admit
 // others. To drop a dot, AdmitObserved overwrites it in observed with a copy of another one. The encoding of an operation
 // leaves out such repetitions.
 func (s *Set[E]) AdmitObserved(observed []Dot, codec Codec[E], a *Admission) (elements []string) {
-	dots, held := contextOf(slices.Clone(observed)), s.Context()
+	dots := contextOf(slices.Clone(observed))
+	held := s.Context()
 	var dropped Context
 	for r := range dots.Runs() {
 		if r.Actor.OnDevice() { // no replica has these dots; the ledger translates them
 			continue
 		}
+
 		seen := false // s must have the whole run, or it cannot tell the elements
 		held.within(r, func(part Run) { seen = part == r })
-		if a.Depends = true; !seen && a.drops(r) {
+		a.Depends = true
+
+		if !seen && a.drops(r) {
 			dropped.push(r)
 		}
 	}
+
 	if a.Refused != nil {
 		return nil
 	}
+
 	for i, d := range observed {
 		if dropped.Contains(d) && !held.Contains(d) {
-			observed[i], a.Changed = Dot{dots.runs[0].Actor, dots.runs[0].From}, true
+			observed[i] = Dot{dots.runs[0].Actor, dots.runs[0].From}
+			a.Changed = true
 		}
 	}
+
 	for r := range dots.Runs() {
 		if s.Size() > 0 {
 			s.live.within(r, func(d Dot, e E) { elements = append(elements, string(s.element(d, e).append(nil, codec))) })
 		}
 	}
+
 	return elements
 }
 
 // AdmitObserved is that of [Set].
 func (s *RWSet[E]) AdmitObserved(observed []Dot, codec Codec[E], a *Admission) []string {
-	elements, texts := s.marks().AdmitObserved(observed, markCodec(codec), a), markCodec(StringCodec[string]())
+	elements := s.marks().AdmitObserved(observed, markCodec(codec), a)
+	texts := markCodec(StringCodec[string]())
 	for i, b := range elements {
 		mark, _ := texts.Decode([]byte(b)) // markCodec has made or read it
 		elements[i] = mark.e
 	}
+
 	return elements
 }
 
@@ -157,28 +169,35 @@ func (c *ResetCounter) admit(state *ResetCounter, a *Admission) {
 	if c == nil {
 		return
 	}
+
 	c.rows.actors(func(of Actor, t tally) bool {
 		total, observed := rowsOf(t)
 		if of != draftActor {
 			a.carriesRow(of, total, state.Row(of))
 			return true
 		}
+
 		a.addsRow(CounterRow{total.P - min(total.P, observed.P), total.N - min(total.N, observed.N)}, state.Row(a.Maker), state.Value())
+
 		// If a reset has observed more than Maker has added, it would cancel this addition. Only a silo (ids from 2^63) can
 		// tell, because it knows its whole row. A reset of the ledger's row may arrive before the additions.
 		if made, reset := rowsOf(state.list().of(a.Maker)); a.Maker >= 2*FirstOpening && (reset.P > made.P || reset.N > made.N) {
 			a.Refuse(Full, "a reset has named additions that replica %d has not made yet: use another variable", a.Maker)
 		}
+
 		return true
 	})
+
 	if !a.Stranger {
 		return
 	}
+
 	for i, r := range c.rows {
 		held := state.Row(r.of).P
 		if r.sub == observedN {
 			held = state.Row(r.of).N
 		}
+
 		switch {
 		// Nothing to check: an addition; a reset of the draft's or its block's own additions; a device's reset of a device's
 		// row, which Effect refuses; a reset of what the state has.
@@ -186,9 +205,11 @@ func (c *ResetCounter) admit(state *ResetCounter, a *Admission) {
 		case a.Member(r.of):
 			a.unseen(r.of)
 		default:
-			c.rows[i].n, a.Changed = held, true
+			c.rows[i].n = held
+			a.Changed = true
 		}
 	}
+
 	c.rows = slices.DeleteFunc(c.rows, func(r amount) bool { return r.n == 0 })
 }
 
@@ -209,6 +230,7 @@ func (c *BoundedCounter) admit(state *BoundedCounter, a *Admission) {
 			a.adds(r.n, math.MaxUint64-held.get(number{a.Maker, r.sub}))
 		}
 	}
+
 	invented := func(r amount) bool {
 		gift := r.sub != 0 && r.sub != uint64(r.of)
 		return r.of != draftActor && (gift || a.carried) && r.n > held.get(r.number)
@@ -216,7 +238,8 @@ func (c *BoundedCounter) admit(state *BoundedCounter, a *Admission) {
 	if a.Stranger && slices.ContainsFunc(c.list(), invented) {
 		rest := &BoundedCounter{}
 		rest.Join(boundedOf(slices.DeleteFunc(c.rows, invented)))
-		*c, a.Changed = *rest, true
+		*c = *rest
+		a.Changed = true
 	}
 }
 
@@ -237,11 +260,13 @@ func (m *RegisterMap[K, V]) admit(state *RegisterMap[K, V], a *Admission) {
 		if old, ok := state.list().get(k); ok {
 			held = old.stamp.at
 		}
+
 		if s := a.stamped(e.stamp, held); s != e.stamp {
 			e.stamp = s
 			moved.put(k, e)
 		}
 	}
+
 	for k, e := range moved.all {
 		m.put(k, e)
 	}
@@ -253,14 +278,17 @@ func (p *Pair[A, B]) admit(state *Pair[A, B], a *Admission) {
 }
 
 func (p *LexPair[A, B]) admit(state *LexPair[A, B], a *Admission) {
-	carried, stamps := a.carried, a.stamps
+	carried := a.carried
+	stamps := a.stamps
 	a.carried = true
 	Admit(p.First(), state.First(), a)
 	a.carried = carried
+
 	// If the first part has a write of the draft's own (a.stamps has grown), Observe will lift it above the state's.
 	if a.stamps == stamps && p.First().LessOrEqual(state.First()) && !state.First().LessOrEqual(p.First()) {
 		return // the state's first part is larger, so a join ignores the draft's second part
 	}
+
 	Admit(p.Second(), state.Second(), a)
 }
 

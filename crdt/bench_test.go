@@ -20,6 +20,7 @@ func BenchmarkMapInsert(b *testing.B) {
 					m[e] = struct{}{}
 				}
 			}
+
 			b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/float64(n), "ns/element")
 		})
 	}
@@ -32,11 +33,13 @@ func BenchmarkSetAdd(b *testing.B) {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				s, m := NewSet[uint64](), &Minter{Actor: 1}
+				s := NewSet[uint64]()
+				m := &Minter{Actor: 1}
 				for e := range uint64(n) {
 					sink = s.Add(m, e)
 				}
 			}
+
 			b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/float64(n), "ns/element")
 		})
 	}
@@ -46,14 +49,19 @@ func BenchmarkSetAdd(b *testing.B) {
 func BenchmarkSetJoin(b *testing.B) {
 	for _, n := range benchSizes {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {
-			s, m, other := NewSet[uint64](), &Minter{Actor: 1}, &Minter{Actor: 2}
+			s := NewSet[uint64]()
+			m := &Minter{Actor: 1}
+			other := &Minter{Actor: 2}
+
 			for e := range uint64(n) {
 				s.Add(m, e)
 			}
+
 			es := make([]uint64, 10)
 			for i := range es {
 				es[i] = uint64(n + i)
 			}
+
 			b.ReportAllocs()
 			for b.Loop() {
 				add := SetOp[uint64]{Add: es}.Effect(other)
@@ -65,22 +73,27 @@ func BenchmarkSetJoin(b *testing.B) {
 }
 
 func BenchmarkSetDigest(b *testing.B) {
-	s, m := NewSet[uint64](), &Minter{Actor: 1}
+	s := NewSet[uint64]()
+	m := &Minter{Actor: 1}
 	for e := range uint64(1e6) {
 		s.Add(m, e)
 	}
+
 	b.ReportMetric(float64(len(s.Digest())), "B")
 	b.ReportAllocs()
+
 	for b.Loop() {
 		s.Digest()
 	}
 }
 
 func BenchmarkSetEncode(b *testing.B) {
-	s, m := NewSet[uint64](), &Minter{Actor: 1}
+	s := NewSet[uint64]()
+	m := &Minter{Actor: 1}
 	for e := range uint64(1e5) {
 		s.Add(m, e)
 	}
+
 	enc := s.Append(nil, uintCodec())
 	b.Run("append", func(b *testing.B) {
 		b.SetBytes(int64(len(enc)))
@@ -88,6 +101,7 @@ func BenchmarkSetEncode(b *testing.B) {
 			enc = s.Append(enc[:0], uintCodec())
 		}
 	})
+
 	b.Run("decode", func(b *testing.B) {
 		b.SetBytes(int64(len(enc)))
 		for b.Loop() {

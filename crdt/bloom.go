@@ -49,13 +49,15 @@ func cellOf(hash, sign uint64) cell {
 
 // add adds a hash with a sign of 1, and subtracts it with minusOne. It returns the cells that have changed.
 func (t bloom) add(hash, sign uint64) (changed [tableSections]int) {
-	c, size := cellOf(hash, sign), len(t)/tableSections
+	c := cellOf(hash, sign)
+	size := len(t) / tableSections
 	for i := range changed {
 		at := i*size + int((splitMix(hash, i)>>32)*uint64(size)>>32)
 		t[at].hashes += c.hashes
 		t[at].checks += c.checks
 		changed[i] = at
 	}
+
 	return changed
 }
 
@@ -68,6 +70,7 @@ func (t bloom) subtracted() (hashes map[uint64]bool, ok bool) {
 	for i := range next {
 		next[i] = i
 	}
+
 	// Each hash empties one cell for good. Without that bound, a forged table could loop for ever.
 	for left := len(t); len(next) > 0 && left > 0; {
 		c := t[next[len(next)-1]]
@@ -75,17 +78,20 @@ func (t bloom) subtracted() (hashes map[uint64]bool, ok bool) {
 		for _, sign := range [...]uint64{1, minusOne} {
 			if hash := sign * c.hashes; c != (cell{}) && c == cellOf(hash, sign) {
 				changed := t.add(hash, -sign)
-				next, left = append(next, changed[:]...), left-1
+				next = append(next, changed[:]...)
+				left = left - 1
 				hashes[hash] = sign == minusOne
 				break
 			}
 		}
 	}
+
 	for _, c := range t {
 		if c != (cell{}) {
 			return nil, false
 		}
 	}
+
 	return hashes, true
 }
 
@@ -94,6 +100,7 @@ func (t bloom) append(b []byte, num protowire.Number) []byte {
 	if len(t) == 0 {
 		return b
 	}
+
 	return appendNested(b, num, func(b []byte) []byte {
 		for _, c := range t {
 			b = binary.LittleEndian.AppendUint32(binary.LittleEndian.AppendUint64(b, c.hashes), c.checks)
@@ -108,12 +115,15 @@ func (r *reader) bloom() bloom {
 	if r.err == nil && (len(raw) == 0 || len(raw)%row != 0 || len(raw) > row*maxSectionCells) {
 		r.fail("a table of %d bytes, want 1 to %d times %d", len(raw), maxSectionCells, row)
 	}
+
 	if r.err != nil {
 		return nil
 	}
+
 	t := make(bloom, 0, len(raw)/cellBytes)
 	for ; len(raw) > 0; raw = raw[cellBytes:] {
 		t = append(t, cell{binary.LittleEndian.Uint64(raw), binary.LittleEndian.Uint32(raw[8:])})
 	}
+
 	return t
 }

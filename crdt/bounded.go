@@ -42,13 +42,17 @@ type NoRights struct {
 
 // Error says how many rights are lacking and what to do.
 func (e *NoRights) Error() string {
-	who, advice := fmt.Sprintf("replica %d", e.Actor), fmt.Sprintf("have %d transferred by a replica that has more", e.Want-e.Have)
+	who := fmt.Sprintf("replica %d", e.Actor)
+	advice := fmt.Sprintf("have %d transferred by a replica that has more", e.Want-e.Have)
 	if e.Actor == draftActor {
-		who, advice = "this draft", "the counter holds no more"
+		who = "this draft"
+		advice = "the counter holds no more"
 	}
+
 	if e.Want > math.MaxInt64 {
 		advice = "was that a negative amount, made unsigned?"
 	}
+
 	return fmt.Sprintf("crdt: bounded counter: %s has rights to %d and wants %d: %s", who, e.Have, e.Want, advice)
 }
 
@@ -125,6 +129,7 @@ func (c *BoundedCounter) Rights(actor Actor) uint64 {
 	case draftActor:
 		return c.Value()
 	}
+
 	var in, out uint128
 	for _, r := range c.list() {
 		switch {
@@ -134,6 +139,7 @@ func (c *BoundedCounter) Rights(actor Actor) uint64 {
 			out.add(r.n)
 		}
 	}
+
 	return in.minus(out)
 }
 
@@ -148,6 +154,7 @@ func (c *BoundedCounter) All() iter.Seq2[Actor, uint64] {
 				actors = append(actors, Actor(r.sub))
 			}
 		}
+
 		slices.Sort(actors)
 		for _, a := range slices.Compact(actors) {
 			if !yield(a, c.Rights(a)) {
@@ -164,12 +171,14 @@ func (c *BoundedCounter) Own(actor Actor) *BoundedCounter {
 	if actor == 0 {
 		return own
 	}
+
 	for _, r := range c.list() {
 		if r.of == actor || r.sub == uint64(actor) {
 			own.rows = append(own.rows, r)
 			own.count(r.number, r.n)
 		}
 	}
+
 	return own
 }
 
@@ -195,10 +204,12 @@ func boundedOf(rows tally) *BoundedCounter {
 	if len(rows) == 0 {
 		return nil
 	}
+
 	c := &BoundedCounter{rows: rows}
 	for _, r := range rows {
 		c.count(r.number, r.n)
 	}
+
 	return c
 }
 
@@ -239,6 +250,7 @@ func (c *BoundedCounter) MarshalJSON() ([]byte, error) {
 	for a, n := range c.All() {
 		rights[a] = n
 	}
+
 	return json.Marshal(struct {
 		Value  uint64           `json:"value"`
 		Rights map[Actor]uint64 `json:"rights"`
@@ -260,10 +272,13 @@ func (c *BoundedCounter) Append(b []byte) []byte {
 					})
 				}
 			}
+
 			return b
 		})
+
 		return true
 	})
+
 	return b
 }
 
@@ -273,20 +288,24 @@ func DecodeBoundedCounter(b []byte) (*BoundedCounter, error) {
 	c := &BoundedCounter{}
 	r := reader{message: "BoundedCounter", b: b}
 	r.version()
+
 	var last Actor
 	for r.repeated(2) {
 		in := reader{message: "BoundedCounter.Row", b: r.bytes()}
 		last = in.actor(last)
 		row := in.boundedRow(last)
 		r.inner(&in)
+
 		if len(c.rows)+len(row) > max(cap(c.rows), shortList) {
 			c.rows = slices.Grow(c.rows, len(row)+r.ahead(func(row []byte) int { return varints(row)/2 - 1 }))
 		}
+
 		for _, a := range row {
 			c.rows = append(c.rows, a)
 			c.count(a.number, a.n)
 		}
 	}
+
 	return finished(&r, c)
 }
 
@@ -298,32 +317,41 @@ func (r *reader) boundedRow(a Actor) (row tally) {
 		var n uint64
 		switch r.num {
 		case 2:
-			k.sub, n = uint64(a), r.uint()
+			k.sub = uint64(a)
+			n = r.uint()
 		case 3:
 			n = r.uint()
 		case 4:
 			in := reader{message: "BoundedCounter.Row.Gift", b: r.bytes()}
 			to = in.actor(to)
-			if k.sub = uint64(to); to == a {
+			k.sub = uint64(to)
+
+			if to == a {
 				in.fail("replica %d gives to itself", a)
 			}
+
 			for in.optional(2) {
 				n = in.uint()
 			}
+
 			if n == 0 {
 				in.fail("nothing is given")
 			}
+
 			r.inner(&in)
 		default:
 			r.unknown()
 		}
+
 		if r.err == nil {
 			row = push(r, row, amount{k, n}, 4)
 		}
 	}
+
 	if len(row) == 0 {
 		r.fail("a row without counts")
 	}
+
 	order.By(row, func(a, b amount) int { return a.compare(b.number) })
 	return row
 }
@@ -353,11 +381,15 @@ func (op BoundedCounterOp) Effect(actor Actor, own *BoundedCounter) (*BoundedCou
 	if op.Give > 0 {
 		mustOwn(op.To)
 	}
-	self, spent, given := number{actor, uint64(actor)}, number{actor, 0}, number{actor, uint64(op.To)}
+
+	self := number{actor, uint64(actor)}
+	spent := number{actor, 0}
+	given := number{actor, uint64(op.To)}
 	rows := own.list()
 	if (CounterRow{P: rows.get(self)}).overflows(actor, CounterRow{P: op.Inc}) {
 		return own.Inc(overflowActor, 1), nil // marks the draft as overflowed; see overflow.go
 	}
+
 	up := addSaturated(rows.get(self), op.Inc)
 	have := addSaturated(own.Rights(actor), up-rows.get(self))
 	if op.Dec > 0 { // the sum of decrements must not overflow, nor that of gifts below
@@ -366,18 +398,22 @@ func (op BoundedCounterOp) Effect(actor Actor, own *BoundedCounter) (*BoundedCou
 	if op.Give > 0 && op.To != actor {
 		have = min(have, math.MaxUint64-rows.get(given))
 	}
+
 	if op.Dec > have || op.Give > have-op.Dec {
 		if actor == draftActor && own.Rights(overflowActor) > 0 {
 			return nil, ErrOverflow // the draft has overflowed before, so its rights are too low
 		}
 		return nil, &NoRights{Actor: actor, Have: have, Want: addSaturated(op.Dec, op.Give)}
 	}
+
 	var delta tally
 	delta.raise(self, up)
 	delta.raise(spent, rows.get(spent)+op.Dec)
+
 	if op.Give > 0 && op.To != actor {
 		delta.raise(given, rows.get(given)+op.Give)
 	}
+
 	return own.Join(&BoundedCounter{rows: delta}), nil
 }
 
@@ -389,6 +425,7 @@ func (op BoundedCounterOp) Append(b []byte) []byte {
 	if op.Give == 0 {
 		return b
 	}
+
 	return appendUint(appendUint(b, 4, op.Give), 5, uint64(op.To))
 }
 
@@ -397,6 +434,7 @@ func DecodeBoundedCounterOp(b []byte) (BoundedCounterOp, error) {
 	var op BoundedCounterOp
 	r := reader{message: "BoundedCounterOp", b: b}
 	r.version()
+
 	for r.next() {
 		switch r.num {
 		case 2:
@@ -409,8 +447,10 @@ func DecodeBoundedCounterOp(b []byte) (BoundedCounterOp, error) {
 			op.To = Actor(r.uint())
 		}
 	}
+
 	if r.err == nil && (op.Give == 0) != (op.To == 0) {
 		r.fail("a gift needs an amount and whom it goes to")
 	}
+
 	return finished(&r, op)
 }

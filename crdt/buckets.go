@@ -54,7 +54,8 @@ type buckets struct {
 func (d *buckets) add(each entryHashes, sign uint64) {
 	each(func(h entryHash) {
 		hash := h.hash()
-		if d.sums[d.of(h.key)] += sign * hash; d.table != nil {
+		d.sums[d.of(h.key)] += sign * hash
+		if d.table != nil {
 			d.table.add(hash, sign)
 		}
 	})
@@ -65,13 +66,17 @@ func (d *buckets) of(key uint64) uint64 { return key >> (64 - d.log2) } // a shi
 // append appends buckets for n entries, more than are listed, as fields num and num+1. A fine digest has its table
 // as num+2.
 func (each entryHashes) append(b []byte, num protowire.Number, n int, fine bool) []byte {
-	d, count := buckets{}, n/bucketEntries
+	d := buckets{}
+	count := n / bucketEntries
 	if fine {
-		d.table, count = newBloom(n), n/fineBucketEntries
+		d.table = newBloom(n)
+		count = n / fineBucketEntries
 	}
+
 	d.log2 = min(uint64(bits.Len(uint(count))), maxBucketsLog2)
 	d.sums = make([]uint64, 1<<d.log2)
 	d.add(each, 1)
+
 	return d.table.append(appendWords(appendUint(b, num, d.log2), num+1, d.sums), num+2)
 }
 
@@ -90,13 +95,16 @@ func (r *reader) words() []uint64 {
 	if r.err == nil && (len(raw) == 0 || len(raw)%8 != 0) {
 		r.fail("field %d has %d bytes, want some of 8 each", r.num, len(raw))
 	}
+
 	if r.err != nil {
 		return nil
 	}
+
 	out := make([]uint64, 0, len(raw)/8)
 	for ; len(raw) > 0; raw = raw[8:] {
 		out = append(out, binary.LittleEndian.Uint64(raw))
 	}
+
 	return out
 }
 
@@ -122,6 +130,7 @@ func (d *buckets) finish(r *reader, listed bool) error {
 	if r.err == nil && d.log2 != 0 && listed {
 		r.fail("buckets beside listed entries")
 	}
+
 	return r.finish()
 }
 
@@ -134,13 +143,15 @@ func (d *buckets) differ(mine entryHashes) func(entryHash) bool {
 			return func(h entryHash) bool { return onlyMine[h.hash()] }
 		}
 	}
+
 	return func(h entryHash) bool { return d.sums[d.of(h.key)] != 0 }
 }
 
 // byBucket returns the keys of a map in the order of their buckets. Pieces have that order, so that a replica which has joined
 // the first ones has whole buckets, and is not sent those again.
 func byBucket[K comparable, V any](m keyMap[K, V], codec Codec[K]) []kept[K] {
-	keys, hashes := make([]kept[K], 0, m.size()), make([]entryHash, 0, m.size())
+	keys := make([]kept[K], 0, m.size())
+	hashes := make([]entryHash, 0, m.size())
 	var buf []byte
 	for k := range m.all {
 		if codec.Append != nil {
@@ -149,11 +160,13 @@ func byBucket[K comparable, V any](m keyMap[K, V], codec Codec[K]) []kept[K] {
 		hashes = append(hashes, entryHash{key: xxh3.Hash(buf), value: uint64(len(keys))})
 		keys = append(keys, k)
 	}
+
 	order.By(hashes, entryHash.compare)
 	sorted := make([]kept[K], len(keys))
 	for i, h := range hashes {
 		sorted[i] = keys[h.value]
 	}
+
 	return sorted
 }
 

@@ -30,12 +30,15 @@ func choreCodec(maxDue int64) build {
 				if f.Number == 1 {
 					c.Title, err = f.String()
 				} else if maxDue > 0 {
-					if c.Due, err = f.Int(); c.Due > maxDue {
+					c.Due, err = f.Int()
+					if c.Due > maxDue {
 						return f.Errorf("it does not fit")
 					}
 				}
+
 				return err
 			})
+
 			return c, err
 		},
 	}
@@ -61,12 +64,16 @@ func passesOn[L crdt.Lattice[L]](t *testing.T, name string, codec func(build) cr
 		for seed := range uint64(8) {
 			r := rand.New(rand.NewPCG(seed, 0))
 			some := func() chore { return chore{[]string{"", "tax", "rent"}[r.IntN(3)], int64(r.IntN(3))} }
-			writer, other := codec(wide), codec([]build{lacking, narrow}[seed%2])
+			writer := codec(wide)
+			other := codec([]build{lacking, narrow}[seed%2])
 			same := func(want, got L) {
 				t.Helper()
 				require.Equal(t, writer.Append(nil, want), other.Append(nil, got), "seed %d", seed)
 			}
-			state, copied, earlier := crdt.EmptyState(writer), crdt.EmptyState(other), crdt.EmptyState(writer)
+
+			state := crdt.EmptyState(writer)
+			copied := crdt.EmptyState(other)
+			earlier := crdt.EmptyState(writer)
 			for i := range 30 {
 				// The writer's build and the other one put the same draft into effect, as two ledgers do.
 				draft := crdt.Observe(state, change(state.Clone(), crdt.NewDraft(), crdt.DraftTime, some(), some()), int64(i))
@@ -75,28 +82,34 @@ func passesOn[L crdt.Lattice[L]](t *testing.T, name string, codec func(build) cr
 				require.NoError(t, err)
 				theirs, err := crdt.Effect(via(t, draft, writer, other), &minters[1], crdt.EmptyState(other))
 				require.NoError(t, err)
+
 				same(delta, theirs)
 				same(state.Join(delta), copied.Join(theirs))
 				same(state, copied.Clone())
 				require.True(t, copied.Equal(via(t, state, writer, other)), "seed %d", seed)
 				require.Equal(t, state.Hash(), copied.Hash(), "seed %d", seed)
 				require.Equal(t, state.Digest(), copied.Digest(), "seed %d", seed)
+
 				if i == 10 {
 					earlier = state.Clone()
 				}
 			}
+
 			pieces, err := crdt.Pieces(copied, earlier.Digest(), other, 60)
 			require.NoError(t, err)
+
 			for piece := range pieces {
 				delta, err := writer.Decode(piece)
 				require.NoError(t, err)
 				earlier.Join(delta)
 			}
+
 			same(earlier, copied)
 			whole := crdt.EmptyState(other)
 			for _, part := range copied.Parts() {
 				whole.Join(part)
 			}
+
 			same(state, whole)
 		}
 	})
@@ -120,27 +133,32 @@ func addUnder(m choreSets, as *crdt.Minter, k, e chore) choreSets {
 
 func TestEveryTypePassesOnWhatItsBuildCannotRead(t *testing.T) {
 	t.Parallel()
+
 	passesOn(t, "Set", crdt.SetCodec, func(s *crdt.Set[chore], m *crdt.Minter, _ int64, a, b chore) *crdt.Set[chore] {
 		if b.Due == 0 {
 			return s.Remove(a)
 		}
 		return s.Add(m, a, b)
 	})
+
 	passesOn(t, "RWSet", crdt.RWSetCodec, func(s *crdt.RWSet[chore], m *crdt.Minter, _ int64, a, b chore) *crdt.RWSet[chore] {
 		if b.Due == 0 {
 			return s.Remove(m, a)
 		}
 		return s.Add(m, a, b)
 	})
+
 	passesOn(t, "GSet", crdt.GSetCodec, func(s *crdt.GSet[chore], _ *crdt.Minter, _ int64, a, b chore) *crdt.GSet[chore] {
 		return s.Add(a, b)
 	})
+
 	passesOn(t, "TwoPhaseSet", crdt.TwoPhaseSetCodec, func(s *crdt.TwoPhaseSet[chore], _ *crdt.Minter, _ int64, a, b chore) *crdt.TwoPhaseSet[chore] {
 		if b.Due == 0 {
 			return s.Remove(a)
 		}
 		return s.Add(a)
 	})
+
 	passesOn(t, "Register", crdt.RegisterCodec, func(r *crdt.Register[chore], m *crdt.Minter, at int64, a, _ chore) *crdt.Register[chore] {
 		return r.Set(at, m.Actor, a)
 	})
@@ -151,18 +169,21 @@ func TestEveryTypePassesOnWhatItsBuildCannotRead(t *testing.T) {
 		delta, _ := x.Set(a) // only the first counts
 		return delta
 	})
+
 	passesOn(t, "RegisterMap", choreMapCodec, func(r *crdt.RegisterMap[chore, chore], m *crdt.Minter, at int64, a, b chore) *crdt.RegisterMap[chore, chore] {
 		if b.Title == "" {
 			return r.Remove(at, m.Actor, a)
 		}
 		return r.Set(at, m.Actor, a, b)
 	})
+
 	passesOn(t, "ORMap", choreSetsCodec, func(s choreSets, m *crdt.Minter, _ int64, a, b chore) choreSets {
 		if b.Title == "" {
 			return s.Remove(a)
 		}
 		return addUnder(s, m, a, b)
 	})
+
 	passesOn(t, "nested ORMap", func(b build) crdt.Codec[*crdt.ORMap[chore, choreMaps]] {
 		return crdt.ORMapCodec(b, crdt.MapStoreCodec(b, crdt.ValueStoreCodec(b)))
 	}, func(s *crdt.ORMap[chore, choreMaps], m *crdt.Minter, _ int64, a, b chore) *crdt.ORMap[chore, choreMaps] {
@@ -170,17 +191,20 @@ func TestEveryTypePassesOnWhatItsBuildCannotRead(t *testing.T) {
 			return inner.Update(b, func(v choreValues) crdt.Change[choreValues] { return v.Set(m, a) })
 		})
 	})
+
 	passesOn(t, "GMap", func(b build) crdt.Codec[*crdt.GMap[chore, *crdt.Set[chore]]] {
 		return crdt.GMapCodec(b, crdt.SetCodec(b))
 	}, func(g *crdt.GMap[chore, *crdt.Set[chore]], m *crdt.Minter, _ int64, a, b chore) *crdt.GMap[chore, *crdt.Set[chore]] {
 		return g.Update(a, func(s *crdt.Set[chore]) *crdt.Set[chore] { return s.Add(m, b) })
 	})
+
 	passesOn(t, "Graph", crdt.GraphCodec, func(g *crdt.Graph[chore], m *crdt.Minter, _ int64, a, b chore) *crdt.Graph[chore] {
 		if delta, err := g.AddEdge(m, a, b); err == nil {
 			return delta
 		}
 		return g.AddVertex(m, a)
 	})
+
 	passesOn(t, "TwoPhaseGraph", crdt.TwoPhaseGraphCodec, func(g *crdt.TwoPhaseGraph[chore], _ *crdt.Minter, _ int64, a, b chore) *crdt.TwoPhaseGraph[chore] {
 		delta, err := g.AddEdge(a, b)
 		if err != nil {
@@ -188,6 +212,7 @@ func TestEveryTypePassesOnWhatItsBuildCannotRead(t *testing.T) {
 		}
 		return delta
 	})
+
 	passesOn(t, "PartialOrder", crdt.PartialOrderCodec, func(o *crdt.PartialOrder[chore], _ *crdt.Minter, _ int64, a, b chore) *crdt.PartialOrder[chore] {
 		delta, err := o.Add(a, crdt.At(b), crdt.End[chore]())
 		if err != nil {
@@ -199,7 +224,9 @@ func TestEveryTypePassesOnWhatItsBuildCannotRead(t *testing.T) {
 
 func TestABuildShowsElementsThatItCannotTellApartOnce(t *testing.T) {
 	t.Parallel()
-	all, m := []chore{tax1, tax2, rent2}, &crdt.Minter{Actor: 1}
+
+	all := []chore{tax1, tax2, rent2}
+	m := &crdt.Minter{Actor: 1}
 	shown := []chore{tax, {Title: "rent"}}
 	t.Run("Set", func(t *testing.T) {
 		set := crdt.NewSet[chore]()
@@ -207,11 +234,13 @@ func TestABuildShowsElementsThatItCannotTellApartOnce(t *testing.T) {
 		old := via(t, set, crdt.SetCodec(wide), crdt.SetCodec(lacking))
 		require.Equal(t, shown, slices.Collect(old.All()))
 		require.Equal(t, 2, old.Len())
+
 		set.Join(old.Add(m, tax))
 		require.Equal(t, 4, set.Len(), "an add has replaced other bytes")
 		set.Join(old.Remove(tax))
 		require.Equal(t, []chore{rent2}, slices.Collect(set.All()))
 	})
+
 	t.Run("RWSet", func(t *testing.T) {
 		set, old := crdt.NewRWSet[chore](), crdt.NewRWSet[chore]()
 		var told []string
@@ -219,14 +248,17 @@ func TestABuildShowsElementsThatItCannotTellApartOnce(t *testing.T) {
 			old.JoinTrace(via(t, delta, crdt.RWSetCodec(wide), crdt.RWSetCodec(lacking)),
 				func(c chore) { told = append(told, "+"+c.Title) }, func(c chore) { told = append(told, "-"+c.Title) })
 		}
+
 		tell(set.Add(m, all...))
 		tell(set.Remove(m, tax1))
 		require.ElementsMatch(t, shown, slices.Collect(old.All()))
+
 		tell(set.Remove(m, rent2))
 		require.Equal(t, []string{"+tax", "+rent", "-rent"}, told)
 		set.Join(old.Remove(m, tax))
 		require.Zero(t, set.Len()+old.Len())
 	})
+
 	t.Run("GSet", func(t *testing.T) {
 		set, old := crdt.NewGSet(wide), crdt.NewGSet(lacking)
 		var told []chore
@@ -234,32 +266,42 @@ func TestABuildShowsElementsThatItCannotTellApartOnce(t *testing.T) {
 			old.JoinTrace(via(t, set.Add(c), crdt.GSetCodec(wide), crdt.GSetCodec(lacking)), func(c chore) { told = append(told, c) })
 			require.Equal(t, len(told), old.Len())
 		}
+
 		require.Equal(t, shown, told)
 		require.Equal(t, shown, slices.Collect(old.All()))
 	})
+
 	t.Run("TwoPhaseSet", func(t *testing.T) {
-		set, codec := crdt.NewTwoPhaseSet(wide), crdt.TwoPhaseSetCodec[chore]
+		set := crdt.NewTwoPhaseSet(wide)
+		codec := crdt.TwoPhaseSetCodec[chore]
 		set.Add(all...)
 		set.Remove(tax1)
 		old := via(t, set, codec(wide), codec(lacking))
 		require.Equal(t, shown, slices.Collect(old.All()))
+
 		set.Join(via(t, old.Remove(tax), codec(lacking), codec(wide)))
 		require.Equal(t, []chore{rent2}, slices.Collect(set.All()))
 		require.Equal(t, 1, old.Len())
 	})
+
 	t.Run("PartialOrder", func(t *testing.T) {
-		order, codec := crdt.NewPartialOrder(wide), crdt.PartialOrderCodec[chore]
+		order := crdt.NewPartialOrder(wide)
+		codec := crdt.PartialOrderCodec[chore]
+
 		for _, c := range all {
 			_, err := order.Add(c, crdt.Start[chore](), crdt.End[chore]())
 			require.NoError(t, err)
 		}
+
 		delta, err := via(t, order, codec(wide), codec(lacking)).Remove(tax)
 		require.NoError(t, err)
 		order.Join(via(t, delta, codec(lacking), codec(wide)))
 		require.Equal(t, []chore{rent2}, slices.Collect(order.All()))
 	})
+
 	t.Run("RegisterMap", func(t *testing.T) {
-		entries, old := crdt.NewRegisterMap(wide, wide), crdt.NewRegisterMap(lacking, lacking)
+		entries := crdt.NewRegisterMap(wide, wide)
+		old := crdt.NewRegisterMap(lacking, lacking)
 		told := map[[2]chore]int{}
 		tell := func(delta *crdt.RegisterMap[chore, chore], want map[chore]chore) {
 			old.JoinTrace(via(t, delta, choreMapCodec(wide), choreMapCodec(lacking)),
@@ -269,12 +311,14 @@ func TestABuildShowsElementsThatItCannotTellApartOnce(t *testing.T) {
 			require.Equal(t, map[[2]chore]int{{tax, want[tax]}: 1}, told)
 			require.Equal(t, 1, old.Len())
 		}
+
 		tell(entries.Set(1, 1, tax1, tax2), map[chore]chore{tax: tax})
 		tell(entries.Set(2, 1, tax2, rent2), map[chore]chore{tax: {Title: "rent"}})
 		tell(entries.Remove(3, 1, tax2), map[chore]chore{tax: tax})
 		entries.Join(via(t, old.Remove(4, 1, tax), choreMapCodec(lacking), choreMapCodec(wide)))
 		require.Zero(t, entries.Len()+old.Len())
 	})
+
 	t.Run("ORMap", func(t *testing.T) {
 		sets := crdt.NewORMap[chore, *crdt.SetStore[chore]]()
 		addUnder(sets, m, tax1, tax1)
@@ -283,11 +327,14 @@ func TestABuildShowsElementsThatItCannotTellApartOnce(t *testing.T) {
 		under, _ := old.Get(tax)
 		require.Equal(t, shown, slices.Collect(under.All()))
 		require.Equal(t, 1, old.Len())
+
 		sets.Join(old.Remove(tax))
 		require.Zero(t, sets.Len()+old.Len())
 	})
+
 	t.Run("MVRegister", func(t *testing.T) {
-		one, two := crdt.NewMVRegister(wide), crdt.NewMVRegister(wide)
+		one := crdt.NewMVRegister(wide)
+		two := crdt.NewMVRegister(wide)
 		one.Set(m, tax1)
 		one.Join(two.Set(m, tax2))
 		require.Equal(t, []chore{tax}, via(t, one, crdt.MVRegisterCodec(wide), crdt.MVRegisterCodec(lacking)).Values())
@@ -297,7 +344,9 @@ func TestABuildShowsElementsThatItCannotTellApartOnce(t *testing.T) {
 
 func TestReadersDoNotGetWhatTheirBuildCannotDecode(t *testing.T) {
 	t.Parallel()
-	set, old, m := crdt.NewSet[chore](), crdt.NewSet[chore](), &crdt.Minter{Actor: 1}
+	set := crdt.NewSet[chore]()
+	old := crdt.NewSet[chore]()
+	m := &crdt.Minter{Actor: 1}
 	var told []chore
 	tell := func(c chore, _ crdt.Dot) { told = append(told, c) }
 	old.JoinTrace(via(t, set.Add(m, tax1, tax2, rent2), crdt.SetCodec(wide), crdt.SetCodec(narrow)), tell, tell)
@@ -329,20 +378,26 @@ func mends[L crdt.Lattice[L]](t *testing.T, name string, codec crdt.Codec[L], wi
 			with(l, c)
 			return via(t, l, codec, codec)
 		}
-		full, stripped, third := state(tax1), state(tax), state(tax)
+
+		full := state(tax1)
+		stripped := state(tax)
+		third := state(tax)
 		require.False(t, full.LessOrEqual(stripped))
 		require.False(t, full.Equal(stripped))
 		require.True(t, full.Join(stripped).IsEmpty())
+
 		third.Join(via(t, stripped.Join(full), codec, codec))
 		for _, l := range []L{full, stripped, third} {
 			require.Equal(t, codec.Append(nil, state(tax1)), codec.Append(nil, l))
 		}
+
 		require.True(t, stripped.Join(full).IsEmpty())
 	})
 }
 
 func TestFullerBytesOfTheSameWriteWin(t *testing.T) {
 	t.Parallel()
+
 	m := func() *crdt.Minter { return &crdt.Minter{Actor: 1} }
 	mends(t, "Set", crdt.SetCodec(wide), func(s *crdt.Set[chore], c chore) { s.Add(m(), rent2, c) })
 	mends(t, "Set of an old build", crdt.SetCodec(lacking), func(s *crdt.Set[chore], c chore) { s.Add(m(), rent2, c) })
@@ -351,12 +406,14 @@ func TestFullerBytesOfTheSameWriteWin(t *testing.T) {
 	mends(t, "key of an ORMap", choreSetsCodec(wide), func(s choreSets, c chore) { addUnder(s, m(), c, rent2) })
 	mends(t, "value of an ORMap", choreSetsCodec(wide), func(s choreSets, c chore) { addUnder(s, m(), rent2, c) })
 	mends(t, "Register", crdt.RegisterCodec(wide), func(r *crdt.Register[chore], c chore) { r.Set(1, 1, c) })
+
 	nested := build{ // the added field takes its length from 255 to 257
 		Append: func(b []byte, c chore) []byte {
 			return wire.AppendBytes(b, 1, wide.Append(nil, chore{string(make([]byte, 252)), c.Due}))
 		},
 		Decode: func(b []byte) (chore, error) { return wide.Decode(b[3:]) },
 	}
+
 	mends(t, "nested field", choreMapCodec(nested), func(r *crdt.RegisterMap[chore, chore], c chore) { r.Set(1, 1, rent2, c) })
 }
 
@@ -368,25 +425,34 @@ type board struct {
 
 func TestAStructKeepsAFieldThatItsBuildLacks(t *testing.T) {
 	t.Parallel()
+
 	name := crdt.Field(2, "name", func(b *board) **crdt.Register[string] { return &b.name }, crdt.RegisterCodec(crdt.StringCodec[string]()))
 	visits := crdt.Field(3, "visits", func(b *board) **crdt.Counter { return &b.visits }, crdt.CodecOf(crdt.DecodeCounter))
-	before, after := crdt.NewLayout("board", name), crdt.NewLayout("board", name, visits)
+	before := crdt.NewLayout("board", name)
+	after := crdt.NewLayout("board", name, visits)
+
 	send := func(from, to *crdt.Layout[board], delta, state *board) (novelty *board) {
 		decoded, err := to.Decode(from.Append(nil, delta))
 		require.NoError(t, err)
 		return to.Join(state, decoded)
 	}
+
 	repair := func(from, to *crdt.Layout[board], source, state *board) (novelty *board) {
 		delta, err := from.Since(source, to.Digest(state))
 		require.NoError(t, err)
 		return send(from, to, delta, state)
 	}
-	writer, old, older := after.New(), before.New(), before.New()
+
+	writer := after.New()
+	old := before.New()
+	older := before.New()
+
 	for i := range 20 {
 		delta := &board{name: writer.name.Set(int64(i), 1, "ada"), visits: writer.visits.Add(crdt.Actor(1+i%3), 1)}
 		require.NotNil(t, send(after, before, delta, old))
 		require.Nil(t, send(after, before, delta, old))
 	}
+
 	repair(before, before, old, older)
 	require.Equal(t, before.Hash(old), before.Hash(older))
 	upgraded := after.New()
@@ -395,6 +461,7 @@ func TestAStructKeepsAFieldThatItsBuildLacks(t *testing.T) {
 
 	writer.visits.Add(9, 1) // this delta is lost
 	send(before, before, repair(after, before, writer, old), older)
+
 	for _, state := range []*board{old, older} {
 		require.Equal(t, after.Hash(writer), before.Hash(state))
 		require.Equal(t, 2, before.Size(state), "one summary replaces all parts")
@@ -411,7 +478,8 @@ func TestAStructKeepsAFieldThatItsBuildLacks(t *testing.T) {
 
 func TestListsKeepElementsOfOtherBuilds(t *testing.T) {
 	t.Parallel()
-	m, codec := &crdt.Minter{Actor: 1}, crdt.MovableListCodec[chore]
+	m := &crdt.Minter{Actor: 1}
+	codec := crdt.MovableListCodec[chore]
 	l := crdt.NewMovableList(wide)
 	_, err := l.Splice(m, 0, 0, rent2, tax1, tax)
 	require.NoError(t, err)

@@ -46,10 +46,12 @@ func (s *Set[E]) digestDots() []byte {
 	if s.IsEmpty() {
 		return b
 	}
+
 	b = appendNested(b, 2, s.ctx.Append)
 	if dots := s.liveDots(); len(dots) > 0 {
 		b = appendDots(b, 3, dots)
 	}
+
 	return b
 }
 
@@ -60,6 +62,7 @@ func (s *Set[E]) sinceDots(digest []byte) (*Set[E], error) {
 	var live []Dot
 	r := reader{message: "CausalDigest", b: digest}
 	r.version()
+
 	for r.next(3) {
 		switch r.num {
 		case 2:
@@ -68,6 +71,7 @@ func (s *Set[E]) sinceDots(digest []byte) (*Set[E], error) {
 			live = r.dots(live)
 		}
 	}
+
 	r.requireSeen(&ctx, live)
 	if err := r.finish(); err != nil {
 		return nil, err
@@ -75,20 +79,24 @@ func (s *Set[E]) sinceDots(digest []byte) (*Set[E], error) {
 	if s.IsEmpty() {
 		return nil, nil
 	}
+
 	delta := &Set[E]{ctx: s.ctx.minus(&ctx)}
 	for _, run := range delta.ctx.runs {
 		s.live.within(run, func(d Dot, e E) { delta.live.insert(d, e) })
 	}
+
 	var dead Context
 	for _, d := range live {
 		if _, ok := s.live.get(d); !ok && s.ctx.Contains(d) {
 			dead.push(Run{d.Actor, d.Counter, d.Counter})
 		}
 	}
+
 	delta.ctx.Join(&dead)
 	if delta.ctx.IsEmpty() {
 		return nil, nil
 	}
+
 	return delta.inherit(s), nil
 }
 
@@ -106,10 +114,12 @@ func convert[A, B any](in []A, f func(A) B) []B {
 	if in == nil {
 		return nil
 	}
+
 	out := make([]B, len(in))
 	for i, a := range in {
 		out[i] = f(a)
 	}
+
 	return out
 }
 
@@ -119,6 +129,7 @@ func renamed(err error, from, to string) error {
 	if !errors.As(err, &e) {
 		return err
 	}
+
 	out := *e
 	if rest, ok := strings.CutPrefix(e.Message, from); ok {
 		out.Message = to + rest
@@ -126,5 +137,6 @@ func renamed(err error, from, to string) error {
 	if e.Err != nil {
 		out.Err = renamed(e.Err, from, to)
 	}
+
 	return &out
 }

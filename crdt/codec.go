@@ -53,6 +53,7 @@ func IntCodec[T ~int | ~int8 | ~int16 | ~int32 | ~int64]() Codec[T] {
 			if v := T(n); r.err == nil && int64(v) == n {
 				return finished(&r, v)
 			}
+
 			r.fail("%d is out of range", n)
 			return 0, r.err
 		},
@@ -70,6 +71,7 @@ func UintCodec[T ~uint | ~uint8 | ~uint16 | ~uint32 | ~uint64]() Codec[T] {
 			if v := T(n); r.err == nil && uint64(v) == n {
 				return finished(&r, v)
 			}
+
 			r.fail("%d is out of range", n)
 			return 0, r.err
 		},

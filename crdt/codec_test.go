@@ -9,6 +9,7 @@ import (
 
 func TestCodecsOfStringsAndIntegers(t *testing.T) {
 	t.Parallel()
+
 	type name string
 	type level int8
 	type port uint16
@@ -40,6 +41,7 @@ func requireCodec[T comparable](t *testing.T, codec Codec[T], values ...T) {
 		require.False(t, seen[string(b)], "%v", v)
 		seen[string(b)] = true
 		require.Equal(t, "before"+string(b), string(codec.Append([]byte("before"), v)))
+
 		got, err := codec.Decode(b)
 		require.NoError(t, err, "%v", v)
 		require.Equal(t, v, got)

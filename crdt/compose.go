@@ -38,6 +38,7 @@ func joinPart[L Lattice[L]](part *L, delta L) (novelty L) {
 		*part = delta.Clone()
 		return delta.Clone()
 	}
+
 	return (*part).Join(delta)
 }
 
@@ -65,6 +66,7 @@ func emptyPart[L Lattice[L]](codec Codec[L]) L {
 	if err != nil {
 		return none.Clone()
 	}
+
 	return l
 }
 
@@ -102,9 +104,11 @@ func digests(message string, b []byte, n int) ([][]byte, error) {
 		}
 		out = append(out, r.bytes())
 	}
+
 	if r.err == nil && len(out) < n {
 		r.fail("%d digests of %d parts", len(out), n)
 	}
+
 	return out, r.finish()
 }
 
@@ -117,6 +121,7 @@ func partSince[L Lattice[L]](message string, num int, part L, digest []byte) (L,
 		r.failWith(err, fmt.Sprintf("digest of field %d", num))
 		return none, r.err
 	}
+
 	return lacking, nil
 }
 

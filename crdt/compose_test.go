@@ -9,6 +9,7 @@ import (
 // A pair's delta has the part that changed alone, and what joins it sees what it has not.
 func TestPairsJoinByParts(t *testing.T) {
 	t.Parallel()
+
 	p := NewPair[*GCounter, *Set[string]](nil, nil)
 	m := &Minter{Actor: 1}
 	up := p.ChangeFirst(func(c *GCounter) *GCounter { return c.Add(1, 2) })
@@ -26,6 +27,7 @@ func TestPairsJoinByParts(t *testing.T) {
 	require.True(t, q.Equal(p))
 	require.Equal(t, 2, q.Size())
 	require.EqualValues(t, 2, q.First().Value())
+
 	none := NewPair[*GCounter, *Set[string]](nil, nil)
 	require.True(t, none.Join(both).Equal(both))
 	none.ChangeFirst(func(c *GCounter) *GCounter { return c.Add(7, 1) })
@@ -88,18 +90,21 @@ func TestLexPairsFirstPartDominates(t *testing.T) {
 // First parts that are no chain are joined, and no second part of lesser first parts survives.
 func TestLexPairsOfIncomparableFirstPartsConverge(t *testing.T) {
 	t.Parallel()
+
 	pair := func(a Actor) *LexPair[*GCounter, *GCounter] {
 		p := NewLexPair(NewGCounter(), NewGCounter())
 		p.ChangeFirst(func(c *GCounter) *GCounter { return c.Add(a, 1) })
 		p.ChangeSecond(func(c *GCounter) *GCounter { return c.Add(a, 1) })
 		return p
 	}
+
 	x, y := pair(1), pair(2)
 	require.False(t, x.LessOrEqual(y) || y.LessOrEqual(x))
 	novelty := x.Join(y)
 	z := pair(1)
 	require.NotNil(t, z.Join(novelty))
 	require.True(t, z.Equal(x))
+
 	y.Join(pair(1))
 	require.True(t, x.Equal(y))
 	require.EqualValues(t, 2, x.First().Value())
@@ -153,6 +158,7 @@ var errBroken = &DecodeError{Message: "broken"}
 
 func TestLayoutsAreCheckedWhenMade(t *testing.T) {
 	t.Parallel()
+
 	field := func(num int) StructField[sampleStruct] {
 		return Field(num, "up", func(s *sampleStruct) **GCounter { return &s.Up }, gcounterPart())
 	}
@@ -165,12 +171,14 @@ func TestLayoutsAreCheckedWhenMade(t *testing.T) {
 			NewLayout("Bad", fields...)
 		}, "%v", nums)
 	}
+
 	require.Nil(t, sampleLayout.Join(sampleLayout.New(), nil))
 	s := structSample()
 	require.Nil(t, sampleLayout.Join(s, s))
 	require.Equal(t, 4, sampleLayout.Size(s))
 	require.Equal(t, sampleLayout.Hash(nil), sampleLayout.Hash(sampleLayout.New()))
 	require.NotEqual(t, sampleLayout.Hash(nil), sampleLayout.Hash(s))
+
 	text, err := sampleLayout.JSON(s)
 	require.NoError(t, err)
 	require.JSONEq(t, `{"up":2,"both":[305,`+jsonOf(t, jsonText(t, pairSample().Second()))+`]}`, string(text))
@@ -208,7 +216,8 @@ func TestLexPairInMapKeepsItsEmptySecond(t *testing.T) {
 		require.EqualValues(t, 1, x.Value())
 	}
 
-	a, b := NewGMap(stringCodec(), least), NewGMap(stringCodec(), least)
+	a := NewGMap(stringCodec(), least)
+	b := NewGMap(stringCodec(), least)
 	b.Join(a.Update("k", raise))
 	b.Update("k", count)
 	p, _ := b.Get("k")

@@ -39,6 +39,7 @@ func (c *Context) seek(d Dot) int {
 			low = mid + 1
 		}
 	}
+
 	return low
 }
 
@@ -56,6 +57,7 @@ func (c *Context) Add(d Dot) bool {
 	if d.IsZero() {
 		return false
 	}
+
 	// Most dots follow the last one of their actor: then the run that ends before d is at hand.
 	i := c.seek(Dot{Actor: d.Actor, Counter: d.Counter - 1})
 	if i < len(c.runs) && c.runs[i].Actor == d.Actor && c.runs[i].To == d.Counter-1 {
@@ -64,9 +66,11 @@ func (c *Context) Add(d Dot) bool {
 			return true
 		}
 	}
+
 	if c.Contains(d) {
 		return false
 	}
+
 	c.AddRun(Run{Actor: d.Actor, From: d.Counter, To: d.Counter})
 	return true
 }
@@ -76,16 +80,19 @@ func (c *Context) AddRun(r Run) {
 	if r.Actor == 0 || r.From == 0 || r.To < r.From {
 		return
 	}
+
 	i := c.seek(Dot{Actor: r.Actor, Counter: r.From - 1}) // also a run that ends just before r
 	j := i
 	for ; j < len(c.runs) && c.runs[j].Actor == r.Actor && c.runs[j].From-1 <= r.To; j++ {
 		r.From = min(r.From, c.runs[j].From)
 		r.To = max(r.To, c.runs[j].To)
 	}
+
 	if i == j {
 		c.runs = slices.Insert(c.runs, i, r)
 		return
 	}
+
 	c.runs[i] = r
 	if j > i+1 {
 		c.runs = slices.Delete(c.runs, i+1, j)
@@ -101,6 +108,7 @@ func (c *Context) push(r Run) {
 			return
 		}
 	}
+
 	c.runs = append(c.runs, r)
 }
 
@@ -109,20 +117,24 @@ func (c *Context) Join(o *Context) {
 	if o == nil || len(o.runs) == 0 || c == o {
 		return
 	}
+
 	// A small o is added in place, run by run. Each insertion or removal of a run moves those behind it. If that uses up the
 	// budget, the merge below is cheaper.
 	if len(o.runs) <= 8+len(c.runs)/16 {
 		rest := o.runs
 		for budget := 32 * len(c.runs); len(rest) > 0 && budget >= 0; rest = rest[1:] {
 			n := len(c.runs)
-			if c.AddRun(rest[0]); len(c.runs) != n && len(o.runs) > 32 {
+			c.AddRun(rest[0])
+			if len(c.runs) != n && len(o.runs) > 32 {
 				budget -= len(c.runs) - c.seek(rest[0].head())
 			}
 		}
+
 		if len(rest) == 0 {
 			return
 		}
 	}
+
 	merged := Context{runs: make([]Run, 0, len(c.runs)+len(o.runs))}
 	a, b := c.runs, o.runs
 	for len(a) > 0 || len(b) > 0 {
@@ -134,6 +146,7 @@ func (c *Context) Join(o *Context) {
 			b = b[1:]
 		}
 	}
+
 	c.runs = merged.runs
 }
 
@@ -157,6 +170,7 @@ func (c *Context) meets(o *Context) bool {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -169,19 +183,24 @@ func (c *Context) minus(o *Context) Context {
 			if seen.Actor != r.Actor || seen.From > r.To {
 				break
 			}
+
 			if seen.From > r.From {
 				out.push(Run{r.Actor, r.From, seen.From - 1})
 			}
+
 			if seen.To >= r.To {
 				r.From, r.To = 1, 0 // nothing is left
 				break
 			}
+
 			r.From = seen.To + 1
 		}
+
 		if r.From <= r.To {
 			out.push(r)
 		}
 	}
+
 	return out
 }
 
@@ -189,10 +208,12 @@ func (c *Context) minus(o *Context) Context {
 func (c *Context) count() (n uint64) {
 	for _, r := range c.runs {
 		dots := r.To - r.From + 1
-		if n += dots; n < dots {
+		n += dots
+		if n < dots {
 			return math.MaxUint64
 		}
 	}
+
 	return n
 }
 
@@ -216,6 +237,7 @@ func contextOf(dots []Dot) Context {
 			c.push(Run{d.Actor, d.Counter, d.Counter})
 		}
 	}
+
 	return c
 }
 
@@ -241,6 +263,7 @@ func (c *Context) LessOrEqual(o *Context) bool {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -264,6 +287,7 @@ func (c *Context) Max(a Actor) uint64 {
 	if i == 0 || runs[i-1].Actor != a {
 		return 0
 	}
+
 	return runs[i-1].To
 }
 
@@ -298,6 +322,7 @@ func (c *Context) String() string {
 		default:
 			b.WriteByte(',')
 		}
+
 		last = r.Actor
 		if r.From == r.To {
 			fmt.Fprintf(&b, "%d", r.From)
@@ -305,6 +330,7 @@ func (c *Context) String() string {
 			fmt.Fprintf(&b, "%d-%d", r.From, r.To)
 		}
 	}
+
 	b.WriteByte('}')
 	return b.String()
 }

@@ -20,11 +20,13 @@ func genContext(t *rapid.T, label string) (Context, map[Dot]bool) {
 			model[d] = true
 			continue
 		}
+
 		c.AddRun(r)
 		for n := r.From; n <= r.To; n++ {
 			model[Dot{r.Actor, n}] = true
 		}
 	}
+
 	return c, model
 }
 
@@ -36,12 +38,14 @@ func requireContext(t *rapid.T, c *Context, model map[Dot]bool) {
 		last = r
 		n += r.To - r.From + 1
 	}
+
 	require.EqualValues(t, len(model), n, "%v", c)
 	highest := map[Actor]uint64{}
 	for d := range model {
 		require.True(t, c.Contains(d), "%v lacks %v", c, d)
 		highest[d.Actor] = max(highest[d.Actor], d.Counter)
 	}
+
 	for a := Actor(0); a < 5; a++ {
 		require.Equal(t, highest[a], c.Max(a))
 	}
@@ -63,9 +67,11 @@ func TestContextIsASetOfDots(t *testing.T) {
 				subset = false
 			}
 		}
+
 		for d := range inB {
 			union[d] = true
 		}
+
 		require.Equal(t, subset, a.LessOrEqual(&b))
 		diff := a.minus(&b)
 		requireContext(t, &diff, missing)
@@ -74,11 +80,13 @@ func TestContextIsASetOfDots(t *testing.T) {
 		requireContext(t, joined, union)
 		requireContext(t, &a, inA)
 		require.Equal(t, len(union) == len(inB) && subset, joined.Equal(&b))
+
 		large := &Context{} // the other way of joining
 		for n := range uint64(40) {
 			large.Add(Dot{9, 2*n + 1})
 			union[Dot{9, 2*n + 1}] = true
 		}
+
 		joined.Join(large)
 		for d := range union {
 			require.True(t, joined.Contains(d))
@@ -95,6 +103,7 @@ func TestContextIsASetOfDots(t *testing.T) {
 
 func TestContextEdges(t *testing.T) {
 	t.Parallel()
+
 	var c Context
 	require.False(t, c.Add(Dot{}), "the zero dot is none")
 	require.False(t, c.Add(Dot{Actor: 1}))
@@ -102,10 +111,12 @@ func TestContextEdges(t *testing.T) {
 	require.True(t, c.IsEmpty())
 	require.True(t, c.Add(Dot{1, math.MaxUint64}))
 	require.True(t, c.Add(Dot{2, 1}))
+
 	c.AddRun(Run{1, 1, math.MaxUint64 - 1})
 	require.Equal(t, "{1:1-18446744073709551615 2:1}", c.String())
 	rest := c.minus(&Context{runs: []Run{{1, 2, math.MaxUint64}}})
 	require.Equal(t, "{1:1 2:1}", rest.String())
+
 	got, err := DecodeContext(c.Append(nil))
 	require.NoError(t, err)
 	require.True(t, c.Equal(&got))
@@ -113,6 +124,7 @@ func TestContextEdges(t *testing.T) {
 	require.False(t, (*Context)(nil).Contains(Dot{1, 1}))
 	require.True(t, (*Context)(nil).LessOrEqual(&c))
 	require.False(t, c.LessOrEqual(nil))
+
 	var z Context
 	z.Join(nil)
 	z.Join(&c)

@@ -16,8 +16,10 @@ func (c *Context) Append(b []byte) []byte {
 		for n < len(runs) && runs[n].Actor == runs[0].Actor {
 			n++
 		}
+
 		of := runs[:n]
 		runs = runs[n:]
+
 		b = appendNested(b, 1, func(b []byte) []byte {
 			b = appendUint(b, 1, uint64(of[0].Actor))
 			return appendNested(b, 2, func(b []byte) []byte {
@@ -27,14 +29,17 @@ func (c *Context) Append(b []byte) []byte {
 					if i > 0 {
 						gap--
 					}
+
 					b = appendPacked(b, gap)
 					b = appendPacked(b, r.To-r.From)
 					seen = r.To
 				}
+
 				return b
 			})
 		})
 	}
+
 	return b
 }
 
@@ -52,17 +57,20 @@ func decodeContext(room []Run, b []byte) (Context, error) {
 		if r.err != nil {
 			break
 		}
+
 		actor := row.actor(last)
 		packed := row.packed(2, "Context.Row.runs")
 		if len(packed.b) == 0 {
 			row.fail("no runs")
 		}
+
 		var seen uint64
 		for first := true; packed.err == nil && packed.off < len(packed.b); first = false {
 			from := packed.sum(packed.sum(seen, packed.varint()), 1)
 			if !first {
 				from = packed.sum(from, 1)
 			}
+
 			to := packed.sum(from, packed.varint())
 			if packed.err == nil {
 				c.runs = ensureRoom(&r, c.runs, func() int {
@@ -70,12 +78,15 @@ func decodeContext(room []Run, b []byte) (Context, error) {
 				})
 				c.runs = append(c.runs, Run{actor, from, to})
 			}
+
 			seen = to
 		}
+
 		row.inner(&packed)
 		r.inner(&row)
 		last = actor
 	}
+
 	return finished(&r, c)
 }
 
@@ -84,10 +95,12 @@ func (r *reader) actor(last Actor) Actor {
 	if !r.required(1, "the replica id") {
 		return 0
 	}
+
 	a := Actor(r.uint())
 	if r.err == nil && a <= last {
 		r.fail("replica id %d after %d", a, last)
 	}
+
 	return a
 }
 

@@ -48,15 +48,18 @@ func (c *Counter) raise(a Actor, p, n uint64) (news CounterRow) {
 		}
 		c.rows = slices.Insert(c.rows, i, counterRow{actor: a})
 	}
+
 	row := &c.rows[i]
 	if p > row.P {
 		c.sum += p - row.P
 		row.P, news.P = p, p
 	}
+
 	if n > row.N {
 		c.sum -= n - row.N
 		row.N, news.N = n, n
 	}
+
 	return news
 }
 
@@ -78,6 +81,7 @@ func (c *Counter) Row(actor Actor) CounterRow {
 	if i, ok := c.find(actor); ok {
 		return c.rows[i].CounterRow
 	}
+
 	return CounterRow{}
 }
 
@@ -128,17 +132,21 @@ func (c *Counter) Join(delta *Counter) *Counter {
 	if c == delta {
 		return nil
 	}
+
 	var novelty *Counter
 	for _, r := range delta.list() {
 		news := c.raise(r.actor, r.P, r.N)
 		if news == (CounterRow{}) {
 			continue
 		}
+
 		if novelty == nil {
 			novelty = &Counter{}
 		}
+
 		novelty.raise(r.actor, news.P, news.N)
 	}
+
 	return novelty
 }
 
@@ -149,6 +157,7 @@ func (c *Counter) LessOrEqual(o *Counter) bool {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -181,12 +190,14 @@ func (c *Counter) Parts() []*Counter {
 			p.raise(r.actor, r.P, 0)
 			parts = append(parts, p)
 		}
+
 		if r.N > 0 {
 			p := &Counter{}
 			p.raise(r.actor, 0, r.N)
 			parts = append(parts, p)
 		}
 	}
+
 	return parts
 }
 
@@ -203,6 +214,7 @@ func (c *Counter) Append(b []byte) []byte {
 			return appendUint(b, 3, r.N)
 		})
 	}
+
 	return b
 }
 
@@ -211,6 +223,7 @@ func DecodeCounter(b []byte) (*Counter, error) {
 	c := &Counter{}
 	r := reader{message: "Counter", b: b}
 	r.version()
+
 	var last Actor
 	for r.repeated(2) {
 		in := reader{message: "Counter.Row", b: r.bytes()}
@@ -219,11 +232,14 @@ func DecodeCounter(b []byte) (*Counter, error) {
 		if row == (CounterRow{}) {
 			in.fail("a row without counts")
 		}
-		if r.inner(&in); r.err == nil {
+
+		r.inner(&in)
+		if r.err == nil {
 			c.rows = push(&r, c.rows, counterRow{last, row}, 4)
 			c.sum += row.P - row.N
 		}
 	}
+
 	return finished(&r, c)
 }
 
@@ -237,6 +253,7 @@ func (r *reader) counts() (row CounterRow) {
 			row.N = r.uint()
 		}
 	}
+
 	return row
 }
 
@@ -263,7 +280,9 @@ func (op CounterOp) Effect(actor Actor, row *CounterRow) *Counter {
 	if row.overflows(actor, rowOf(op.N)) {
 		return new(Counter).Add(overflowActor, 1) // marks the draft as overflowed; see overflow.go
 	}
-	before, delta := *row, &Counter{}
+
+	before := *row
+	delta := &Counter{}
 	if op.N > 0 {
 		row.P = addSaturated(row.P, uint64(op.N))
 		delta.raise(actor, row.P, 0)
@@ -271,9 +290,11 @@ func (op CounterOp) Effect(actor Actor, row *CounterRow) *Counter {
 		row.N = addSaturated(row.N, -uint64(op.N)) // also right for the smallest int64
 		delta.raise(actor, 0, row.N)
 	}
+
 	if *row == before {
 		return nil
 	}
+
 	return delta
 }
 

@@ -11,7 +11,8 @@ import (
 // Tickets are sold at two places that do not ask each other.
 func ExampleBoundedCounter() {
 	const office, web crdt.Actor = 1, 2
-	atOffice, onWeb := crdt.NewBoundedCounter(), crdt.NewBoundedCounter()
+	atOffice := crdt.NewBoundedCounter()
+	onWeb := crdt.NewBoundedCounter()
 	onWeb.Join(atOffice.Inc(office, 10))
 
 	_, err := onWeb.Dec(web, 1)
@@ -119,9 +120,12 @@ func ExampleLayout() {
 
 // A change is made where no actor is, on a copy, and put into effect where one is: in its name, at its time.
 func ExampleEffect() {
-	replica, kept, actor := accounts.New(), accounts.New(), &crdt.Minter{Actor: 7}
+	replica := accounts.New()
+	kept := accounts.New()
+	actor := &crdt.Minter{Actor: 7}
 
-	away, as := accounts.New(), crdt.NewDraft()
+	away := accounts.New()
+	as := crdt.NewDraft()
 	draft := away.Login(as.Actor)
 	draft.Join(&Account{Owner: away.Owner.Set(crdt.DraftTime, as.Actor, "Ada")})
 

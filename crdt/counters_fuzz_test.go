@@ -14,16 +14,20 @@ func fuzzed[L Lattice[L]](t *testing.T, b []byte, sample L, append func([]byte, 
 		require.Equal(t, string(b), string(append(nil, got)))
 		require.NotEmpty(t, got.String())
 		require.LessOrEqual(t, got.Size(), len(b))
+
 		both := sample.Clone()
 		both.Join(got)
 		require.True(t, got.LessOrEqual(both) && sample.LessOrEqual(both))
+
 		lacking, err := both.Since(got.Digest())
 		require.NoError(t, err)
 		if !lacking.IsEmpty() {
 			got.Join(lacking)
 		}
+
 		require.True(t, got.Equal(both))
 	}
+
 	lacking, err := sample.Since(b)
 	if check(t, err) {
 		require.True(t, lacking.LessOrEqual(sample), "an answer makes nothing up")
@@ -34,6 +38,7 @@ func FuzzDecodeGCounter(f *testing.F) {
 	f.Add(NewGCounter().Append(nil))
 	f.Add(sampleGCounter().Append(nil))
 	f.Add(GCounterOp{N: 300}.Append(nil))
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		fuzzed(t, b, sampleGCounter(), func(b []byte, c *GCounter) []byte { return c.Append(b) }, DecodeGCounter)
 		if op, err := DecodeGCounterOp(b); check(t, err) {
@@ -47,6 +52,7 @@ func FuzzDecodeLexCounter(f *testing.F) {
 	f.Add(sampleLexCounter().Append(nil))
 	f.Add(LexCounterOp{N: -300}.Append(nil))
 	f.Add(LexRow{Epoch: 3, V: -9}.Append(nil))
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		fuzzed(t, b, sampleLexCounter(), func(b []byte, c *LexCounter) []byte { return c.Append(b) }, DecodeLexCounter)
 		if op, err := DecodeLexCounterOp(b); check(t, err) {
@@ -62,16 +68,19 @@ func FuzzDecodeBoundedCounter(f *testing.F) {
 	f.Add(NewBoundedCounter().Append(nil))
 	f.Add(sampleBounded(f).Append(nil))
 	f.Add(BoundedCounterOp{Inc: 1, Dec: 2, Give: 3, To: 300}.Append(nil))
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		fuzzed(t, b, sampleBounded(t), func(b []byte, c *BoundedCounter) []byte { return c.Append(b) }, DecodeBoundedCounter)
 		if c, err := DecodeBoundedCounter(b); err == nil { // whatever rows claim, a refusal changes nothing
-			before, rights := c.Clone(), c.Rights(1)
+			before := c.Clone()
+			rights := c.Rights(1)
 			if delta, err := c.Dec(1, 7); err != nil {
 				require.Nil(t, delta)
 				require.Less(t, rights, uint64(7))
 				require.True(t, before.Equal(c))
 			}
 		}
+
 		if op, err := DecodeBoundedCounterOp(b); check(t, err) {
 			require.Equal(t, string(b), string(op.Append(nil)))
 			_, _ = op.Effect(1, sampleBounded(t))
@@ -83,12 +92,14 @@ func FuzzDecodeResetCounter(f *testing.F) {
 	f.Add(NewResetCounter().Append(nil))
 	f.Add(sampleReset().Append(nil))
 	f.Add(sampleReset().Prepare(ResetCounterOp{Reset: true, N: -1}).Append(nil))
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		fuzzed(t, b, sampleReset(), func(b []byte, c *ResetCounter) []byte { return c.Append(b) }, DecodeResetCounter)
 		if c, err := DecodeResetCounter(b); err == nil {
 			c.Reset()
 			require.Zero(t, c.Value())
 		}
+
 		if op, err := DecodeResetCounterOp(b); check(t, err) {
 			require.Equal(t, string(b), string(op.Append(nil)))
 			op.Effect(1, &CounterRow{})
@@ -97,13 +108,16 @@ func FuzzDecodeResetCounter(f *testing.F) {
 }
 
 func FuzzDecodeComposed(f *testing.F) {
-	first, second, lex := gcounterPart(), SetCodec(stringCodec()), CodecOf(DecodeLexCounter)
+	first := gcounterPart()
+	second := SetCodec(stringCodec())
+	lex := CodecOf(DecodeLexCounter)
 	f.Add(pairSample().Append(nil, first, second))
 	f.Add(pairSample().Digest())
 	f.Add(lexPairSample().Append(nil, lex, first))
 	f.Add(lexPairSample().Digest())
 	f.Add(sampleLayout.Append(nil, structSample()))
 	f.Add(sampleLayout.Digest(structSample()))
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		pair := PairCodec(first, second)
 		p, err := pair.Decode(b)
@@ -112,18 +126,21 @@ func FuzzDecodeComposed(f *testing.F) {
 			p.Join(pairSample())
 			require.True(t, pairSample().LessOrEqual(p))
 		}
+
 		lp := LexPairCodec(first, first)
 		fuzzed(t, b, NewLexPair(sampleGCounter(), sampleGCounter()), lp.Append, lp.Decode)
 		d, err := pairSample().Since(b)
 		if check(t, err) {
 			require.True(t, d.LessOrEqual(pairSample()))
 		}
+
 		s, err := sampleLayout.Decode(b)
 		if check(t, err) {
 			require.Equal(t, string(b), string(sampleLayout.Append(nil, s)))
 			sampleLayout.Join(s, structSample())
 			require.True(t, sampleLayout.LessOrEqual(structSample(), s))
 		}
+
 		lacking, err := sampleLayout.Since(structSample(), b)
 		if check(t, err) {
 			require.True(t, sampleLayout.LessOrEqual(lacking, structSample()))
@@ -133,21 +150,81 @@ func FuzzDecodeComposed(f *testing.F) {
 
 func TestOnlyCanonicalCountersDecode(t *testing.T) {
 	t.Parallel()
-	g := func(b []byte) error { _, err := DecodeGCounter(b); return err }
-	gop := func(b []byte) error { _, err := DecodeGCounterOp(b); return err }
-	lex := func(b []byte) error { _, err := DecodeLexCounter(b); return err }
-	lexRow := func(b []byte) error { _, err := DecodeLexRow(b); return err }
-	lexOp := func(b []byte) error { _, err := DecodeLexCounterOp(b); return err }
-	bounded := func(b []byte) error { _, err := DecodeBoundedCounter(b); return err }
-	boundedOp := func(b []byte) error { _, err := DecodeBoundedCounterOp(b); return err }
-	reset := func(b []byte) error { _, err := DecodeResetCounter(b); return err }
-	resetOp := func(b []byte) error { _, err := DecodeResetCounterOp(b); return err }
-	pair := func(b []byte) error { _, err := DecodePair(b, gcounterPart(), gcounterPart()); return err }
-	pairDigest := func(b []byte) error { _, err := NewPair(NewGCounter(), NewGCounter()).Since(b); return err }
-	lexPair := func(b []byte) error { _, err := DecodeLexPair(b, gcounterPart(), gcounterPart()); return err }
-	lexDigest := func(b []byte) error { _, err := NewLexPair(NewGCounter(), NewGCounter()).Since(b); return err }
-	layout := func(b []byte) error { _, err := sampleLayout.Decode(b); return err }
-	layoutDigest := func(b []byte) error { _, err := sampleLayout.Since(nil, b); return err }
+
+	g := func(b []byte) error {
+		_, err := DecodeGCounter(b)
+		return err
+	}
+
+	gop := func(b []byte) error {
+		_, err := DecodeGCounterOp(b)
+		return err
+	}
+
+	lex := func(b []byte) error {
+		_, err := DecodeLexCounter(b)
+		return err
+	}
+
+	lexRow := func(b []byte) error {
+		_, err := DecodeLexRow(b)
+		return err
+	}
+
+	lexOp := func(b []byte) error {
+		_, err := DecodeLexCounterOp(b)
+		return err
+	}
+
+	bounded := func(b []byte) error {
+		_, err := DecodeBoundedCounter(b)
+		return err
+	}
+
+	boundedOp := func(b []byte) error {
+		_, err := DecodeBoundedCounterOp(b)
+		return err
+	}
+
+	reset := func(b []byte) error {
+		_, err := DecodeResetCounter(b)
+		return err
+	}
+
+	resetOp := func(b []byte) error {
+		_, err := DecodeResetCounterOp(b)
+		return err
+	}
+
+	pair := func(b []byte) error {
+		_, err := DecodePair(b, gcounterPart(), gcounterPart())
+		return err
+	}
+
+	pairDigest := func(b []byte) error {
+		_, err := NewPair(NewGCounter(), NewGCounter()).Since(b)
+		return err
+	}
+
+	lexPair := func(b []byte) error {
+		_, err := DecodeLexPair(b, gcounterPart(), gcounterPart())
+		return err
+	}
+
+	lexDigest := func(b []byte) error {
+		_, err := NewLexPair(NewGCounter(), NewGCounter()).Since(b)
+		return err
+	}
+
+	layout := func(b []byte) error {
+		_, err := sampleLayout.Decode(b)
+		return err
+	}
+
+	layoutDigest := func(b []byte) error {
+		_, err := sampleLayout.Since(nil, b)
+		return err
+	}
 
 	const v = "\x08\x01"
 	const row = v + "\x12\x04\x08\x01\x10\x05" // a counter whose actor 1 has 5
@@ -217,11 +294,13 @@ func TestOnlyCanonicalCountersDecode(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
+
 			err := c.decode([]byte(c.bytes))
 			if c.reason == "" {
 				require.NoError(t, err)
 				return
 			}
+
 			require.False(t, check(t, err))
 			require.ErrorContains(t, err, c.reason)
 		})

@@ -64,7 +64,8 @@ func TestBoundedCounterLaws(t *testing.T) {
 	crdttest.Laws(t, crdttest.Subject[*crdt.BoundedCounter]{
 		New: crdt.NewBoundedCounter,
 		Begin: always(func(t *rapid.T, replica int, c *crdt.BoundedCounter) *crdt.BoundedCounter {
-			n, a := rapid.Uint64Range(0, 5).Draw(t, "n"), actorOf(replica)
+			n := rapid.Uint64Range(0, 5).Draw(t, "n")
+			a := actorOf(replica)
 			switch rapid.SampledFrom([]string{"inc", "dec", "give", "op"}).Draw(t, "op") {
 			case "inc":
 				return c.Inc(a, n)
@@ -115,7 +116,9 @@ type counterAndSet = *crdt.Pair[*crdt.ResetCounter, *crdt.Set[uint64]]
 
 func TestPairLaws(t *testing.T) {
 	t.Parallel()
-	first, second := resetCodec(), crdt.SetCodec(crdttest.Uints())
+
+	first := resetCodec()
+	second := crdt.SetCodec(crdttest.Uints())
 	crdttest.Laws(t, crdttest.Subject[counterAndSet]{
 		New: func() counterAndSet { return crdt.NewPair(crdt.NewResetCounter(), crdt.NewSet[uint64]()) },
 		Begin: func() func(*rapid.T, int, counterAndSet) counterAndSet {
@@ -125,6 +128,7 @@ func TestPairLaws(t *testing.T) {
 				if rapid.Bool().Draw(t, "first") {
 					return p.ChangeFirst(func(c *crdt.ResetCounter) *crdt.ResetCounter { return mutateReset(t, replica, c) })
 				}
+
 				return p.ChangeSecond(func(s *crdt.Set[uint64]) *crdt.Set[uint64] {
 					if e := rapid.Uint64Range(0, 3).Draw(t, "e"); rapid.Bool().Draw(t, "add") {
 						return s.Add(&ms[replica], e)
@@ -192,13 +196,15 @@ func decodeTick(b []byte) (*tick, error) {
 type epochs = *crdt.LexPair[*tick, *crdt.GCounter]
 
 func lexSubject(none func() *crdt.GCounter) crdttest.Subject[epochs] {
-	first, second := crdt.CodecOf(decodeTick), gcounterCodec()
+	first := crdt.CodecOf(decodeTick)
+	second := gcounterCodec()
 	return crdttest.Subject[epochs]{
 		New: func() epochs { return crdt.NewLexPair(&tick{}, none()) },
 		Begin: always(func(t *rapid.T, replica int, p epochs) epochs {
 			if rapid.IntRange(0, 3).Draw(t, "op") == 0 {
 				return p.ChangeFirst(func(c *tick) *tick { return c.raise(c.at() + rapid.Uint64Range(0, 2).Draw(t, "by")) })
 			}
+
 			return p.ChangeSecond(func(c *crdt.GCounter) *crdt.GCounter {
 				return c.Add(actorOf(replica), rapid.Uint64Range(0, 2).Draw(t, "n"))
 			})
@@ -216,6 +222,7 @@ func TestLexPairLaws(t *testing.T) {
 // Two last-writer-wins registers, the second of which only counts within a value of the first.
 func TestLexPairOfRegistersLaws(t *testing.T) {
 	t.Parallel()
+
 	type reg = *crdt.Register[string]
 	type pair = *crdt.LexPair[reg, reg]
 	codec := crdt.RegisterCodec(crdttest.Strings())
@@ -223,6 +230,7 @@ func TestLexPairOfRegistersLaws(t *testing.T) {
 		return r.Set(rapid.Int64Range(-1, 2).Draw(t, "ts"), crdt.Actor(rapid.IntRange(1, 2).Draw(t, "actor")),
 			rapid.SampledFrom([]string{"", "a", "b"}).Draw(t, "v"))
 	}
+
 	crdttest.Laws(t, crdttest.Subject[pair]{
 		New: func() pair {
 			return crdt.NewLexPair(crdt.NewRegister(crdttest.Strings()), crdt.NewRegister(crdttest.Strings()))
@@ -292,7 +300,8 @@ func TestStructLaws(t *testing.T) {
 		Begin: func() func(*rapid.T, int, *profile) *profile {
 			var ms [crdttest.Replicas]crdt.Minter
 			return func(t *rapid.T, replica int, p *profile) *profile {
-				if ms[replica].Actor = actorOf(replica); rapid.IntRange(0, 3).Draw(t, "add") == 0 {
+				ms[replica].Actor = actorOf(replica)
+				if rapid.IntRange(0, 3).Draw(t, "add") == 0 {
 					return &profile{Tags: p.Tags.Add(&ms[replica], rapid.Uint64Range(0, 3).Draw(t, "e"))}
 				}
 				return mutateProfile(t, replica, p)

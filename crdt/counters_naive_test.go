@@ -40,6 +40,7 @@ func (c *naiveReset) add(a crdt.Actor, n int64) *naiveReset {
 		} else {
 			row[1] += uint64(-n)
 		}
+
 		d.rows[a] = row
 	} else {
 		no := 0
@@ -48,13 +49,16 @@ func (c *naiveReset) add(a crdt.Actor, n int64) *naiveReset {
 				no = max(no, k.no+1)
 			}
 		}
+
 		for k, v := range c.adds { // absolute rows: a delta says the earlier ones of its sign
 			if k.actor == a && (v > 0) == (n > 0) {
 				d.adds[k] = v
 			}
 		}
+
 		d.adds[addition{a, no}] = n
 	}
+
 	c.Join(d)
 	return d
 }
@@ -65,11 +69,13 @@ func (c *naiveReset) reset() *naiveReset {
 		clear(c.rows)
 		return d
 	}
+
 	for k := range c.adds {
 		if !c.ended[k] {
 			d.ended[k] = true
 		}
 	}
+
 	c.Join(d)
 	return d
 }
@@ -80,9 +86,11 @@ func (c *naiveReset) value() (sum int64) {
 			sum += n
 		}
 	}
+
 	for _, row := range c.rows {
 		sum += int64(row[0] - row[1])
 	}
+
 	return sum
 }
 
@@ -90,12 +98,15 @@ func (c *naiveReset) Join(d *naiveReset) *naiveReset {
 	if d == nil {
 		return nil
 	}
+
 	maps.Copy(c.adds, d.adds)
 	maps.Copy(c.ended, d.ended)
+
 	for a, row := range d.rows {
 		mine := c.rows[a]
 		c.rows[a] = [2]uint64{max(mine[0], row[0]), max(mine[1], row[1])}
 	}
+
 	return d
 }
 
@@ -131,17 +142,21 @@ func naiveResets(mistake bool) counterModel[*naiveReset] {
 			if n := r.Int64N(11) - 5; n != 0 && r.IntN(4) > 0 {
 				return c.add(a, n), []did{{actor: a, n: n}}, nil
 			}
+
 			var gone, ended uint64
 			l.each(heard, func(_ int, d did) { gone |= d.ended })
+
 			l.each(heard&^gone, func(i int, d did) {
 				if d.n != 0 {
 					ended |= 1 << i
 				}
 			})
+
 			d := c.reset()
 			if ended == 0 {
 				return nil, nil, nil
 			}
+
 			return d, []did{{ended: ended}}, nil
 		},
 		same:  func(a, b did) bool { return sameRow(a, b) || a.ended != 0 && a.ended == b.ended },

@@ -36,6 +36,7 @@ func (l ledger) before(i int, same func(a, b did) bool) (mask uint64) {
 			mask |= 1 << j
 		}
 	}
+
 	return mask
 }
 
@@ -50,11 +51,13 @@ func (l ledger) each(mask uint64, f func(i int, d did)) {
 func (l ledger) sum(heard uint64) (sum int64) {
 	var ended uint64
 	l.each(heard, func(_ int, d did) { ended |= d.ended })
+
 	l.each(heard&^ended, func(_ int, d did) {
 		if d.to == 0 {
 			sum += d.n
 		}
 	})
+
 	return sum
 }
 
@@ -77,6 +80,7 @@ func runCounter[L crdt.Lattice[L]](m counterModel[L], seed uint64) error {
 		state L
 		heard uint64
 	}
+
 	r := rand.New(rand.NewPCG(seed, 3))
 	var (
 		l        ledger
@@ -87,9 +91,11 @@ func runCounter[L crdt.Lattice[L]](m counterModel[L], seed uint64) error {
 		messages []copied
 		trail    []string
 	)
+
 	for i := range replicas {
 		replicas[i], disks[i] = copied{state: m.new()}, copied{state: m.new()}
 	}
+
 	all := func() uint64 { return 1<<len(l) - 1 }
 	check := func(i int) error {
 		if err := m.check(replicas[i].state, l, replicas[i].heard, all()); err != nil {
@@ -97,6 +103,7 @@ func runCounter[L crdt.Lattice[L]](m counterModel[L], seed uint64) error {
 		}
 		return nil
 	}
+
 	for range 5 + r.IntN(50) {
 		i := r.IntN(3)
 		at := &replicas[i]
@@ -106,17 +113,20 @@ func runCounter[L crdt.Lattice[L]](m counterModel[L], seed uint64) error {
 			if err != nil {
 				return fmt.Errorf("replica %d: %w, after %v", i, err, trail)
 			}
+
 			var says uint64
 			for _, d := range done {
 				l = append(l, d)
 				trail = append(trail, fmt.Sprintf("%d: %+v", i, d))
 				says |= l.before(len(l)-1, m.same)
 			}
+
 			at.heard |= says
 			if !m.forget { // an owner keeps what it did before it tells
 				disks[i].state.Join(delta)
 				disks[i].heard |= says
 			}
+
 			messages = append(messages, copied{delta.Clone(), says})
 		case step <= 7 && len(messages) > 0:
 			msg := messages[r.IntN(len(messages))]
@@ -134,10 +144,12 @@ func runCounter[L crdt.Lattice[L]](m counterModel[L], seed uint64) error {
 			if err != nil {
 				return err
 			}
+
 			trail = append(trail, fmt.Sprintf("%d repairs from %d", i, j))
 			if lacking.Size() > 0 {
 				at.state.Join(lacking)
 			}
+
 			at.heard |= replicas[j].heard
 		case step == 10:
 			disks[i] = copied{at.state.Clone(), at.heard}
@@ -149,10 +161,12 @@ func runCounter[L crdt.Lattice[L]](m counterModel[L], seed uint64) error {
 				next++
 			}
 		}
+
 		if err := check(i); err != nil {
 			return err
 		}
 	}
+
 	for range 2 {
 		for i := range replicas {
 			for j := range replicas {
@@ -161,11 +175,13 @@ func runCounter[L crdt.Lattice[L]](m counterModel[L], seed uint64) error {
 			}
 		}
 	}
+
 	for i := range replicas {
 		if err := check(i); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -211,9 +227,11 @@ func resetModel() counterModel[*crdt.ResetCounter] {
 			if n := r.Int64N(11) - 5; n != 0 && r.IntN(4) > 0 {
 				return c.Add(a, n), []did{{actor: a, n: n}}, nil
 			}
+
 			// A reset ends all additions that were heard of, but names no row of which nothing is left.
 			var gone, ended uint64
 			l.each(heard, func(_ int, d did) { gone |= d.ended })
+
 			l.each(heard&^gone, func(_ int, d did) {
 				l.each(heard, func(j int, o did) {
 					if sameRow(o, d) {
@@ -221,6 +239,7 @@ func resetModel() counterModel[*crdt.ResetCounter] {
 					}
 				})
 			})
+
 			delta := c.Reset()
 			if (delta == nil) != (ended == 0) {
 				return nil, nil, fmt.Errorf("reset gives %v, and additions %b are alive", delta, ended)
@@ -228,6 +247,7 @@ func resetModel() counterModel[*crdt.ResetCounter] {
 			if delta == nil {
 				return nil, nil, nil
 			}
+
 			return delta, []did{{ended: ended}}, nil
 		},
 		same:  func(a, b did) bool { return sameRow(a, b) || a.ended != 0 && a.ended == b.ended },
@@ -247,12 +267,15 @@ func boundedModel() counterModel[*crdt.BoundedCounter] {
 				n += d.n
 			}
 		})
+
 		return n
 	}
+
 	return counterModel[*crdt.BoundedCounter]{
 		new: crdt.NewBoundedCounter,
 		step: func(r *rand.Rand, a crdt.Actor, c *crdt.BoundedCounter, l ledger, heard uint64) (delta *crdt.BoundedCounter, done []did, err error) {
-			n, to := 1+r.Int64N(4), crdt.Actor(1+r.IntN(3))
+			n := 1 + r.Int64N(4)
+			to := crdt.Actor(1 + r.IntN(3))
 			switch r.IntN(4) {
 			case 0:
 				return c.Inc(a, uint64(n)), []did{{actor: a, n: n}}, nil
@@ -266,14 +289,17 @@ func boundedModel() counterModel[*crdt.BoundedCounter] {
 				delta, err = c.Transfer(a, to, uint64(n))
 				done = []did{{actor: a, n: n, to: to}}
 			}
+
 			have := max(0, rights(l, heard, a)) // a gift that was used may be lost with the memory
 			if have >= n {
 				return delta, done, err
 			}
+
 			var no *crdt.NoRights
 			if !errors.As(err, &no) || int64(no.Have) != have || int64(no.Want) != n || delta != nil {
 				return nil, nil, fmt.Errorf("%d of %d gives %v and error %v", n, have, delta, err)
 			}
+
 			return nil, nil, nil
 		},
 		same: func(a, b did) bool { return a.actor == b.actor && a.to == b.to && (a.n > 0) == (b.n > 0) },
@@ -281,11 +307,13 @@ func boundedModel() counterModel[*crdt.BoundedCounter] {
 			if total := l.sum(all); total < 0 {
 				return fmt.Errorf("%d more was decremented than incremented", -total)
 			}
+
 			for a, n := range c.All() {
 				if want := max(0, rights(l, heard, a)); int64(n) != want {
 					return fmt.Errorf("actor %d has rights to %d, want %d", a, n, want)
 				}
 			}
+
 			return valueIs(c.Value(), max(0, l.sum(heard)))
 		},
 	}
@@ -295,19 +323,33 @@ const histories = 500
 
 func requireMeaning[L crdt.Lattice[L]](t *testing.T, m counterModel[L]) {
 	t.Helper()
+
 	for seed := range seeds.Of(t, histories) {
 		require.NoError(t, runCounter(m, seed), "seed %d", seed)
 	}
+
 	m.forget = true // rows are lost, and their owners go on as new actors
 	for seed := range seeds.Of(t, histories) {
 		require.NoError(t, runCounter(m, seed), "seed %d, forgetful", seed)
 	}
 }
 
-func TestGCounterMeansItsAdditions(t *testing.T)      { t.Parallel(); requireMeaning(t, gcounterModel()) }
-func TestLexCounterMeansItsAdditions(t *testing.T)    { t.Parallel(); requireMeaning(t, lexModel()) }
-func TestResetCounterMeansObservedReset(t *testing.T) { t.Parallel(); requireMeaning(t, resetModel()) }
-func TestBoundedCounterNeverOverspends(t *testing.T)  { t.Parallel(); requireMeaning(t, boundedModel()) }
+func TestGCounterMeansItsAdditions(t *testing.T) {
+	t.Parallel()
+	requireMeaning(t, gcounterModel())
+}
+func TestLexCounterMeansItsAdditions(t *testing.T) {
+	t.Parallel()
+	requireMeaning(t, lexModel())
+}
+func TestResetCounterMeansObservedReset(t *testing.T) {
+	t.Parallel()
+	requireMeaning(t, resetModel())
+}
+func TestBoundedCounterNeverOverspends(t *testing.T) {
+	t.Parallel()
+	requireMeaning(t, boundedModel())
+}
 
 func requireCaught[L crdt.Lattice[L]](t *testing.T, m counterModel[L]) {
 	t.Helper()
@@ -317,6 +359,7 @@ func requireCaught[L crdt.Lattice[L]](t *testing.T, m counterModel[L]) {
 			return
 		}
 	}
+
 	t.Fatal("the oracle accepts it")
 }
 
@@ -325,15 +368,20 @@ func TestCounterOracleFindsKnownWrongTurns(t *testing.T) {
 	t.Parallel()
 	t.Run("an owner that lost its row goes on with it", func(t *testing.T) {
 		t.Parallel()
+
 		m := boundedModel()
-		m.forget, m.reuse = true, true
+		m.forget = true
+		m.reuse = true
 		requireCaught(t, m)
 		g := gcounterModel()
-		g.forget, g.reuse = true, true
+		g.forget = true
+		g.reuse = true
 		requireCaught(t, g)
 	})
+
 	t.Run("rights are taken from the value", func(t *testing.T) {
 		t.Parallel()
+
 		m := boundedModel()
 		step := m.step
 		m.step = func(r *rand.Rand, a crdt.Actor, c *crdt.BoundedCounter, l ledger, heard uint64) (*crdt.BoundedCounter, []did, error) {
@@ -341,23 +389,29 @@ func TestCounterOracleFindsKnownWrongTurns(t *testing.T) {
 			if r.IntN(2) == 0 || int64(c.Value()) < n {
 				return step(r, a, c, l, heard)
 			}
+
 			forged := c.Clone() // with rights that nobody gave
 			forged.Inc(a, uint64(n))
 			d, err := forged.Dec(a, uint64(n))
 			if err != nil {
 				return nil, nil, nil
 			}
+
 			c.Join(d)
 			return d, []did{{actor: a, n: -n}}, nil
 		}
+
 		requireCaught(t, m)
 	})
+
 	t.Run("a reset forgets rows", func(t *testing.T) {
 		t.Parallel()
 		requireCaught(t, naiveResets(true))
 	})
+
 	t.Run("an amount below zero", func(t *testing.T) {
 		t.Parallel() // giving -n is taking n from who was not asked
+
 		m := boundedModel()
 		step := m.step
 		m.step = func(r *rand.Rand, a crdt.Actor, c *crdt.BoundedCounter, l ledger, heard uint64) (*crdt.BoundedCounter, []did, error) {
@@ -366,8 +420,10 @@ func TestCounterOracleFindsKnownWrongTurns(t *testing.T) {
 				d, err := c.Transfer(victim, a, n)
 				return d, []did{{actor: victim, n: int64(n), to: a}}, err
 			}
+
 			return step(r, a, c, l, heard)
 		}
+
 		requireCaught(t, m)
 	})
 }

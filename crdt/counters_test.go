@@ -24,6 +24,7 @@ func sampleLexCounter() *LexCounter {
 	c.Add(1, -9)
 	c.Add(1, 1)
 	c.Add(7, 1<<40)
+
 	return c
 }
 
@@ -34,6 +35,7 @@ func sampleBounded(t require.TestingT) *BoundedCounter {
 	require.NoError(t, err)
 	_, err = c.Dec(2, 3)
 	require.NoError(t, err)
+
 	c.Inc(300, 1)
 	_, err = c.Transfer(300, 2, 1)
 	require.NoError(t, err)
@@ -47,6 +49,7 @@ func sampleReset() *ResetCounter {
 	c.Reset()
 	c.Add(1, 1)
 	c.Add(9, -300)
+
 	return c
 }
 
@@ -95,7 +98,8 @@ func TestCounterGolden(t *testing.T) {
 	requireGolden(t, "BoundedCounterOp", BoundedCounterOp{Inc: 1, Dec: 2, Give: 3, To: 300}.Append(nil))
 	requireGolden(t, "ResetCounter-two", sampleReset().Append(nil))
 	requireGolden(t, "ResetCounterOp", sampleReset().Prepare(ResetCounterOp{Reset: true, N: -1}).Append(nil))
-	first, second := gcounterPart(), SetCodec(stringCodec())
+	first := gcounterPart()
+	second := SetCodec(stringCodec())
 	requireGolden(t, "Pair-counter-set", pairSample().Append(nil, first, second))
 	requireGolden(t, "Pair-digest", pairSample().Digest())
 	requireGolden(t, "LexPair-counters", lexPairSample().Append(nil, CodecOf(DecodeLexCounter), first))
@@ -148,14 +152,17 @@ func TestResetsNameWhatTheyObserved(t *testing.T) {
 // A block's reset is prepared where the state is, and takes effect where only the row is.
 func TestResetOperations(t *testing.T) {
 	t.Parallel()
+
 	c := NewResetCounter()
 	c.Add(1, 5)
 	c.Add(2, -1)
 	op := c.Prepare(ResetCounterOp{Reset: true, N: 7})
 	require.Equal(t, []ObservedRow{{1, CounterRow{P: 5}}, {2, CounterRow{N: 1}}}, op.Observed)
+
 	got, err := DecodeResetCounterOp(op.Append(nil))
 	require.NoError(t, err)
 	require.Equal(t, op, got)
+
 	c.Add(1, 2) // concurrent: it stays
 	row := CounterRow{}
 	c.Join(got.Effect(100, &row))
@@ -166,6 +173,7 @@ func TestResetOperations(t *testing.T) {
 	require.Nil(t, ResetCounterOp{}.Effect(0, nil))
 	require.Nil(t, ResetCounterOp{Reset: true}.Effect(0, nil), "nothing was observed")
 	require.Panics(t, func() { ResetCounterOp{N: 1}.Effect(0, &row) })
+
 	full := CounterRow{P: math.MaxUint64, N: math.MaxUint64 - 1}
 	require.Nil(t, ResetCounterOp{N: 1}.Effect(1, &full))
 	require.NotNil(t, ResetCounterOp{N: math.MinInt64}.Effect(1, &full))
@@ -301,42 +309,51 @@ func TestBoundedOperationsNeedTheirRowAlone(t *testing.T) {
 
 func TestGCounterStopsAtItsLargest(t *testing.T) {
 	t.Parallel()
+
 	c := NewGCounter()
 	require.Nil(t, c.Add(1, 0))
 	c.Add(1, math.MaxUint64-1)
 	require.EqualValues(t, uint64(math.MaxUint64-1), c.Value())
+
 	c.Add(2, 7)
 	require.EqualValues(t, uint64(math.MaxUint64), c.Value(), "a grow-only counter never falls")
 	require.NotNil(t, c.Add(1, 9))
 	require.Nil(t, c.Add(1, 9))
 	require.Panics(t, func() { c.Add(0, 1) })
 	require.Equal(t, map[Actor]uint64{1: math.MaxUint64, 2: 7}, maps.Collect(c.All()))
+
 	for range c.All() {
 		break
 	}
+
 	row := CounterRow{P: 2, N: 4}
 	delta := GCounterOp{N: 3}.Effect(5, &row)
 	require.Equal(t, CounterRow{P: 5, N: 4}, row)
 	require.EqualValues(t, 5, delta.Value())
 	require.True(t, sampleGCounter().Clone().Equal(sampleGCounter()))
+
 	c.Join(c)
 	require.Equal(t, 2, c.Size())
 }
 
 func TestLexCounterRows(t *testing.T) {
 	t.Parallel()
+
 	c := NewLexCounter()
 	require.Nil(t, c.Add(1, 0))
 	c.Add(1, 5)
 	require.Equal(t, LexRow{0, 5}, c.Row(1))
+
 	late := c.Clone()
 	c.Add(1, -2)
 	require.Equal(t, LexRow{1, 3}, c.Row(1), "a decrement begins an epoch")
+
 	c.Add(1, 4)
 	require.Equal(t, LexRow{1, 7}, c.Row(1))
 	require.Nil(t, c.Join(late), "what was higher in an earlier epoch does not come back")
 	require.EqualValues(t, 7, c.Value())
 	require.Equal(t, map[Actor]LexRow{1: {1, 7}}, maps.Collect(c.All()))
+
 	for range c.All() {
 		break
 	}
@@ -357,9 +374,11 @@ func TestLexCounterRows(t *testing.T) {
 		require.Equal(t, tc.to, row)
 		require.Equal(t, tc.to, delta.Row(1))
 	}
+
 	require.Nil(t, LexCounterOp{N: 1}.Effect(1, &LexRow{3, math.MaxInt64}))
 	require.Panics(t, func() { LexCounterOp{N: -1}.Effect(1, &LexRow{math.MaxUint64, 0}) })
 	require.Panics(t, func() { LexCounterOp{N: -1}.Effect(0, &LexRow{}) })
+
 	got, err := DecodeLexRow(LexRow{4, -5}.Append(nil))
 	require.NoError(t, err)
 	require.Equal(t, LexRow{4, -5}, got)
@@ -367,6 +386,7 @@ func TestLexCounterRows(t *testing.T) {
 
 func TestNilCountersAndCompositionsAreEmpty(t *testing.T) {
 	t.Parallel()
+
 	requireNilIsEmpty(t, NewGCounter())
 	requireNilIsEmpty(t, NewLexCounter())
 	requireNilIsEmpty(t, NewBoundedCounter())
@@ -381,6 +401,7 @@ func TestNilCountersAndCompositionsAreEmpty(t *testing.T) {
 
 func requireNilIsEmpty[L Lattice[L]](t *testing.T, empty L) {
 	t.Helper()
+
 	var none L
 	require.True(t, none.IsEmpty() && empty.IsEmpty() && none.Equal(empty) && empty.Equal(none) && none.LessOrEqual(empty))
 	require.Zero(t, none.Size()+len(none.Parts())+len(empty.Parts()))
@@ -388,9 +409,11 @@ func requireNilIsEmpty[L Lattice[L]](t *testing.T, empty L) {
 	require.Equal(t, empty.Digest(), none.Digest())
 	require.Equal(t, none, empty.Join(none))
 	require.NotEmpty(t, none.String())
+
 	lacking, err := none.Since(empty.Digest())
 	require.NoError(t, err)
 	require.Equal(t, none, lacking)
+
 	_, err = none.Since([]byte{1})
 	require.Error(t, err)
 	clone := none.Clone()
@@ -400,6 +423,7 @@ func requireNilIsEmpty[L Lattice[L]](t *testing.T, empty L) {
 
 func TestReadableForms(t *testing.T) {
 	t.Parallel()
+
 	require.Equal(t, "GCounter(305 of 2 rows) 305", sampleGCounter().String()+" "+jsonOf(t, sampleGCounter()))
 	require.Equal(t, "LexCounter(1099511627773 of 2 rows) 1099511627773", sampleLexCounter().String()+" "+jsonOf(t, sampleLexCounter()))
 	require.Equal(t, "BoundedCounter(8 of 3 rows)", sampleBounded(t).String())
@@ -415,8 +439,11 @@ func TestReadableForms(t *testing.T) {
 	require.Equal(t, len(sampleLexCounter().Append(nil)), sampleLexCounter().EncodedSize())
 	require.Equal(t, len(sampleBounded(t).Append(nil)), sampleBounded(t).EncodedSize())
 	require.Equal(t, len(sampleReset().Append(nil)), sampleReset().EncodedSize())
-	first, second := gcounterPart(), SetCodec(stringCodec())
+
+	first := gcounterPart()
+	second := SetCodec(stringCodec())
 	require.Equal(t, len(pairSample().Append(nil, first, second)), pairSample().EncodedSize(first, second))
+
 	lex := CodecOf(DecodeLexCounter)
 	require.Equal(t, len(lexPairSample().Append(nil, lex, first)), lexPairSample().EncodedSize(lex, first))
 	require.Equal(t, len(sampleLayout.Append(nil, structSample())), sampleLayout.EncodedSize(structSample()))
@@ -425,6 +452,7 @@ func TestReadableForms(t *testing.T) {
 // At its largest a number stays, and saying so would be a delta that says nothing.
 func TestFullCounterSaysNothing(t *testing.T) {
 	t.Parallel()
+
 	c := NewCounter()
 	row := CounterRow{P: math.MaxUint64 - 1, N: math.MaxUint64}
 	c.raise(1, row.P, row.N)
@@ -439,6 +467,7 @@ func TestFullCounterSaysNothing(t *testing.T) {
 
 func TestCounterTellsItsRowsAndSize(t *testing.T) {
 	t.Parallel()
+
 	c := NewCounter()
 	c.Add(300, -2)
 	c.Add(1, 7)
@@ -448,20 +477,25 @@ func TestCounterTellsItsRowsAndSize(t *testing.T) {
 	for a, row := range c.All() {
 		rows[a], actors = row, append(actors, a)
 	}
+
 	require.Equal(t, map[Actor]CounterRow{1: {P: 7}, 300: {P: 1, N: 2}}, rows)
 	require.Equal(t, []Actor{1, 300}, actors)
+
 	for range c.All() {
 		break
 	}
+
 	for range (*Counter)(nil).All() {
 		t.Fatal("nil has no rows")
 	}
+
 	require.Equal(t, len(c.Append(nil)), c.EncodedSize())
 }
 
 // Counters are their own digests; what is no digest is not called a counter.
 func TestErrorsOfDigestsOfCountersSayDigest(t *testing.T) {
 	t.Parallel()
+
 	bad := []byte{8, 1, 18, 2, 8}
 	since := func(l any) error {
 		switch c := l.(type) {
@@ -481,8 +515,10 @@ func TestErrorsOfDigestsOfCountersSayDigest(t *testing.T) {
 			_, err := c.Since(bad)
 			return err
 		}
+
 		return nil
 	}
+
 	for name, c := range map[string]any{
 		"Counter": NewCounter(), "GCounter": NewGCounter(), "LexCounter": NewLexCounter(),
 		"ResetCounter": NewResetCounter(), "BoundedCounter": NewBoundedCounter(),
@@ -493,6 +529,7 @@ func TestErrorsOfDigestsOfCountersSayDigest(t *testing.T) {
 		require.ErrorAs(t, err, &e)
 		require.Equal(t, name+"Digest", e.Message)
 	}
+
 	_, err := DecodeCounter(bad)
 	require.ErrorContains(t, err, "crdt: decode Counter at byte")
 }

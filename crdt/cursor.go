@@ -36,6 +36,7 @@ func (c *Cursor) UnmarshalText(b []byte) error {
 	if read.String() != text {
 		return fmt.Errorf("crdt: %.50q is no cursor: pass what Cursor.String returns", text)
 	}
+
 	*c = read
 	return nil
 }
@@ -43,9 +44,11 @@ func (c *Cursor) UnmarshalText(b []byte) error {
 // cursor returns the cursor at a position, or at the nearest one that there is.
 func (o *positionIndex) cursor(pos int, before bool) Cursor {
 	c := Cursor{Before: before}
-	if pos = min(max(pos, 0), o.len()) - boolInt(!before); pos >= 0 && pos < o.len() {
+	pos = min(max(pos, 0), o.len()) - boolInt(!before)
+	if pos >= 0 && pos < o.len() {
 		_, c.ID = o.find(pos, false)
 	}
+
 	return c
 }
 

@@ -27,9 +27,12 @@ var narrow = meter.Scale{Spare: 16 << 10}
 
 // densest are inputs in which one actor has made all dots, and the values are empty.
 func densest(n int) [][]byte {
-	str, num, m := stringCodec(), uintCodec(), &Minter{Actor: 1}
+	str := stringCodec()
+	num := uintCodec()
+	m := &Minter{Actor: 1}
 	var same []byte // a set whose dots all support one element
 	same = appendNested(appendVersion(same), 2, (&Context{runs: []Run{{1, 1, uint64(n)}}}).Append)
+
 	row := func(values bool) func([]byte) []byte {
 		return func(b []byte) []byte {
 			b = appendBytes(appendUint(b, 1, 1), 2, make([]byte, n))
@@ -39,19 +42,25 @@ func densest(n int) [][]byte {
 			return b
 		}
 	}
+
 	under := func(values bool) []byte { // a map whose dots are all under one key
 		return appendNested(slices.Clone(same), 3, func(b []byte) []byte {
 			return appendNested(appendBytes(b, 1, nil), 2, func(b []byte) []byte { return appendNested(b, 1, row(values)) })
 		})
 	}
-	set, rw := NewSet[uint64](), NewRWSet[uint64]()
+
+	set := NewSet[uint64]()
+	rw := NewRWSet[uint64]()
 	for i := range uint64(n) {
 		set.Add(m, i)
 		rw.Add(m, i)
 	}
-	reg, most := NewRegister(str), NewMaxRegister(num)
+
+	reg := NewRegister(str)
+	most := NewMaxRegister(num)
 	reg.Set(1, 1, "x")
 	most.Set(7)
+
 	return [][]byte{
 		appendNested(slices.Clone(same), 3, row(true)), under(false), under(true), set.Append(nil, num), rw.Append(nil, num),
 		AppendSetOp(nil, set.Prepare(SetOp[uint64]{Add: []uint64{1}, Remove: []uint64{2}}), num),
@@ -72,22 +81,28 @@ func forFuzzing(f *testing.F, states bool) (all []decodetest.Decoder) {
 		}
 		inputs = append(inputs, densest(n)...)
 	}
-	byName, notState := decoders(f), regexp.MustCompile(`Op$|[dD]igest$|Hashes$|Context`)
+
+	byName := decoders(f)
+	notState := regexp.MustCompile(`Op$|[dD]igest$|Hashes$|Context`)
 	for _, name := range slices.Sorted(maps.Keys(byName)) {
 		if notState.MatchString(name) == states {
 			continue
 		}
+
 		d := decodetest.Decoder{Name: name, Decode: func(b []byte) { _, _ = byName[name](b) }}
 		if decode := d.Decode; weighed.MatchString(name) {
 			d.Decode = func(b []byte) { _ = narrow.Weigh(b, decode) }
 		}
+
 		for _, b := range inputs {
 			if _, err := byName[name](b); err == nil && !slices.ContainsFunc(d.Seeds, func(had []byte) bool { return string(had) == string(b) }) {
 				d.Seeds = append(d.Seeds, b)
 			}
 		}
+
 		all = append(all, d)
 	}
+
 	return all
 }
 
@@ -105,8 +120,14 @@ func TestWeighingCountsWhatStatesAllocate(t *testing.T) {
 			if _, err := decode(b); err != nil || !weighed.MatchString(name) {
 				continue
 			}
-			counted, scale := 0, meter.For(0)
-			scale.Reserve = func(total int) error { counted = total; return nil }
+
+			counted := 0
+			scale := meter.For(0)
+			scale.Reserve = func(total int) error {
+				counted = total
+				return nil
+			}
+
 			require.NoError(t, scale.Weigh(b, func(b []byte) { _, _ = decode(b) }), name)
 			used := int(allocated(func() { _, _ = decode(b) }))
 			t.Logf("%s: %d bytes take %d, counted as %d", name, len(b), used, counted)
@@ -118,25 +139,42 @@ func TestWeighingCountsWhatStatesAllocate(t *testing.T) {
 // The largest drafts that a silo takes by default, of the shortest elements that there are so many of.
 func TestLargeDraftsAreNotTooHeavy(t *testing.T) {
 	t.Parallel()
-	str, m := stringCodec(), NewDraft()
+
+	str := stringCodec()
+	m := NewDraft()
 	keys, nested := tagMapsCodec()
+
 	var tags []string
 	for i := range 140_000 {
 		tags = append(tags, strconv.FormatInt(int64(i), 36))
 	}
-	grown, oneKey, manyKeys := NewGSet(str), &tagMaps{}, NewORMap[string, *CounterStore]()
+
+	grown := NewGSet(str)
+	oneKey := &tagMaps{}
+	manyKeys := NewORMap[string, *CounterStore]()
 	grown.Add(tags...)
 	oneKey.Update("k", in("x", addTags(m, tags...)))
+
 	for _, key := range tags[:34_000] {
 		manyKeys.Update(key, count(m, 1))
 	}
+
 	for name, c := range map[string]struct {
 		b      []byte
 		decode func([]byte) error
 	}{
-		"GSet":      {grown.Append(nil, str), func(b []byte) error { _, err := DecodeGSet(b, str); return err }},
-		"one key":   {oneKey.Append(nil, keys, nested), func(b []byte) error { _, err := DecodeORMap(b, keys, nested); return err }},
-		"many keys": {manyKeys.Append(nil, keys, CounterStoreCodec()), func(b []byte) error { _, err := DecodeORMap(b, keys, CounterStoreCodec()); return err }},
+		"GSet": {grown.Append(nil, str), func(b []byte) error {
+			_, err := DecodeGSet(b, str)
+			return err
+		}},
+		"one key": {oneKey.Append(nil, keys, nested), func(b []byte) error {
+			_, err := DecodeORMap(b, keys, nested)
+			return err
+		}},
+		"many keys": {manyKeys.Append(nil, keys, CounterStoreCodec()), func(b []byte) error {
+			_, err := DecodeORMap(b, keys, CounterStoreCodec())
+			return err
+		}},
 	} {
 		require.InDelta(t, 1<<20, len(c.b), 1<<18, name)
 		failed := errors.New("it was not decoded")
@@ -147,17 +185,22 @@ func TestLargeDraftsAreNotTooHeavy(t *testing.T) {
 
 func TestReadersOfADecodedSetShareOneIndex(t *testing.T) {
 	t.Parallel()
-	made, m := NewSet[uint64](), &Minter{Actor: 1}
+
+	made := NewSet[uint64]()
+	m := &Minter{Actor: 1}
 	for i := range uint64(1000) {
 		made.Add(m, i)
 	}
+
 	s, err := DecodeSet(made.Append(nil, uintCodec()), uintCodec())
 	require.NoError(t, err)
 	require.Nil(t, s.live.more.beside.Load())
+
 	var readers sync.WaitGroup
 	for range 4 {
 		readers.Go(func() { assert.True(t, s.Contains(999) && !s.Contains(1000) && s.Len() == 1000) })
 	}
+
 	readers.Wait()
 	index := s.live.more.beside.Load()
 	s.Remove(999)
@@ -168,6 +211,7 @@ func TestReadersOfADecodedSetShareOneIndex(t *testing.T) {
 // Replicas of the ledger store these texts, whichever release they run.
 func TestErrorsOfShortRowsStayTheSame(t *testing.T) {
 	t.Parallel()
+
 	row := appendBytes(appendUint(nil, 1, 1), 2, []byte{0, 0, 0})
 	set := func(seen uint64) error {
 		b := appendNested(appendVersion(nil), 2, (&Context{runs: []Run{{1, 1, seen}}}).Append)
@@ -176,15 +220,18 @@ func TestErrorsOfShortRowsStayTheSame(t *testing.T) {
 	}
 	require.ErrorContains(t, set(3), "Set.Row at byte 9: fewer elements than dots")
 	require.ErrorContains(t, set(2), "Set.Row.counters at byte 3: live dot 1.3 is not in the context")
+
 	_, err := CounterStoreCodec().Decode(appendBytes(nil, 1, appendBytes(row, 3, []byte{2})))
 	require.ErrorContains(t, err, "CounterStore.Row at byte 10: fewer values than dots")
 }
 
 func TestEachDecoderIsFuzzed(t *testing.T) {
 	t.Parallel()
+
 	files, err := os.ReadDir(".")
 	require.NoError(t, err)
-	all, exported := decoders(t), regexp.MustCompile(`(?m)^func Decode(\w+?)(Func)?[\[(]`)
+	all := decoders(t)
+	exported := regexp.MustCompile(`(?m)^func Decode(\w+?)(Func)?[\[(]`)
 	for _, file := range files {
 		if name := file.Name(); strings.HasSuffix(name, ".go") && !strings.HasSuffix(name, "_test.go") {
 			source, err := os.ReadFile(name)

@@ -20,20 +20,27 @@ import (
 // decoders is everything of this package that reads bytes from outside. Digests are answered by small states,
 // for an answer costs what is sent.
 func decoders(t require.TestingT) map[string]func([]byte) (any, error) {
-	str, num := stringCodec(), uintCodec()
-	sets, regs := seedSets(), NewRegisterMap(num, str)
+	str := stringCodec()
+	num := uintCodec()
+	sets := seedSets()
+	regs := NewRegisterMap(num, str)
 	regs.Set(1, 1, 7, "x")
-	gset, phased := NewGSet(num), NewTwoPhaseSet(num)
+	gset := NewGSet(num)
+	phased := NewTwoPhaseSet(num)
 	gset.Add(1, 2, 3)
 	phased.Add(1, 2, 3)
-	reg, ivar := NewRegister(str), NewIVar(str)
+	reg := NewRegister(str)
+	ivar := NewIVar(str)
 	reg.Set(1, 1, "x")
 	_, err := ivar.Set("x")
 	require.NoError(t, err)
+
 	keys, nested := tagMapsCodec()
-	flag, mv := NewEWFlag(), NewMVRegister(str)
+	flag := NewEWFlag()
+	mv := NewMVRegister(str)
 	flag.Enable(&Minter{Actor: 1})
 	mv.Set(&Minter{Actor: 1}, "x")
+
 	return map[string]func([]byte) (any, error){
 		"Context":           func(b []byte) (any, error) { return DecodeContext(b) },
 		"Minter":            func(b []byte) (any, error) { return DecodeMinter(b) },
@@ -103,14 +110,22 @@ func decoders(t require.TestingT) map[string]func([]byte) (any, error) {
 // dense are encodings and digests with as much as their bytes can say: many rows, runs, gaps and entries,
 // each as short as it can be. n is roughly how many.
 func dense(t require.TestingT, n int) map[string][]byte {
-	str, num := stringCodec(), uintCodec()
+	str := stringCodec()
+	num := uintCodec()
 	out := map[string][]byte{}
 	minterOf := func(i int) *Minter { return &Minter{Actor: Actor(n - i)} }
 
-	actors, gaps, one := NewSet[uint64](), NewSet[uint64](), &Minter{Actor: 1}
-	rw, mv, ew, dw := NewRWSet[uint64](), NewMVRegister(str), NewEWFlag(), NewDWFlag()
+	actors := NewSet[uint64]()
+	gaps := NewSet[uint64]()
+	one := &Minter{Actor: 1}
+	rw := NewRWSet[uint64]()
+	mv := NewMVRegister(str)
+	ew := NewEWFlag()
+	dw := NewDWFlag()
 	graph := NewGraph[string]()
-	flags, counts, values := NewORMap[string, *FlagStore](), NewORMap[string, *CounterStore](), NewORMap[string, *ValueStore[string]]()
+	flags := NewORMap[string, *FlagStore]()
+	counts := NewORMap[string, *CounterStore]()
+	values := NewORMap[string, *ValueStore[string]]()
 	nested := &tagMaps{}
 	for i := range n {
 		key := string(uintCodec().Append(nil, uint64(i)))
@@ -127,6 +142,7 @@ func dense(t require.TestingT, n int) map[string][]byte {
 		values.Update(key, func(s *ValueStore[string]) Change[*ValueStore[string]] { return s.Set(minterOf(i), "") })
 		nested.Update(key, in("", addTags(minterOf(i), "")))
 	}
+
 	out["Set of actors"], out["Set of blocks"] = actors.Append(nil, num), gaps.Append(nil, num)
 	out["SetDigest of actors"], out["SetDigest of blocks"] = actors.Digest(), gaps.Digest()
 	out["Context of actors"], out["Context of gaps"] = actors.Context().Append(nil), gaps.Context().Append(nil)
@@ -139,6 +155,7 @@ func dense(t require.TestingT, n int) map[string][]byte {
 	out["ORMap"] = nested.Append(nil, keys, nestedCodec)
 	out["ORMap flags"], out["ORMap counters"] = flags.Append(nil, keys, FlagStoreCodec()), counts.Append(nil, keys, CounterStoreCodec())
 	out["ORMap values"] = values.Append(nil, keys, ValueStoreCodec(str))
+
 	op := nested.Prepare(func(v *MapStore[string, tagsOf], m *Minter) (c Change[*MapStore[string, tagsOf]]) {
 		drafts := &tagMaps{}
 		for k := range v.All() {
@@ -146,15 +163,27 @@ func dense(t require.TestingT, n int) map[string][]byte {
 		}
 		return Change[*MapStore[string, tagsOf]]{Context: *drafts.Context(), Live: drafts.Values()}
 	})
+
 	out["ORMapOp"] = AppendORMapOp(nil, op, keys, nestedCodec)
 
-	pn, up, lex, bounded, gifts, reset := NewCounter(), NewGCounter(), NewLexCounter(), NewBoundedCounter(), NewBoundedCounter(), NewResetCounter()
-	gset, phased, regs, gmap := NewGSet(num), NewTwoPhaseSet(num), NewRegisterMap(num, str), newCounters()
-	phasedGraph, order := NewTwoPhaseGraph(str), NewPartialOrder(str)
+	pn := NewCounter()
+	up := NewGCounter()
+	lex := NewLexCounter()
+	bounded := NewBoundedCounter()
+	gifts := NewBoundedCounter()
+	reset := NewResetCounter()
+	gset := NewGSet(num)
+	phased := NewTwoPhaseSet(num)
+	regs := NewRegisterMap(num, str)
+	gmap := newCounters()
+	phasedGraph := NewTwoPhaseGraph(str)
+	order := NewPartialOrder(str)
 	var regOp RegisterMapOp[uint64, string]
 	gifts.Inc(1, uint64(n))
+
 	for i := range n {
-		a, e := Actor(i+1), uint64(i)
+		a := Actor(i + 1)
+		e := uint64(i)
 		key := string(uintCodec().Append(nil, e))
 		pn.Add(a, 1)
 		up.Add(a, 1)
@@ -162,6 +191,7 @@ func dense(t require.TestingT, n int) map[string][]byte {
 		bounded.Inc(a, 1)
 		_, err := gifts.Transfer(1, a+1, 1)
 		require.NoError(t, err)
+
 		reset.Add(a, 1)
 		gset.Add(e)
 		phased.Add(e)
@@ -170,9 +200,11 @@ func dense(t require.TestingT, n int) map[string][]byte {
 		gmap.Update(key, add(1))
 		_, err = phasedGraph.AddVertex(key)
 		require.NoError(t, err)
+
 		_, err = order.Add(key, Start[string](), End[string]())
 		require.NoError(t, err)
 	}
+
 	observed := reset.Prepare(ResetCounterOp{Reset: true})
 	phased.Remove(slices.Collect(phased.All())...)
 	out["Counter"], out["GCounter"], out["LexCounter"] = pn.Append(nil), up.Append(nil), lex.Append(nil)
@@ -192,7 +224,9 @@ func dense(t require.TestingT, n int) map[string][]byte {
 	out["LexPair"], out["LexPairDigest"] = lp.Append(nil, gcounterPart(), gcounterPart()), lp.Digest()
 
 	// More hashes and entries than digests list: they are believed.
-	list, mapList, keyList := appendVersion(nil), appendVersion(nil), appendVersion(nil)
+	list := appendVersion(nil)
+	mapList := appendVersion(nil)
+	keyList := appendVersion(nil)
 	words := make([]uint64, n)
 	for i := range words {
 		words[i] = uint64(i)
@@ -203,9 +237,11 @@ func dense(t require.TestingT, n int) map[string][]byte {
 			return appendBytes(appendFixed64(b, 1, uint64(i)), 2, nil)
 		})
 	}
+
 	out["SetHashes"], out["RegisterMapDigest"], out["KeyDigest"] = appendWords(list, 2, words), mapList, keyList
 	denseSequences(out, n)
 	denseRecords(out, n)
+
 	return out
 }
 
@@ -226,6 +262,7 @@ const perByte = 100
 func TestDecodersAllocateInProportion(t *testing.T) {
 	all := decoders(t)
 	names := slices.Sorted(maps.Keys(all))
+
 	bounded := func(name, input string, b []byte) {
 		n := allocated(func() {
 			if _, err := all[name](b); err != nil {
@@ -234,11 +271,13 @@ func TestDecodersAllocateInProportion(t *testing.T) {
 		})
 		require.LessOrEqual(t, n, uint64(8192+perByte*len(b)), "%s, %d bytes of %s: %x", name, len(b), input, b[:min(len(b), 100)])
 	}
+
 	for input, b := range dense(t, 1500) {
 		for _, name := range names {
 			bounded(name, input, b)
 		}
 	}
+
 	few := dense(t, 20)
 	inputs := slices.Sorted(maps.Keys(few))
 	for seed := range seeds.Of(t, 2000) {
@@ -248,9 +287,11 @@ func TestDecodersAllocateInProportion(t *testing.T) {
 		for range 1 + r.IntN(4) {
 			b[r.IntN(len(b))] ^= 1 << r.IntN(8)
 		}
+
 		b = b[:1+r.IntN(len(b))]
 		own, _, _ := strings.Cut(input, " of ")
 		require.Contains(t, all, own)
+
 		bounded(own, input, b)
 		bounded(names[r.IntN(len(names))], input, b)
 	}
@@ -259,7 +300,9 @@ func TestDecodersAllocateInProportion(t *testing.T) {
 // What failed to decode leaves nothing that could be joined or take effect by mistake.
 func TestFailedDecodesLeaveNothing(t *testing.T) {
 	t.Parallel()
-	failed, all := map[string]bool{}, decoders(t)
+
+	failed := map[string]bool{}
+	all := decoders(t)
 	for input, b := range dense(t, 3) {
 		for name, decode := range all {
 			for cut := range b {
@@ -271,16 +314,20 @@ func TestFailedDecodesLeaveNothing(t *testing.T) {
 			}
 		}
 	}
+
 	require.Len(t, failed, len(all))
 }
 
 // Every message that an error names is in crdt.proto, so that who reads the error finds what it speaks of.
 func TestDecodersNameMessagesOfTheProto(t *testing.T) {
 	t.Parallel()
+
 	proto, err := os.ReadFile("crdt.proto")
 	require.NoError(t, err)
 	require.Equal(t, strings.Count(string(proto), "{"), strings.Count(string(proto), "}"))
-	named, all := map[string]error{}, decoders(t)
+
+	named := map[string]error{}
+	all := decoders(t)
 	for _, b := range dense(t, 3) {
 		for _, decode := range all {
 			for cut := range b {
@@ -291,10 +338,12 @@ func TestDecodersNameMessagesOfTheProto(t *testing.T) {
 			}
 		}
 	}
+
 	for message, err := range named {
 		if strings.HasPrefix(message, "Sample") || message == "uint64" { // of tests
 			continue
 		}
+
 		for part := range strings.SplitSeq(message, ".") {
 			said := regexp.MustCompile(`message ` + part + ` \{|\b` + part + ` = \d|\b` + part + ` is (encoded as|an) `)
 			require.True(t, said.Match(proto), "%s of %v", part, err)

@@ -63,7 +63,8 @@ type Minter struct {
 // Mint returns the next dot. It panics if Actor is 0 or 2^64-1, or if the counter is used up.
 func (m *Minter) Mint() Dot {
 	if m.noEffect != "" {
-		panic(fmt.Sprintf("crdt: %s has no Effect, so its changes have no identity: give it Effect (see crdt.Operation), or use mutators that take no minter", m.noEffect))
+		panic(fmt.Sprintf("crdt: %s has no Effect, so its changes have no identity: give it Effect (see crdt.Operation), or use mutators that take no minter",
+			m.noEffect))
 	}
 	if m.Actor == 0 {
 		panic("crdt: a Minter has no Actor: set it to the id of the replica whose counter this is")
@@ -74,6 +75,7 @@ func (m *Minter) Mint() Dot {
 	if m.Next == math.MaxUint64 {
 		panic(fmt.Sprintf("crdt: replica id %d has no dots left: continue under a new one", m.Actor))
 	}
+
 	m.Next++
 	return Dot{Actor: m.Actor, Counter: m.Next}
 }

@@ -102,10 +102,12 @@ func (s *SetStore[E]) Apply(m *Minter, op SetOp[E]) (c Change[*SetStore[E]]) {
 	if delta == nil {
 		return c
 	}
+
 	c.Context = delta.ctx
 	if delta.live.size() > 0 {
 		c.Live = &SetStore[E]{Set[E]{live: delta.live}}
 	}
+
 	return c
 }
 
@@ -147,11 +149,13 @@ func (s *SetStore[E]) MarshalJSON() ([]byte, error) { return marshalItems(s.All(
 // SetStoreCodec encodes set stores, message SetStore of crdt.proto.
 func SetStoreCodec[E comparable](elements Codec[E]) Codec[*SetStore[E]] {
 	return storeCodec("SetStore", keptCodec(elements), (*SetStore[E]).allKept, func(s *SetStore[E], r reader, row dotRow[kept[E]]) {
-		flat, n := s.set.live.flat(), len(row.counters)
+		flat := s.set.live.flat()
+		n := len(row.counters)
 		if len(flat)+n > max(1, cap(flat)) {
 			s.set.live.more = &more[E]{flat: meter.Grow(r.b, flat, max(n, len(flat)))}
 			s.set.live.one[0] = pair[E]{}
 		}
+
 		for i, k := range row.values {
 			d := Dot{row.actor, row.counters[i]}
 			s.set.live.insert(d, k.v)
@@ -183,6 +187,7 @@ func printed[T any](items iter.Seq[T]) string {
 		}
 		shown = append(shown, fmt.Sprint(v))
 	}
+
 	return "[" + strings.Join(shown, " ") + "]"
 }
 

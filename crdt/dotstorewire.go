@@ -27,11 +27,15 @@ func storeCodec[S DotStore[S], V any](
 			for r.repeated(1) {
 				in := reader{message: message + ".Row", b: r.bytes()}
 				row := readDotRow(&in, last, values)
-				if r.inner(&in); r.err == nil {
+				r.inner(&in)
+
+				if r.err == nil {
 					add(s, r, row)
 				}
+
 				last = row.actor
 			}
+
 			return finished(&r, s)
 		},
 		Clone: func(s S) S { return cloneStore(s) },
@@ -45,6 +49,7 @@ func cloneStore[S DotStore[S]](s S) S {
 			c.Take(s, d, d)
 		}
 	}
+
 	return c
 }
 
@@ -54,6 +59,7 @@ func appendDotRows[V any](b []byte, all iter.Seq2[Dot, V], codec Codec[V]) []byt
 		if len(row.counters) == 0 {
 			return
 		}
+
 		b = appendNested(b, 1, func(b []byte) []byte {
 			b = appendUint(b, 1, uint64(row.actor))
 			b = appendNested(b, 2, func(b []byte) []byte {
@@ -62,17 +68,22 @@ func appendDotRows[V any](b []byte, all iter.Seq2[Dot, V], codec Codec[V]) []byt
 					b = appendPacked(b, c-last-1)
 					last = c
 				}
+
 				return b
 			})
+
 			if codec.Append != nil {
 				for _, v := range row.values {
 					b = appendNested(b, 3, func(b []byte) []byte { return codec.Append(b, v) })
 				}
 			}
+
 			return b
 		})
+
 		row = dotRow[V]{counters: row.counters[:0], values: row.values[:0]}
 	}
+
 	for d, v := range all {
 		if d.Actor != row.actor {
 			flush()
@@ -80,6 +91,7 @@ func appendDotRows[V any](b []byte, all iter.Seq2[Dot, V], codec Codec[V]) []byt
 		}
 		row.counters, row.values = append(row.counters, d.Counter), append(row.values, v)
 	}
+
 	flush()
 	return b
 }
@@ -90,37 +102,47 @@ func readDotRow[V any](r *reader, last Actor, codec Codec[V]) (row dotRow[V]) {
 	if len(packed.b) == 0 {
 		r.fail("no live dots")
 	}
+
 	n := varints(packed.b)
 	room := n
 	if codec.Decode != nil {
 		room = min(n, (len(r.b)-r.off)/2) // a value takes two bytes at least
 	}
+
 	row.counters, row.values = meter.Grow(r.b, row.counters, n), meter.Grow(r.b, row.values, room)
 	var c uint64
 	for packed.err == nil && packed.off < len(packed.b) {
-		if c = packed.sum(packed.sum(c, packed.varint()), 1); packed.err == nil {
+		c = packed.sum(packed.sum(c, packed.varint()), 1)
+		if packed.err == nil {
 			row.counters = append(row.counters, c)
 		}
 	}
+
 	r.inner(&packed)
 	if codec.Decode == nil {
-		if row.values = row.values[:n]; r.next() {
+		row.values = row.values[:n]
+		if r.next() {
 			r.unknown()
 		}
 		return row
 	}
+
 	for r.repeated(3) {
 		v := decodeValue(r, codec)
 		if r.err == nil && len(row.values) == n {
 			r.fail("more values than dots")
 		}
+
 		if r.err != nil {
 			break
 		}
+
 		row.values = append(row.values, v)
 	}
+
 	if r.err == nil && len(row.values) < n {
 		r.fail("fewer values than dots")
 	}
+
 	return row
 }

@@ -34,10 +34,12 @@ func (s *dotRows[V]) get(d Dot) (v V, ok bool) {
 	if !ok {
 		return v, false
 	}
+
 	at, ok := slices.BinarySearch(s.rows[i].counters, d.Counter)
 	if !ok {
 		return v, false
 	}
+
 	return s.rows[i].values[at], true
 }
 
@@ -46,13 +48,16 @@ func (s *dotRows[V]) put(d Dot, v V) {
 	if !ok {
 		s.rows = slices.Insert(s.rows, i, dotRow[V]{actor: d.Actor})
 	}
+
 	r := &s.rows[i]
 	at := len(r.counters)
 	if at > 0 && r.counters[at-1] >= d.Counter {
-		if at, ok = slices.BinarySearch(r.counters, d.Counter); ok {
+		at, ok = slices.BinarySearch(r.counters, d.Counter)
+		if ok {
 			return
 		}
 	}
+
 	r.counters = slices.Insert(r.counters, at, d.Counter)
 	r.values = slices.Insert(r.values, at, v)
 	s.n++
@@ -69,16 +74,19 @@ func (s *dotRows[V]) drop(d Dot) (v V, ok bool) {
 	if !ok {
 		return v, false
 	}
+
 	r := &s.rows[i]
 	at, ok := slices.BinarySearch(r.counters, d.Counter)
 	if !ok {
 		return v, false
 	}
+
 	v = r.values[at]
 	r.counters, r.values = without(r.counters, at), without(r.values, at)
 	if len(r.counters) == 0 {
 		s.rows = without(s.rows, i)
 	}
+
 	s.n--
 	return v, true
 }
@@ -89,6 +97,7 @@ func without[S ~[]E, E any](s S, i int) S {
 	if i >= len(s)/2 {
 		return slices.Delete(s, i, i+1)
 	}
+
 	copy(s[1:], s[:i])
 	clear(s[:1])
 	return s[1:]
@@ -118,6 +127,7 @@ func (s *ValueStore[V]) Set(m *Minter, v V) Change[*ValueStore[V]] {
 	c.Context.Add(d)
 	c.Live = &ValueStore[V]{}
 	c.Live.dots.put(d, plain(v))
+
 	return c
 }
 
@@ -206,10 +216,12 @@ func (s *CounterStore) Add(m *Minter, n int64) (c Change[*CounterStore]) {
 	if n == 0 {
 		return c
 	}
+
 	d := m.Mint()
 	c.Context.Add(d)
 	c.Live = &CounterStore{}
 	c.Live.put(d, n)
+
 	return c
 }
 
@@ -282,9 +294,11 @@ func CounterStoreCodec() Codec[*CounterStore] {
 			if n == 0 {
 				r.fail("an amount of zero")
 			}
+
 			return finished(&r, n)
 		},
 	}
+
 	return storeCodec("CounterStore", amounts, (*CounterStore).AllDots, func(s *CounterStore, r reader, row dotRow[int64]) {
 		s.dots.add(r, row)
 		for _, n := range row.values {
@@ -304,6 +318,7 @@ func (s *FlagStore) Enable(m *Minter) Change[*FlagStore] {
 	c.Context.Add(d)
 	c.Live = &FlagStore{}
 	c.Live.dots.put(d, struct{}{})
+
 	return c
 }
 

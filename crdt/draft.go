@@ -129,6 +129,7 @@ func (m *Minter) admitsRow(a Actor, known bool) error {
 	case !known:
 		return &NotWritten{a}
 	}
+
 	return nil
 }
 
@@ -145,20 +146,26 @@ func Effect[L Lattice[L]](draft L, m *Minter, own L) (delta L, err error) {
 	if draft.IsEmpty() {
 		return delta, nil
 	}
+
 	op, ok := any(draft).(Operation[L])
 	if !ok {
 		return delta, &NoEffect{fmt.Sprintf("%T", draft)}
 	}
+
 	before := m.mark()
 	defer trackDots(m, own)()
-	if delta, err = op.Effect(m, own); err != nil {
+
+	delta, err = op.Effect(m, own)
+	if err != nil {
 		m.reset(before)
 		if m == nil || !m.rules.replay { // ledgers store the text
 			err = explainOverflow(err)
 		}
+
 		var none L
 		return none, err
 	}
+
 	checkNaming(draft, delta, m)
 	return orNil(delta), nil
 }
@@ -180,7 +187,8 @@ func (m *Minter) mark() minterMark {
 // reset returns the minter to a mark, after an Effect has failed.
 func (m *Minter) reset(mark minterMark) {
 	if m != nil {
-		m.Next, m.clipped = mark.next, mark.clipped
+		m.Next = mark.next
+		m.clipped = mark.clipped
 	}
 }
 
@@ -218,13 +226,16 @@ func effectPart[L Lattice[L]](draft L, m *Minter, own *L) (delta L, err error) {
 	if draft.IsEmpty() {
 		return delta, nil
 	}
+
 	mine := (*own).Clone()
 	delta, err = Effect(draft, m, mine)
 	if err != nil && m.rules.check && !failsEverywhere(err) {
 		return delta, nil // what else is wrong depends on the replica
 	}
+
 	if err == nil {
 		*own = mine
 	}
+
 	return delta, err
 }

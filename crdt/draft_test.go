@@ -11,21 +11,26 @@ import (
 // What a draft made and ended itself is nowhere afterwards, and no dot is spent on it.
 func TestDraftsOfSeveralChanges(t *testing.T) {
 	t.Parallel()
+
 	s := NewSet[string]()
 	m := &Minter{Actor: 7}
 	s.Add(m, "old")
-	as, c := NewDraft(), s.Clone()
+	as := NewDraft()
+	c := s.Clone()
 	draft := c.Add(as, "a", "b")
 	draft.Join(c.Remove("a", "old"))
 	delta, err := Effect(draft, m, NewSet[string]())
 	require.NoError(t, err)
 	require.EqualValues(t, 2, m.Next)
+
 	s.Join(delta)
 	require.True(t, s.Contains("b"))
 	require.Equal(t, 1, s.Len())
+
 	for r := range delta.Context().Runs() {
 		require.Equal(t, Actor(7), r.Actor, "nothing of the draft's name is left")
 	}
+
 	undone := NewSet[string]()
 	draft = undone.Add(as, "x")
 	draft.Join(undone.Remove("x"))
@@ -47,13 +52,16 @@ func TestDraftsOfSeveralChanges(t *testing.T) {
 // A write that no replica has observed has no time, and must not win for ever.
 func TestDraftsWithoutATimeAreRefused(t *testing.T) {
 	t.Parallel()
+
 	r := NewRegister(stringCodec())
 	_, err := Effect(r.Set(DraftTime, draftActor, "a"), &Minter{Actor: 1}, NewRegister(stringCodec()))
 	require.ErrorIs(t, err, errNotObserved)
+
 	m := NewRegisterMap(stringCodec(), stringCodec())
 	draft := m.Set(DraftTime, draftActor, "k", "v")
 	_, err = Effect(draft, &Minter{Actor: 1}, NewRegisterMap(stringCodec(), stringCodec()))
 	require.ErrorIs(t, err, errNotObserved)
+
 	_, err = Effect(NewPair(r, NewCounter()), &Minter{Actor: 1}, NewPair(NewRegister(stringCodec()), NewCounter()))
 	require.ErrorIs(t, err, errNotObserved)
 	delta, err := Effect(Observe(nil, draft, 4), &Minter{Actor: 3}, NewRegisterMap(stringCodec(), stringCodec()))
@@ -106,20 +114,25 @@ func TestDraftsOfBoundedCounters(t *testing.T) {
 // A draft that saw an older first part changes nothing, and nothing of it is counted later on.
 func TestDraftsOfAnEpochThatHasEnded(t *testing.T) {
 	t.Parallel()
+
 	type epochs = *LexPair[*MaxRegister[uint64], *Counter]
 	codec := LexPairCodec(MaxRegisterCodec(uintCodec()), CodecOf(DecodeCounter))
-	state, own, m := EmptyState(codec), EmptyState(codec), &Minter{Actor: 3}
+	state := EmptyState(codec)
+	own := EmptyState(codec)
+	m := &Minter{Actor: 3}
 	epoch := func(n uint64) func(r *MaxRegister[uint64]) *MaxRegister[uint64] {
 		return func(r *MaxRegister[uint64]) *MaxRegister[uint64] { return r.Set(n) }
 	}
 	add := func(p epochs, n int64) epochs {
 		return p.ChangeSecond(func(c *Counter) *Counter { return c.Add(draftActor, n) })
 	}
+
 	perform := func(draft epochs) {
 		delta, err := Effect(draft, m, own)
 		require.NoError(t, err)
 		state.Join(delta)
 	}
+
 	perform(state.Clone().ChangeFirst(epoch(1)))
 	late := add(state.Clone(), 100)
 	perform(state.Clone().ChangeFirst(epoch(2)))
@@ -134,6 +147,7 @@ func TestDraftsOfAnEpochThatHasEnded(t *testing.T) {
 // yet to be minted would be dead when they are, rows that are yet to grow would swallow what is added.
 func TestDraftsThatClaimWhatNobodyWrote(t *testing.T) {
 	t.Parallel()
+
 	m := func() *Minter { return &Minter{Actor: 7, Next: 3} }
 	ahead := &Minter{Actor: 7, Next: 3}
 	flag := NewEWFlag()
@@ -143,12 +157,18 @@ func TestDraftsThatClaimWhatNobodyWrote(t *testing.T) {
 	set.Remove("x")
 	table := NewORMap[string, *FlagStore]()
 	table.Update("k", func(f *FlagStore) Change[*FlagStore] { return f.Enable(ahead) })
-	value, graph, rw, dw := NewMVRegister(stringCodec()), NewGraph[string](), NewRWSet[string](), NewDWFlag()
+	value := NewMVRegister(stringCodec())
+	graph := NewGraph[string]()
+	rw := NewRWSet[string]()
+	dw := NewDWFlag()
 	value.Set(ahead, "v")
 	graph.AddVertex(ahead, "v")
 	rw.Add(ahead, "v")
 	dw.Enable(ahead)
-	up, down, grow, reset := NewCounter(), NewLexCounter(), NewGCounter(), NewResetCounter()
+	up := NewCounter()
+	down := NewLexCounter()
+	grow := NewGCounter()
+	reset := NewResetCounter()
 	up.Add(7, -1)
 	down.Add(7, -1)
 	grow.Add(7, 1)
@@ -157,6 +177,7 @@ func TestDraftsThatClaimWhatNobodyWrote(t *testing.T) {
 	rights.Inc(7, 1)
 	table2 := NewGMap(stringCodec(), NewCounter)
 	table2.Update("k", func(c *Counter) *Counter { return c.Add(7, 1) })
+
 	for _, err := range []error{
 		effectError(flag, m(), NewEWFlag()), effectError(set, m(), NewSet[string]()), effectError(table, m(), NewORMap[string, *FlagStore]()),
 		effectError(value, m(), NewMVRegister(stringCodec())), effectError(graph, m(), NewGraph[string]()),
@@ -164,7 +185,8 @@ func TestDraftsThatClaimWhatNobodyWrote(t *testing.T) {
 		effectError(up, m(), NewCounter()), effectError(down, m(), NewLexCounter()), effectError(grow, m(), NewGCounter()),
 		effectError(reset, m(), NewResetCounter()), effectError(rights, m(), NewBoundedCounter()),
 		effectError(table2, m(), NewGMap(stringCodec(), NewCounter)),
-		effectError(NewPair(grow, set), m(), NewPair(NewGCounter(), NewSet[string]())), effectError(NewPair(NewGFlag(), set), m(), NewPair(NewGFlag(), NewSet[string]())),
+		effectError(NewPair(grow, set), m(), NewPair(NewGCounter(), NewSet[string]())),
+		effectError(NewPair(NewGFlag(), set), m(), NewPair(NewGFlag(), NewSet[string]())),
 		effectError(NewLexPair(grow, set), m(), NewLexPair(NewGCounter(), NewSet[string]())),
 		func() error {
 			_, err := sampleLayout.Effect(&sampleStruct{Up: grow}, m(), sampleLayout.New())
@@ -174,6 +196,7 @@ func TestDraftsThatClaimWhatNobodyWrote(t *testing.T) {
 		require.Equal(t, &NotWritten{7}, err)
 		require.ErrorContains(t, err, "make drafts by the minter of NewDraft")
 	}
+
 	require.NoError(t, effectError(up, m(), up.Clone()), "what it has written may be observed")
 	require.NoError(t, effectError(set, &Minter{Actor: 7, Next: 5}, NewSet[string]()))
 }
@@ -209,11 +232,15 @@ func (m *mute) Effect()                       {}
 
 func TestTypesWithoutEffect(t *testing.T) {
 	t.Parallel()
+
 	on := &mute{NewGFlag()}
 	on.Enable()
 	var wrong *NoEffect
 	for _, f := range []func() error{
-		func() error { _, err := Effect(on, &Minter{Actor: 1}, &mute{NewGFlag()}); return err },
+		func() error {
+			_, err := Effect(on, &Minter{Actor: 1}, &mute{NewGFlag()})
+			return err
+		},
 		func() error {
 			_, err := Effect(NewPair(NewGFlag(), on), &Minter{Actor: 1}, NewPair[*GFlag, *mute](nil, nil))
 			return err
@@ -223,6 +250,7 @@ func TestTypesWithoutEffect(t *testing.T) {
 		require.Equal(t, "*crdt.mute", wrong.Type)
 		require.ErrorContains(t, wrong, "give it the method Effect(m *crdt.Minter, own *crdt.mute) (*crdt.mute, error)")
 	}
+
 	delta, err := Effect(&mute{NewGFlag()}, nil, nil)
 	require.NoError(t, err)
 	require.Nil(t, delta, "what says nothing has no effect")
@@ -231,6 +259,7 @@ func TestTypesWithoutEffect(t *testing.T) {
 // A change in another name than the draft's meets another of that name somewhere: one of the two would be lost.
 func TestDraftsInOtherNamesAreRefused(t *testing.T) {
 	t.Parallel()
+
 	five := func() *Minter { return &Minter{Actor: 5} }
 	text := stringCodec()
 	table := NewORMap[string, *CounterStore]()
@@ -240,12 +269,14 @@ func TestDraftsInOtherNamesAreRefused(t *testing.T) {
 	rights = rights.Clone()
 	gift, err := rights.Transfer(5, 6, 2)
 	require.NoError(t, err)
+
 	spent, err := rights.Dec(5, 2)
 	require.NoError(t, err)
 	reset := NewResetCounter()
 	added := reset.Add(5, 3)
 	type pair = Pair[*GFlag, *Counter]
 	type epochs = LexPair[*LexCounter, *Set[string]]
+
 	newEpochs := func() *epochs { return NewLexPair(NewLexCounter(), NewSet[string]()) }
 	for _, err := range []error{
 		foreignError(NewSet[string]().Add(five(), "x"), NewSet[string]()),
@@ -278,6 +309,7 @@ func TestDraftsInOtherNamesAreRefused(t *testing.T) {
 		require.Equal(t, &ForeignChange{5}, err)
 		require.ErrorContains(t, err, "pass mutators the minter, or as.Actor, that Mutate gives")
 	}
+
 	require.NoError(t, CheckDraft(reset.Reset(), NewResetCounter()), "what is reset was observed")
 }
 
@@ -293,6 +325,7 @@ func foreignError[L Lattice[L]](draft, own L) error {
 // The first part of a LexPair's delta is there as it is: what the state holds of it was observed.
 func TestFirstPartsAreObserved(t *testing.T) {
 	t.Parallel()
+
 	type epochs = LexPair[*LexCounter, *Set[string]]
 	state := NewLexPair(NewLexCounter(), NewSet[string]())
 	state.ChangeFirst(func(c *LexCounter) *LexCounter { return c.Add(5, 2) })
@@ -302,12 +335,14 @@ func TestFirstPartsAreObserved(t *testing.T) {
 		state.Clone().ChangeSecond(func(s *Set[string]) *Set[string] { return s.Add(as, "x") }),
 		state.Clone().ChangeFirst(func(c *LexCounter) *LexCounter { return c.Add(as.Actor, 1) }),
 	}
+
 	for _, draft := range drafts {
 		require.NoError(t, CheckDraft(draft, state))
 		delta, err := Effect(draft, &Minter{Actor: 7}, NewLexPair(NewLexCounter(), NewSet[string]()))
 		require.NoError(t, err)
 		require.NotNil(t, delta)
 	}
+
 	more := state.Clone().ChangeFirst(func(c *LexCounter) *LexCounter { return c.Add(5, 1) })
 	require.Equal(t, &ForeignChange{5}, CheckDraft(more, state), "what the state does not hold is a change")
 	require.True(t, state.Equal(before), "checking changes nothing")
@@ -316,6 +351,7 @@ func TestFirstPartsAreObserved(t *testing.T) {
 // What else is wrong depends on the replica, and hides nothing that does not.
 func TestCheckDraftLooksForWhatNobodyCanDo(t *testing.T) {
 	t.Parallel()
+
 	on := &mute{NewGFlag()}
 	on.Enable()
 	full := NewBoundedCounter()
@@ -324,9 +360,11 @@ func TestCheckDraftLooksForWhatNobodyCanDo(t *testing.T) {
 	spend, err := full.Dec(as.Actor, 2)
 	require.NoError(t, err)
 	require.NoError(t, CheckDraft(spend, NewBoundedCounter()))
+
 	var wrong *NoEffect
 	require.ErrorAs(t, CheckDraft(NewPair(spend, on), nil), &wrong)
 	require.Equal(t, "*crdt.mute", wrong.Type)
+
 	later := NewRegister(stringCodec()).Set(DraftTime, as.Actor, "x")
 	require.NoError(t, CheckDraft(later, NewRegister(stringCodec())), "it is not observed yet")
 }
@@ -341,7 +379,8 @@ func TestRefusedDraftsLeaveNoTrace(t *testing.T) {
 		c.Inc(2, 4)
 		return c
 	}
-	as, state := NewDraft(), full()
+	as := NewDraft()
+	state := full()
 	spend := func(n uint64) stock {
 		d, err := full().Dec(as.Actor, n)
 		require.NoError(t, err)
@@ -404,7 +443,10 @@ func TestRefusedDraftsLeaveNoTrace(t *testing.T) {
 // What went up and came down again is no change.
 func TestLexCounterDraftsThatCancelOut(t *testing.T) {
 	t.Parallel()
-	own, c, as := NewLexCounter(), NewLexCounter(), NewDraft()
+
+	own := NewLexCounter()
+	c := NewLexCounter()
+	as := NewDraft()
 	own.Add(1, 7)
 	draft := c.Add(as.Actor, 3)
 	draft.Join(c.Add(as.Actor, -3))
@@ -416,20 +458,25 @@ func TestLexCounterDraftsThatCancelOut(t *testing.T) {
 // In a draft the rights are those that Dec allows; nobody has none.
 func TestRightsOfDrafts(t *testing.T) {
 	t.Parallel()
-	c, as := NewBoundedCounter(), NewDraft()
+
+	c := NewBoundedCounter()
+	as := NewDraft()
 	c.Inc(1, 8)
 	_, err := c.Dec(1, 3)
 	require.NoError(t, err)
 	require.Zero(t, c.Rights(0))
 	require.True(t, c.Own(0).IsEmpty())
 	require.EqualValues(t, 5, c.Rights(as.Actor))
+
 	_, err = c.Dec(as.Actor, 2)
 	require.NoError(t, err)
 	require.EqualValues(t, 3, c.Rights(as.Actor))
+
 	_, err = c.Dec(as.Actor, 4)
 	require.EqualError(t, err, "crdt: bounded counter: this draft has rights to 3 and wants 4: the counter holds no more")
 	_, err = c.Dec(1, math.MaxUint64)
 	require.EqualError(t, err, "crdt: bounded counter: replica 1 has rights to 5 and wants 18446744073709551615: was that a negative amount, made unsigned?")
+
 	_, err = c.Dec(1, 7)
 	require.ErrorContains(t, err, "have 2 transferred by a replica that has more")
 }
@@ -437,9 +484,11 @@ func TestRightsOfDrafts(t *testing.T) {
 // Who has no Effect has no identity, and is not advised to take one.
 func TestDraftsOfTypesWithoutEffect(t *testing.T) {
 	t.Parallel()
+
 	require.Equal(t, NewDraft(), NewDraftOf[*Counter]())
 	as := NewDraftOf[*mute]()
 	require.Zero(t, as.Actor)
-	require.PanicsWithValue(t, "crdt: *crdt.mute has no Effect, so its changes have no identity: give it Effect (see crdt.Operation), or use mutators that take no minter",
+	require.PanicsWithValue(t,
+		"crdt: *crdt.mute has no Effect, so its changes have no identity: give it Effect (see crdt.Operation), or use mutators that take no minter",
 		func() { as.Mint() })
 }

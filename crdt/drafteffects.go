@@ -25,36 +25,48 @@ func renamedDots[E comparable](s, own *Set[E], m *Minter) (*Set[E], error) {
 	if s.IsEmpty() || admitOnly(s, own, m) {
 		return nil, nil
 	}
+
 	if w := m.rules.walk; w != nil {
 		s.closeGaps(w)
 		return nil, nil
 	}
+
 	if err := observedOf(&s.ctx, m); err != nil {
 		return nil, err
 	}
+
 	for d := range s.allKept {
 		if err := m.admits(d.Actor, own.Context().Contains(d)); err != nil {
 			return nil, err
 		}
 	}
+
 	if m.rules.check {
 		return nil, nil
 	}
-	out, fresh, first := &Set[E]{encode: s.encode}, Context{}, m.Next+1
+
+	out := &Set[E]{encode: s.encode}
+	fresh := Context{}
+	first := m.Next + 1
+
 	live := make([]pair[E], 0, s.live.size())
 	for d, k := range s.allKept {
 		if d.Actor == draftActor {
 			d = m.Mint()
 			fresh.AddRun(Run{d.Actor, d.Counter, d.Counter})
 		}
-		if live = append(live, pair[E]{d, k.v}); !m.withdraws() {
+
+		live = append(live, pair[E]{d, k.v})
+		if !m.withdraws() {
 			out.note(d, k.as)
 		}
 	}
+
 	order.By(live, func(a, b pair[E]) int { return a.dot.Compare(b.dot) }) // draftActor sorted last, but m's actor may not
 	if !m.withdraws() {
 		out.live.setFlat(live)
 	}
+
 	out.ctx = renamedContext(&s.ctx, &fresh, m)
 	m.closeGap(&out.ctx, own.Context(), first)
 	return orNil(out), nil
@@ -68,6 +80,7 @@ func observedOf(c *Context, m *Minter) error {
 			return &NotWritten{m.Actor}
 		}
 	}
+
 	return nil
 }
 
@@ -88,6 +101,7 @@ func renamedContext(c, fresh *Context, m *Minter) (out Context) {
 			out.push(r)
 		}
 	}
+
 	out.Join(fresh)
 	return out
 }
@@ -138,33 +152,43 @@ func (m *ORMap[K, S]) Effect(as *Minter, own *ORMap[K, S]) (*ORMap[K, S], error)
 	if m.IsEmpty() || admitOnly(m, own, as) {
 		return nil, nil
 	}
+
 	as.depends(observes(m.Context()))
 	if w := as.rules.walk; w != nil {
 		m.closeGaps(w)
 		return nil, nil
 	}
+
 	if err := observedOf(m.Context(), as); err != nil {
 		return nil, err
 	}
+
 	for d := range m.store.Dots() {
 		if err := as.admits(d.Actor, own.Context().Contains(d)); err != nil {
 			return nil, err
 		}
 	}
+
 	if as.rules.check {
 		return nil, nil
 	}
-	out, fresh, first := &ORMap[K, S]{}, Context{}, as.Next+1
+
+	out := &ORMap[K, S]{}
+	fresh := Context{}
+	first := as.Next + 1
+
 	for d := range m.store.Dots() {
 		to := d
 		if d.Actor == draftActor {
 			to = as.Mint()
 			fresh.AddRun(Run{to.Actor, to.Counter, to.Counter})
 		}
+
 		if !as.withdraws() {
 			out.store.Take(&m.store, d, to)
 		}
 	}
+
 	out.store.keys.ctx = renamedContext(m.Context(), &fresh, as)
 	as.closeGap(out.Context(), own.Context(), first)
 	return orNil(out), nil
@@ -177,6 +201,7 @@ func (c *Counter) Effect(m *Minter, own *Counter) (*Counter, error) {
 	if admitOnly(c, own, m) {
 		return nil, nil
 	}
+
 	m.addsToRow()
 	for _, r := range c.list() {
 		have := own.Row(r.actor)
@@ -184,15 +209,18 @@ func (c *Counter) Effect(m *Minter, own *Counter) (*Counter, error) {
 			return nil, err
 		}
 	}
+
 	if m.rules.check {
 		return nil, nil
 	}
+
 	delta := &Counter{}
 	for _, r := range c.list() {
 		if r.actor != draftActor {
 			delta.raise(r.actor, r.P, r.N)
 			continue
 		}
+
 		mustOwn(m.Actor)
 		row := own.Row(m.Actor)
 		if r.P > 0 {
@@ -202,6 +230,7 @@ func (c *Counter) Effect(m *Minter, own *Counter) (*Counter, error) {
 			delta.raise(m.Actor, 0, m.add(row.N, r.N))
 		}
 	}
+
 	own.Join(delta)
 	return orNil(delta), nil
 }
@@ -211,15 +240,18 @@ func (c *GCounter) Effect(m *Minter, own *GCounter) (*GCounter, error) {
 	if admitOnly(c, own, m) {
 		return nil, nil
 	}
+
 	m.addsToRow()
 	for _, r := range c.list() {
 		if err := m.admitsRow(r.of, r.n <= own.list().get(r.number)); err != nil {
 			return nil, err
 		}
 	}
+
 	if m.rules.check {
 		return nil, nil
 	}
+
 	delta := &GCounter{}
 	for _, r := range c.list() {
 		if r.of == draftActor {
@@ -228,6 +260,7 @@ func (c *GCounter) Effect(m *Minter, own *GCounter) (*GCounter, error) {
 		}
 		delta.sum.add(delta.rows.raise(r.number, r.n))
 	}
+
 	own.Join(delta)
 	return orNil(delta), nil
 }
@@ -237,26 +270,31 @@ func (c *LexCounter) Effect(m *Minter, own *LexCounter) (*LexCounter, error) {
 	if admitOnly(c, own, m) {
 		return nil, nil
 	}
+
 	m.addsToRow()
 	for _, r := range c.list() {
 		if err := m.admitsRow(r.actor, r.compare(own.Row(r.actor)) <= 0); err != nil {
 			return nil, err
 		}
 	}
+
 	if m.rules.check {
 		return nil, nil
 	}
+
 	delta := &LexCounter{}
 	for _, r := range c.list() {
 		if r.actor != draftActor {
 			delta.raise(r.actor, r.LexRow)
 			continue
 		}
+
 		row := own.Row(m.Actor)
 		sum := row.V + r.V
 		delta.Join(LexCounterOp{N: r.V}.Effect(m.Actor, &row)) // nil when what went up came down again
 		m.clipped = m.clipped || row.V != sum
 	}
+
 	own.Join(delta)
 	return orNil(delta), nil
 }
@@ -267,17 +305,22 @@ func (c *ResetCounter) Effect(m *Minter, own *ResetCounter) (*ResetCounter, erro
 	if admitOnly(c, own, m) {
 		return nil, nil
 	}
+
 	resets := slices.ContainsFunc(c.list(), func(a amount) bool { return a.sub == observedP || a.sub == observedN })
 	m.depends(resets)
-	if m.addsToRow(); resets && m.requiresSilo("amounts that a reset has observed cannot be told apart in the ledger's row") {
+	m.addsToRow()
+
+	if resets && m.requiresSilo("amounts that a reset has observed cannot be told apart in the ledger's row") {
 		for _, a := range c.list() {
 			m.observesDevice(a.of)
 		}
 		return nil, nil
 	}
+
 	if err := c.admitted(m, own); err != nil || m.rules.check {
 		return nil, err
 	}
+
 	delta := &ResetCounter{}
 	c.list().actors(func(a Actor, t tally) bool {
 		total, observed := rowsOf(t)
@@ -288,12 +331,15 @@ func (c *ResetCounter) Effect(m *Minter, own *ResetCounter) (*ResetCounter, erro
 			if observed.N > 0 {
 				delta.rows.raise(number{m.Actor, observedN}, own.rows.get(number{m.Actor, resetN}))
 			}
+
 			return true
 		}
+
 		if a != draftActor { // what a reset has observed of another actor
 			delta.rows.join(t, nil)
 			return true
 		}
+
 		mustOwn(m.Actor)
 		add := func(sub, n uint64) {
 			if n > 0 {
@@ -301,10 +347,12 @@ func (c *ResetCounter) Effect(m *Minter, own *ResetCounter) (*ResetCounter, erro
 				delta.rows.raise(k, m.add(own.rows.get(k), n))
 			}
 		}
+
 		add(resetP, total.P-min(total.P, observed.P))
 		add(resetN, total.N-min(total.N, observed.N))
 		return true
 	})
+
 	own.Join(delta)
 	return orNil(delta), nil
 }
@@ -318,8 +366,10 @@ func (c *ResetCounter) admitted(m *Minter, own *ResetCounter) (err error) {
 		if a == m.Actor || total != (CounterRow{}) {
 			err = m.admitsRow(a, row.P <= have.P && row.N <= have.N)
 		}
+
 		return err == nil
 	})
+
 	return err
 }
 
@@ -332,6 +382,7 @@ func (c *BoundedCounter) Observe(draft *BoundedCounter, _ int64) *BoundedCounter
 			out.rows.raise(r.number, r.n)
 		}
 	}
+
 	return out
 }
 
@@ -342,19 +393,26 @@ func (c *BoundedCounter) Effect(m *Minter, own *BoundedCounter) (*BoundedCounter
 	if admitOnly(c, own, m) {
 		return nil, nil
 	}
+
 	mustOwn(m.Actor)
+
 	// A device may only increment, and only if the draft names no rights of a device.
 	spends := func(r amount) bool {
 		return r.of == draftActor && r.sub != uint64(draftActor) || m.observesDevice(r.of) || m.observesDevice(Actor(r.sub))
 	}
-	if m.addsToRow(); slices.ContainsFunc(c.list(), spends) && m.requiresSilo("only a silo knows the rights to a bounded counter") {
+	m.addsToRow()
+
+	if slices.ContainsFunc(c.list(), spends) && m.requiresSilo("only a silo knows the rights to a bounded counter") {
 		return nil, nil
 	}
 	if err := c.admitted(m, own); err != nil || m.rules.check {
 		return nil, err
 	}
+
 	mine := own.Clone() // all of it is done, or nothing
-	delta, gifts := &BoundedCounter{}, tally(nil)
+	delta := &BoundedCounter{}
+	var gifts tally
+
 	// In the draft's row, sub is draftActor for increments, 0 for decrements, and the receiver for a transfer. Numbers of
 	// other rows stay as they are, and count towards the rights if they concern m's actor.
 	var op BoundedCounterOp
@@ -373,18 +431,22 @@ func (c *BoundedCounter) Effect(m *Minter, own *BoundedCounter) (*BoundedCounter
 			gifts = append(gifts, r)
 		}
 	}
+
 	m.add(mine.rows.get(number{m.Actor, uint64(m.Actor)}), op.Inc) // only notes an overflow; see Clipped
 	done, err := op.Effect(m.Actor, mine)
 	if err != nil {
 		return nil, err
 	}
+
 	delta.Join(done)
 	for _, g := range gifts {
-		if done, err = (BoundedCounterOp{Give: g.n, To: Actor(g.sub)}).Effect(m.Actor, mine); err != nil {
+		done, err = (BoundedCounterOp{Give: g.n, To: Actor(g.sub)}).Effect(m.Actor, mine)
+		if err != nil {
 			return nil, err
 		}
 		delta.Join(done)
 	}
+
 	own.Join(mine)
 	return boundedOf(delta.rows), nil
 }
@@ -401,6 +463,7 @@ func (c *BoundedCounter) admitted(m *Minter, own *BoundedCounter) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -410,6 +473,7 @@ func (r *Register[V]) Observe(draft *Register[V], now int64) *Register[V] {
 	if draft.Actor() != draftActor {
 		return draft
 	}
+
 	out := draft.Clone()
 	out.stamp.at = r.Prepare(RegisterOp[V]{}, draft.stamp.observed(now)).Timestamp
 	return out
@@ -428,10 +492,12 @@ func (r *Register[V]) Effect(m *Minter, own *Register[V]) (*Register[V], error) 
 	if r.IsEmpty() || admitOnly(r, own, m) {
 		return nil, nil
 	}
+
 	s, err := r.stamp.of(m, m.rules.check && r.LessOrEqual(own))
 	if err != nil || m.rules.check {
 		return nil, err
 	}
+
 	out := r.Clone()
 	out.stamp = s
 	return out, nil
@@ -446,6 +512,7 @@ func (s stamp) of(m *Minter, known bool) (stamp, error) {
 	case s.at == DraftTime && !m.rules.check:
 		return s, errNotObserved
 	}
+
 	return m.naming().sign(s.at, m.Actor), nil
 }
 
@@ -459,8 +526,10 @@ func (m *RegisterMap[K, V]) Observe(draft *RegisterMap[K, V], now int64) *Regist
 				e.stamp.at = nextStamp(e.stamp.at, held.stamp.at)
 			}
 		}
+
 		out.put(k, e)
 	}
+
 	return out
 }
 
@@ -469,17 +538,22 @@ func (m *RegisterMap[K, V]) Effect(as *Minter, own *RegisterMap[K, V]) (_ *Regis
 	if admitOnly(m, own, as) {
 		return nil, nil
 	}
+
 	out := m.like()
 	for k, e := range m.list().all {
 		held, ok := own.list().get(k)
-		if e.stamp, err = e.stamp.of(as, ok && e.stamp.at <= held.stamp.at); err != nil {
+		e.stamp, err = e.stamp.of(as, ok && e.stamp.at <= held.stamp.at)
+		if err != nil {
 			return nil, err
 		}
+
 		out.put(k, e)
 	}
+
 	if as.rules.check {
 		return nil, nil
 	}
+
 	return orNil(out), nil
 }
 

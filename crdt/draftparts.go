@@ -11,15 +11,18 @@ func (p *Pair[A, B]) Observe(draft *Pair[A, B], now int64) *Pair[A, B] {
 
 // Effect implements Operation.
 func (p *Pair[A, B]) Effect(m *Minter, own *Pair[A, B]) (*Pair[A, B], error) {
-	mineA, mineB := own.a, own.b
+	mineA := own.a
+	mineB := own.b
 	a, err := effectPart(p.First(), m, &mineA)
 	if err != nil {
 		return nil, err
 	}
+
 	b, err := effectPart(p.Second(), m, &mineB)
 	if err != nil {
 		return nil, err
 	}
+
 	own.a, own.b = mineA, mineB
 	return pairOrNil(a, b), nil
 }
@@ -38,19 +41,25 @@ func (p *LexPair[A, B]) Effect(m *Minter, own *LexPair[A, B]) (*LexPair[A, B], e
 	if admitOnly(p, own, m) || m.requiresSilo("a change of a LexPair carries its first part as it is") {
 		return nil, nil
 	}
-	mineA, mineB := own.a, own.b
+
+	mineA := own.a
+	mineB := own.b
 	observing := *m
 	observing.rules.observed = true
 	a, err := effectPart(p.First(), &observing, &mineA)
 	if err != nil {
 		return nil, err
 	}
-	m.Next, m.clipped = observing.Next, observing.clipped
+
+	m.Next = observing.Next
+	m.clipped = observing.clipped
 	if m.rules.check {
 		_, err = effectPart(p.Second(), m, &mineB)
 		return nil, err
 	}
+
 	joinPart(&mineA, a)
+
 	// Compare the delta's first part with that of own:
 	//
 	//  - It is the same: the second part continues from own.
@@ -62,18 +71,25 @@ func (p *LexPair[A, B]) Effect(m *Minter, own *LexPair[A, B]) (*LexPair[A, B], e
 	if !a.LessOrEqual(own.a) {
 		mineB = own.none.Clone()
 		joinPart(&mineB, dotRecord(own.b, m))
-	} else if late = !own.a.LessOrEqual(a); late {
-		mineB = own.none.Clone()
+	} else {
+		late = !own.a.LessOrEqual(a)
+		if late {
+			mineB = own.none.Clone()
+		}
 	}
+
 	b, err := effectPart(p.Second(), m, &mineB)
 	if err != nil {
 		return nil, err
 	}
-	if own.a = mineA; !late {
+
+	own.a = mineA
+	if !late {
 		own.b = mineB
 	} else {
 		joinPart(&own.b, dotRecord(mineB, m))
 	}
+
 	return &LexPair[A, B]{a: a, b: orNil(b)}, nil
 }
 
@@ -84,6 +100,7 @@ func (m *GMap[K, L]) Observe(draft *GMap[K, L], now int64) *GMap[K, L] {
 		held, _ := m.list().get(k)
 		out.put(k, Observe(held, v, now))
 	}
+
 	return out
 }
 
@@ -91,17 +108,21 @@ func (m *GMap[K, L]) Observe(draft *GMap[K, L], now int64) *GMap[K, L] {
 // are counters, this is each key under which the replica has ever added something. If they are sets, it is the keys that
 // changed last, at most 256; gaps under other keys stay until [CloseGaps].
 func (m *GMap[K, L]) Effect(as *Minter, own *GMap[K, L]) (*GMap[K, L], error) {
-	out, stored := m.like(), keyMap[K, L]{}
+	out := m.like()
+	stored := keyMap[K, L]{}
 	for _, e := range m.list().sorted(out.keys) { // in order, so that everybody hands out the same dots
-		k, v := e.key, e.value
+		k := e.key
+		v := e.value
 		mine, _ := own.list().get(k)
 		if isNil(mine) && own.least != nil {
 			mine = own.least()
 		}
+
 		delta, err := effectPart(v, as, &mine)
 		if err != nil {
 			return nil, err
 		}
+
 		if !delta.IsEmpty() {
 			out.put(k, delta)
 		}
@@ -109,6 +130,7 @@ func (m *GMap[K, L]) Effect(as *Minter, own *GMap[K, L]) (*GMap[K, L], error) {
 			stored.put(k, mine)
 		}
 	}
+
 	more := false // own gets a new key for which it stores only dots
 	for k, mine := range stored.all {
 		if _, had := own.list().get(k); !had && as != nil && as.rules.mintedDots != nil && !more {
@@ -116,10 +138,12 @@ func (m *GMap[K, L]) Effect(as *Minter, own *GMap[K, L]) (*GMap[K, L], error) {
 		}
 		own.put(k, mine)
 	}
+
 	// Such keys serve only to close gaps, so own may forget the oldest.
 	if more && own.list().size() > trackedKeys {
 		own.prune(as)
 	}
+
 	return orNil(out), nil
 }
 
@@ -129,6 +153,7 @@ func (l *Layout[S]) Observe(s, draft *S, now int64) *S {
 	for _, f := range l.fields {
 		f.observe(s, draft, now, out)
 	}
+
 	l.sideTable.add(out, l.sideTable.get(draft)) // the fields that this build lacks, for Effect to refuse
 	return l.Delta(out)
 }
@@ -138,10 +163,12 @@ func (l *Layout[S]) Effect(draft *S, m *Minter, own *S) (*S, error) {
 	if m != nil && m.rules.walk != nil {
 		return l.closeGaps(draft, m.rules.walk), nil
 	}
+
 	if m != nil && m.rules.admit != nil {
 		l.admit(draft, own, m.rules.admit)
 		return nil, nil
 	}
+
 	if parts := l.sideTable.get(draft); len(parts) > 0 { // the draft changes fields that this build lacks
 		first := opaqueField // all silos must give the same reason
 		for _, p := range parts {
@@ -149,6 +176,7 @@ func (l *Layout[S]) Effect(draft *S, m *Minter, own *S) (*S, error) {
 		}
 		return nil, &UnknownField{l.name, int(first)}
 	}
+
 	out := new(S)
 	var keep []func() // each stores one field's copy in own
 	for _, f := range l.fields {
@@ -158,12 +186,15 @@ func (l *Layout[S]) Effect(draft *S, m *Minter, own *S) (*S, error) {
 		}
 		keep = append(keep, k)
 	}
+
 	for _, k := range keep {
 		k()
 	}
+
 	out = l.Delta(out)
 	if n := m.naming(); n != nil {
 		n.made = out // tells checkNaming that a Layout has made the delta
 	}
+
 	return out, nil
 }

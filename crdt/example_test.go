@@ -7,8 +7,10 @@ import (
 )
 
 func Example() {
-	laptop, phone := crdt.NewSet[string](), crdt.NewSet[string]()
-	onLaptop, onPhone := &crdt.Minter{Actor: 1}, &crdt.Minter{Actor: 2}
+	laptop := crdt.NewSet[string]()
+	phone := crdt.NewSet[string]()
+	onLaptop := &crdt.Minter{Actor: 1}
+	onPhone := &crdt.Minter{Actor: 2}
 
 	phone.Join(laptop.Add(onLaptop, "red", "white")) // the delta travels
 
@@ -27,7 +29,8 @@ func Example() {
 // What travels and what is kept are bytes.
 func ExampleSet_Append() {
 	text := crdt.StringCodec[string]()
-	laptop, phone := crdt.NewSet[string](), crdt.NewSet[string]()
+	laptop := crdt.NewSet[string]()
+	phone := crdt.NewSet[string]()
 	onLaptop := &crdt.Minter{Actor: 1}
 
 	delta := laptop.Add(onLaptop, "red", "white")

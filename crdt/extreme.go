@@ -37,16 +37,19 @@ func (x *extreme[V]) compare(o *extreme[V], up int) int {
 	case x == o:
 		return 0
 	}
+
 	both := *x
 	both.adopt(o)
 	if both.order == nil {
 		panic("crdt: a maximum or minimum register without an order: make it by its New function")
 	}
+
 	c := both.order(x.value.v, o.value.v)
 	if c == 0 {
 		mustHave(both.codec)
 		c = bytes.Compare(x.value.append(nil, both.codec), o.value.append(nil, both.codec))
 	}
+
 	return cmp.Compare(c, 0) * up
 }
 
@@ -54,10 +57,12 @@ func (x *extreme[V]) join(delta *extreme[V], up int) *extreme[V] {
 	if delta == nil {
 		return nil
 	}
+
 	x.adopt(delta)
 	if delta.compare(x, up) <= 0 {
 		return nil
 	}
+
 	x.set, x.value = true, delta.value
 	return x.clone()
 }
@@ -115,13 +120,16 @@ func (x *extreme[V]) append(b []byte, codec Codec[V]) []byte {
 func (x *extreme[V]) decode(b []byte, message string) (*extreme[V], error) {
 	r := reader{message: message, b: b}
 	r.version()
+
 	for r.optional(2) {
 		again := r
-		if x.set, x.value = true, readKept(&r, x.codec); x.value.as.hides() {
+		x.set, x.value = true, readKept(&r, x.codec)
+		if x.value.as.hides() {
 			decodeValue(&again, x.codec) // a hidden value cannot be ordered, so fail with the codec's error
 			return nil, again.err
 		}
 	}
+
 	return finished(&r, x)
 }
 
@@ -141,9 +149,11 @@ func (x *extreme[V]) since(digest []byte, message string, up int) (*extreme[V], 
 	if other.codec.Decode == nil { // x has no codec, so it is empty and has nothing to send: only check the digest's form
 		other.codec.Decode = func([]byte) (v V, err error) { return v, nil }
 	}
+
 	other, err := other.decode(digest, message)
 	if err != nil || x.compare(other, up) <= 0 {
 		return nil, err
 	}
+
 	return x.clone(), nil
 }

@@ -10,18 +10,23 @@ import (
 
 func TestMaxAndMinRegisters(t *testing.T) {
 	t.Parallel()
-	most, least := NewMaxRegister(uintCodec()), NewMinRegister(uintCodec())
+
+	most := NewMaxRegister(uintCodec())
+	least := NewMinRegister(uintCodec())
 	requireJSON(t, `null`, most)
+
 	for _, v := range []uint64{5, 3, 9, 9, 4} {
 		most.Set(v)
 		least.Set(v)
 	}
+
 	high, _ := most.Get()
 	low, _ := least.Get()
 	require.Equal(t, []uint64{9, 3}, []uint64{high, low})
 	require.Nil(t, most.Set(9))
 	require.Nil(t, least.Set(4))
 	require.Equal(t, "MaxRegister(9) MinRegister(3)", fmt.Sprint(most, " ", least))
+
 	requireJSON(t, `9`, most)
 	requireJSON(t, `3`, least)
 	require.Panics(t, func() {
@@ -36,6 +41,7 @@ func TestMaxAndMinRegisters(t *testing.T) {
 		}
 		return math.MaxInt * boolInt(a > b)
 	}
+
 	r := NewMinRegisterFunc(stringCodec(), extremeOrder)
 	r.Set("b")
 	require.NotNil(t, r.Set("a"))
@@ -45,19 +51,24 @@ func TestMaxAndMinRegisters(t *testing.T) {
 // Values that an order calls equal are decided by their bytes, not by order of arrival.
 func TestEqualExtremesAreDecidedByBytes(t *testing.T) {
 	t.Parallel()
+
 	byLength := func(a, b string) int { return len(a) - len(b) }
-	a, b := NewMaxRegisterFunc(stringCodec(), byLength), NewMaxRegisterFunc(stringCodec(), byLength)
+	a := NewMaxRegisterFunc(stringCodec(), byLength)
+	b := NewMaxRegisterFunc(stringCodec(), byLength)
 	da, db := a.Set("left"), b.Set("wide")
 	a.Join(db)
 	b.Join(da)
 	require.True(t, a.Equal(b))
+
 	v, _ := a.Get()
 	require.Equal(t, "wide", v)
-	c, d := NewMinRegisterFunc(stringCodec(), byLength), NewMinRegisterFunc(stringCodec(), byLength)
+	c := NewMinRegisterFunc(stringCodec(), byLength)
+	d := NewMinRegisterFunc(stringCodec(), byLength)
 	dc, dd := c.Set("left"), d.Set("wide")
 	c.Join(dd)
 	d.Join(dc)
 	require.True(t, c.Equal(d))
+
 	v, _ = c.Get()
 	require.Equal(t, "left", v)
 }

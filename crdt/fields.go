@@ -19,7 +19,8 @@ type UnknownField struct {
 
 // Error names the field, and says what to do.
 func (e *UnknownField) Error() string {
-	return fmt.Sprintf("crdt: the change is of field %d of %s, which this build does not have: make it at a replica whose build has the field", e.Number, e.Struct)
+	return fmt.Sprintf("crdt: the change is of field %d of %s, which this build does not have: make it at a replica whose build has the field",
+		e.Number, e.Struct)
 }
 
 // Fields returns the fields of all structs with a [Layout] in the type L, sorted. A field's path is the same in all builds:
@@ -59,6 +60,7 @@ func walkFields[L Lattice[L]](part L, w fieldWalk) {
 	if !w.all && part.IsEmpty() || strings.Count(w.path, "/") > maxFieldDepth {
 		return
 	}
+
 	if p, ok := any(part).(interface{ walkFields(fieldWalk) }); ok {
 		p.walkFields(w)
 	} else if op, ok := any(usable(part)).(Operation[L]); ok {
@@ -79,10 +81,12 @@ func (p *LexPair[A, B]) walkFields(w fieldWalk) {
 }
 
 func (m *GMap[K, L]) walkFields(w fieldWalk) {
-	if w = w.into(2); w.all { // the map may be empty, so visit the type of its values
+	w = w.into(2)
+	if w.all { // the map may be empty, so visit the type of its values
 		var none L
 		walkFields(none, w)
 	}
+
 	for _, v := range m.list().all {
 		walkFields(v, w)
 	}
@@ -96,6 +100,7 @@ func (l *Layout[S]) walkFields(s *S, w fieldWalk) {
 			f.walkFields(s, inner)
 		}
 	}
+
 	for _, p := range l.sideTable.get(s) {
 		*w.found = append(*w.found, w.into(int(p.field)).path)
 	}

@@ -17,11 +17,13 @@ func FineDigest[L Lattice[L]](l L) []byte {
 	if r, ok := any(l).(refinable[L]); ok {
 		return r.fineDigest(l)
 	}
+
 	digest := l.Digest()
 	op, ok := any(l).(Operation[L])
 	if !ok || len(digest) < 8*listedEntries/bucketEntries { // too short to hold buckets
 		return digest
 	}
+
 	// For a type of another package, Effect is the way to its Layout; see gapWalk. The Layout's fine digest is used only if its
 	// ordinary digest is the type's.
 	var none L
@@ -30,6 +32,7 @@ func FineDigest[L Lattice[L]](l L) []byte {
 			digest = digestOf(true)
 		}
 	}}
+
 	_, _ = op.Effect(&Minter{Actor: draftActor, draft: true, rules: draftRules{check: true, walk: w}}, none.Clone())
 	return digest
 }

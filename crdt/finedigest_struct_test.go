@@ -32,7 +32,8 @@ func (c *catalog) Digest() []byte {
 
 func TestFineDigestsOfStructs(t *testing.T) {
 	t.Parallel()
-	behind, ahead := &catalog{prices: numberMapOf(1000)}, &catalog{prices: numberMapOf(1010)}
+	behind := &catalog{prices: numberMapOf(1000)}
+	ahead := &catalog{prices: numberMapOf(1010)}
 	before := behind.Digest()
 	delta, err := catalogLayout.Since(ahead, FineDigest(behind))
 	require.NoError(t, err)

@@ -21,13 +21,16 @@ func numberMapOf(n int) numberMap {
 // requireFine checks that behind gets exactly what it lacks of ahead, and that Digest gets more.
 func requireFine[L Lattice[L]](t *testing.T, ahead, behind L) {
 	t.Helper()
+
 	want := behind.Clone().Join(ahead)
 	got, err := ahead.Since(FineDigest(behind))
 	require.NoError(t, err)
 	require.True(t, want.Equal(got), "got %d entries, want %d", got.Size(), want.Size())
+
 	coarse, err := ahead.Since(behind.Digest())
 	require.NoError(t, err)
 	require.Greater(t, coarse.Size(), want.Size())
+
 	nothing, err := ahead.Since(FineDigest(ahead))
 	require.NoError(t, err)
 	require.True(t, nothing.IsEmpty())
@@ -35,10 +38,15 @@ func requireFine[L Lattice[L]](t *testing.T, ahead, behind L) {
 
 func TestFineDigestsAreAnsweredExactly(t *testing.T) {
 	t.Parallel()
+
 	const n, changes = 5000, 30
 	num := uintCodec()
-	regs, gset, phased := numberMapOf(n), NewGSet(num), NewTwoPhaseSet(num)
-	graph, ordered, counters := NewTwoPhaseGraph(num), NewPartialOrder(num), NewGMap(num, NewGCounter)
+	regs := numberMapOf(n)
+	gset := NewGSet(num)
+	phased := NewTwoPhaseSet(num)
+	graph := NewTwoPhaseGraph(num)
+	ordered := NewPartialOrder(num)
+	counters := NewGMap(num, NewGCounter)
 	add := func(e uint64) {
 		gset.Add(e)
 		phased.Add(e)
@@ -48,11 +56,18 @@ func TestFineDigestsAreAnsweredExactly(t *testing.T) {
 		_, err = ordered.Add(e, Start[uint64](), End[uint64]())
 		require.NoError(t, err)
 	}
+
 	for e := range uint64(n) {
 		add(e)
 	}
-	oldRegs, oldGSet, oldPhased := regs.Clone(), gset.Clone(), phased.Clone()
-	oldGraph, oldOrdered, oldCounters := graph.Clone(), ordered.Clone(), counters.Clone()
+
+	oldRegs := regs.Clone()
+	oldGSet := gset.Clone()
+	oldPhased := phased.Clone()
+	oldGraph := graph.Clone()
+	oldOrdered := ordered.Clone()
+	oldCounters := counters.Clone()
+
 	for e := range uint64(changes) {
 		add(n + e)
 		regs.Set(2, 1, e, 0)
@@ -62,6 +77,7 @@ func TestFineDigestsAreAnsweredExactly(t *testing.T) {
 		phased.Remove(e)
 		counters.Update(e, func(c *GCounter) *GCounter { return c.Add(1, 1) })
 	}
+
 	requireFine(t, regs, oldRegs)
 	requireFine(t, gset, oldGSet)
 	requireFine(t, phased, oldPhased)
@@ -69,22 +85,26 @@ func TestFineDigestsAreAnsweredExactly(t *testing.T) {
 	requireFine(t, ordered, oldOrdered)
 	requireFine(t, counters, oldCounters)
 	requireFine(t, NewPair(regs, NewPair(gset, phased)), NewPair(oldRegs, NewPair(oldGSet, oldPhased)))
+
 	lex := func(m numberMap) *LexPair[*GFlag, numberMap] {
 		p := NewLexPair(NewGFlag(), numberMapOf(0))
 		p.Join(p.second(m))
 		return p
 	}
+
 	requireFine(t, lex(regs), lex(oldRegs))
 	under := func(m numberMap) *GMap[uint64, numberMap] {
 		outer := NewGMap(num, func() numberMap { return numberMapOf(0) })
 		outer.put(plain[uint64](7), m)
 		return outer
 	}
+
 	requireFine(t, under(regs), under(oldRegs))
 }
 
 func TestFineDigestsListTheKeysOfLargeValues(t *testing.T) {
 	t.Parallel()
+
 	type set = *Set[uint64]
 	sets := NewGMap(uintCodec(), NewSet[uint64])
 	minters := make([]Minter, 300)
@@ -92,9 +112,11 @@ func TestFineDigestsListTheKeysOfLargeValues(t *testing.T) {
 		minters[k].Actor = 1
 		sets.Update(k, func(s set) set { return s.Add(&minters[k], e) })
 	}
+
 	for i := range uint64(300 * 50) {
 		add(i/50, i)
 	}
+
 	old := sets.Clone()
 	add(3, 0)
 	requireFine(t, sets, old)
@@ -103,6 +125,7 @@ func TestFineDigestsListTheKeysOfLargeValues(t *testing.T) {
 	for k := range uint64(300) {
 		maps.put(plain(k), numberMapOf(50)) // whose digests take 20 bytes for each entry
 	}
+
 	require.Less(t, len(FineDigest(maps)), 2000)
 }
 
@@ -118,10 +141,12 @@ func TestFineDigestsRepairAnyDifference(t *testing.T) {
 				side := r.IntN(2)
 				[]numberMap{a, b}[side].Set(2+r.Int64N(9), Actor(1+side), r.Uint64N(uint64(2*n+1)), 0)
 			}
+
 			delta, err := a.Since(FineDigest(b))
 			require.NoError(t, err)
 			require.True(t, delta.LessOrEqual(a))
 			require.LessOrEqual(t, delta.Size(), 2*fineBucketEntries*changes)
+
 			b.Join(delta)
 			require.True(t, a.LessOrEqual(b), "%d changes of %d entries", changes, n)
 		}
@@ -142,11 +167,13 @@ func TestSizesOfFineDigests(t *testing.T) {
 				}
 			}
 		}
+
 		digest := upTo(c.entries).append(appendVersion(nil), 3, int(c.entries), true)
 		require.Len(t, digest, c.bytes)
 		d, err := decodeMapDigest(digest)
 		require.NoError(t, err)
-		differs, found := d.differ(upTo(c.entries+c.finds)), uint64(0)
+		differs := d.differ(upTo(c.entries + c.finds))
+		found := uint64(0)
 		upTo(c.entries + c.finds)(func(h entryHash) { found += uint64(boolInt(differs(h))) })
 		require.Equal(t, c.finds, found)
 	}
@@ -158,6 +185,7 @@ func TestFineDigestGolden(t *testing.T) {
 
 func TestBadTables(t *testing.T) {
 	t.Parallel()
+
 	m := numberMapOf(300)
 	sums := m.Digest()
 	with := func(digest []byte, table string) []byte {
@@ -186,14 +214,18 @@ func TestBadTables(t *testing.T) {
 }
 
 func FuzzFineDigest(f *testing.F) {
-	m, s, g := numberMapOf(260), NewGSet(uintCodec()), NewGMap(uintCodec(), NewGFlag)
+	m := numberMapOf(260)
+	s := NewGSet(uintCodec())
+	g := NewGMap(uintCodec(), NewGFlag)
 	for e := range uint64(260) {
 		s.Add(e)
 		g.Update(e, (*GFlag).Enable)
 	}
+
 	f.Add(FineDigest(numberMapOf(257)))
 	f.Add(FineDigest(s))
 	f.Add(FineDigest(g))
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if d, err := m.Since(b); check(t, err) {
 			require.True(t, d.LessOrEqual(m))

@@ -76,9 +76,11 @@ func DecodeGFlag(b []byte) (*GFlag, error) {
 	f := &GFlag{}
 	r := reader{message: "GFlag", b: b}
 	r.version()
+
 	for r.optional(2) {
 		f.on = r.bool()
 	}
+
 	return finished(&r, f)
 }
 
@@ -106,6 +108,7 @@ func appendFlag(b []byte, s *Set[bool]) []byte {
 	if s.IsEmpty() {
 		return b
 	}
+
 	b = appendNested(b, 2, s.ctx.Append)
 	var on, off []Dot
 	for d, mark := range s.AllDots() {
@@ -115,12 +118,14 @@ func appendFlag(b []byte, s *Set[bool]) []byte {
 			off = append(off, d)
 		}
 	}
+
 	if len(on) > 0 {
 		b = appendDots(b, 3, on)
 	}
 	if len(off) > 0 {
 		b = appendDots(b, 4, off)
 	}
+
 	return b
 }
 
@@ -130,6 +135,7 @@ func decodeFlag(b []byte, message string, disables bool) (*Set[bool], error) {
 	var on, off []Dot
 	r := reader{message: message, b: b}
 	r.version()
+
 	for r.next(3, 4) {
 		switch {
 		case r.num == 2:
@@ -140,6 +146,7 @@ func decodeFlag(b []byte, message string, disables bool) (*Set[bool], error) {
 			off = r.dots(off)
 		}
 	}
+
 	r.requireSeen(&s.ctx, on)
 	r.requireSeen(&s.ctx, off)
 	if r.err == nil {
@@ -147,17 +154,21 @@ func decodeFlag(b []byte, message string, disables bool) (*Set[bool], error) {
 		for _, d := range on {
 			marks = append(marks, pair[bool]{d, true})
 		}
+
 		for _, d := range off {
 			marks = append(marks, pair[bool]{d, false})
 		}
+
 		order.By(marks, func(a, b pair[bool]) int { return a.dot.Compare(b.dot) })
 		for i, p := range marks {
 			if i > 0 && marks[i-1].dot == p.dot {
 				r.fail("dot %v both enables and disables", p.dot)
 			}
 		}
+
 		s.live.setFlat(marks)
 	}
+
 	return finished(&r, s)
 }
 
@@ -170,6 +181,7 @@ func flagHash(s *Set[bool]) uint64 {
 			h += d.hash() * 3
 		}
 	}
+
 	return h
 }
 
@@ -205,6 +217,7 @@ func DecodeFlagOp(b []byte) (FlagOp, error) {
 	var op FlagOp
 	r := reader{message: "FlagOp", b: b}
 	r.version()
+
 	for r.next(3) {
 		switch r.num {
 		case 2:
@@ -213,5 +226,6 @@ func DecodeFlagOp(b []byte) (FlagOp, error) {
 			op.Observed = r.dots(op.Observed)
 		}
 	}
+
 	return finished(&r, op)
 }

@@ -11,16 +11,21 @@ import (
 // that a state that passed can be used.
 
 func seedSets() []*Set[uint64] {
-	m, n := &Minter{Actor: 1}, &Minter{Actor: 1 << 63, Next: 1 << 62}
-	small, large, gaps := NewSet[uint64](), NewSet[uint64](), NewSet[uint64]()
+	m := &Minter{Actor: 1}
+	n := &Minter{Actor: 1 << 63, Next: 1 << 62}
+	small := NewSet[uint64]()
+	large := NewSet[uint64]()
+	gaps := NewSet[uint64]()
 	small.Add(m, 1, 2, 3)
 	small.Remove(2)
+
 	for i := range uint64(600) {
 		d := large.Add(n, i%500)
 		if i%3 == 0 {
 			gaps.Join(d)
 		}
 	}
+
 	return []*Set[uint64]{nil, small, large, gaps}
 }
 
@@ -28,9 +33,11 @@ func check(t *testing.T, err error) bool {
 	if err == nil {
 		return true
 	}
+
 	var e *DecodeError
 	require.True(t, errors.As(err, &e), "%v", err)
 	require.NotEmpty(t, e.Error())
+
 	return false
 }
 
@@ -39,11 +46,13 @@ func FuzzDecodeSet(f *testing.F) {
 	for _, s := range sets {
 		f.Add(s.Append(nil, uintCodec()))
 	}
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		s, err := DecodeSet(b, uintCodec())
 		if !check(t, err) {
 			return
 		}
+
 		require.Equal(t, string(b), string(s.Append(nil, uintCodec())))
 		requireSound(t, s)
 		other := sets[1].Clone()
@@ -58,6 +67,7 @@ func FuzzSetSince(f *testing.F) {
 	for _, s := range seedSets() {
 		f.Add(s.Digest())
 	}
+
 	sets := seedSets()
 	f.Fuzz(func(t *testing.T, b []byte) {
 		for _, s := range sets {
@@ -74,11 +84,13 @@ func FuzzDecodeContext(f *testing.F) {
 	for _, s := range sets {
 		f.Add(s.Context().Append(nil))
 	}
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		c, err := DecodeContext(b)
 		if !check(t, err) {
 			return
 		}
+
 		require.Equal(t, string(b), string(c.Append(nil)))
 		require.LessOrEqual(t, c.NumRuns(), len(b))
 		other := *sets[3].Context().Clone()
@@ -97,11 +109,13 @@ func FuzzDecodeCounter(f *testing.F) {
 	f.Add(CounterOp{N: -9}.Append(nil))
 	f.Add(CounterRow{P: 1, N: 1 << 63}.Append(nil))
 	f.Add(Minter{Actor: 5, Next: 300}.Append(nil))
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if got, err := DecodeCounter(b); check(t, err) {
 			require.Equal(t, string(b), string(got.Append(nil)))
 			require.True(t, got.LessOrEqual(join(got, c)))
 		}
+
 		if op, err := DecodeCounterOp(b); check(t, err) {
 			require.Equal(t, string(b), string(op.Append(nil)))
 		}
@@ -128,25 +142,30 @@ func FuzzDecodeRegister(f *testing.F) {
 	f.Add(r.Append(nil, codec))
 	f.Add(r.Digest())
 	f.Add(AppendRegisterOp(nil, RegisterOp[string]{Value: "v", Timestamp: 3}, codec))
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if got, err := DecodeRegister(b, codec); check(t, err) {
 			require.Equal(t, string(b), string(got.Append(nil, codec)))
 			got.Join(r)
 			require.True(t, r.LessOrEqual(got))
 		}
+
 		if op, err := DecodeRegisterOp(b, codec); check(t, err) {
 			require.Equal(t, string(b), string(AppendRegisterOp(nil, op, codec)))
 		}
+
 		_, err := r.Since(b)
 		check(t, err)
 	})
 }
 
 func FuzzDecodeRegisterMap(f *testing.F) {
-	kc, vc := uintCodec(), stringCodec()
+	kc := uintCodec()
+	vc := stringCodec()
 	m := NewRegisterMap(kc, vc)
 	f.Add(m.Append(nil, kc, vc))
 	f.Add(m.Digest())
+
 	for i := range uint64(300) {
 		m.Set(int64(i)-5, Actor(i%3), i, "v")
 		if i == 3 || i == 299 {
@@ -155,19 +174,23 @@ func FuzzDecodeRegisterMap(f *testing.F) {
 			f.Add(m.Digest())
 		}
 	}
+
 	f.Add(AppendRegisterMapOp(nil, m.Prepare(RegisterMapOp[uint64, string]{
 		Set:    []RegisterMapSet[uint64, string]{{Key: 1, Value: "x"}},
 		Remove: []RegisterMapRemove[uint64]{{Key: 2}},
 	}, 5), kc, vc))
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if got, err := DecodeRegisterMap(b, kc, vc); check(t, err) {
 			require.Equal(t, string(b), string(got.Append(nil, kc, vc)))
 			got.Join(m)
 			require.True(t, m.LessOrEqual(got))
 		}
+
 		if op, err := DecodeRegisterMapOp(b, kc, vc); check(t, err) {
 			require.Equal(t, string(b), string(AppendRegisterMapOp(nil, op, kc, vc)))
 		}
+
 		d, err := m.Since(b)
 		if check(t, err) {
 			require.True(t, d.LessOrEqual(m))
@@ -179,11 +202,13 @@ func FuzzDecodeSetOp(f *testing.F) {
 	op := SetOp[uint64]{Add: []uint64{1, 2}, Remove: []uint64{2}, Observed: []Dot{{1, 1}, {1, 9}, {7, 300}}}
 	f.Add(AppendSetOp(nil, op, uintCodec()))
 	f.Add(AppendSetOp(nil, SetOp[uint64]{}, uintCodec()))
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		op, err := DecodeSetOp(b, uintCodec())
 		if !check(t, err) {
 			return
 		}
+
 		require.Equal(t, string(b), string(AppendSetOp(nil, op, uintCodec())))
 		op.Effect(&Minter{Actor: 1})
 	})

@@ -76,6 +76,7 @@ func closePart[L Lattice[L]](part L, w *gapWalk) (none L) {
 	if p, ok := any(part).(gapped[L]); ok {
 		return p.closeGaps(w)
 	}
+
 	w.made = nil
 	if op, ok := any(part).(Operation[L]); ok {
 		m := &Minter{Actor: draftActor, draft: true, rules: draftRules{check: true, walk: w}}
@@ -83,6 +84,7 @@ func closePart[L Lattice[L]](part L, w *gapWalk) (none L) {
 			return delta
 		}
 	}
+
 	w.more = true
 	return none
 }
@@ -94,11 +96,14 @@ func (w *gapWalk) of(c *Context) (gaps Context) {
 		c.rename(w.rename)
 		return gaps
 	}
+
 	w.seen.Join(c)
 	if !w.kept.IsEmpty() {
-		gaps, w.kept = w.kept, Context{}
+		gaps = w.kept
+		w.kept = Context{}
 		return gaps
 	}
+
 	last := uint64(0)
 	c.within(Run{w.upTo.Actor, 1, w.upTo.Counter}, func(r Run) {
 		if last > 0 {
@@ -106,6 +111,7 @@ func (w *gapWalk) of(c *Context) (gaps Context) {
 		}
 		last = r.To
 	})
+
 	return gaps
 }
 
@@ -137,9 +143,11 @@ func (p *LexPair[A, B]) closeGaps(w *gapWalk) *LexPair[A, B] {
 	if !w.kept.IsEmpty() {
 		return nil // a delta of the second part would carry the first part too
 	}
+
 	seen, only := onlyDots(p.First()) // only read: a change of the first part would drop the second
 	w.seen.Join(&seen)
 	w.more = w.more || !only
+
 	return p.second(closePart(p.Second(), w))
 }
 
@@ -150,6 +158,7 @@ func (m *GMap[K, L]) closeGaps(w *gapWalk) *GMap[K, L] {
 			out.put(k, gaps)
 		}
 	}
+
 	return orNil(out)
 }
 
@@ -158,15 +167,18 @@ func (l *Layout[S]) closeGaps(s *S, w *gapWalk) *S {
 		w.layout(func(fine bool) []byte { return l.digest(s, fine) })
 		return nil
 	}
+
 	if w.fields != nil {
 		l.walkFields(s, *w.fields)
 		return nil
 	}
+
 	w.more = w.more || len(l.sideTable.get(s)) > 0 // fields that this build lacks may hold anything
 	out := new(S)
 	for _, f := range l.fields {
 		f.closeGaps(s, w, out)
 	}
+
 	out = l.Delta(out)
 	w.made = any(out)
 	return out
@@ -188,6 +200,7 @@ func (t *mintedDots) all(a Actor) *Context {
 		}
 		t.stored = nil
 	}
+
 	return &t.dots
 }
 
@@ -200,10 +213,12 @@ func trackDots[L Lattice[L]](m *Minter, own L) (done func()) {
 	if _, one := any(own).(interface{ Context() *Context }); one {
 		return func() {}
 	}
+
 	m.rules.mintedDots = &mintedDots{stored: func() Context {
 		seen, _ := onlyDots(own)
 		return seen
 	}}
+
 	return func() { m.rules.mintedDots = nil }
 }
 
@@ -215,12 +230,14 @@ func (m *Minter) closeGap(delta, own *Context, first uint64) {
 	if t == nil || first > m.Next { // gaps are not closed, or the delta has no new dot
 		return
 	}
+
 	if last := own.Max(m.Actor); last > 0 && last+1 < first {
 		t.all(m.Actor).within(Run{m.Actor, last + 1, first - 1}, func(r Run) {
 			delta.AddRun(r)
 			own.AddRun(r)
 		})
 	}
+
 	fresh := Run{m.Actor, first, m.Next}
 	own.AddRun(fresh)
 	t.dots.AddRun(fresh)
@@ -240,10 +257,12 @@ func dotRecord[L Lattice[L]](dropped L, m *Minter) (none L) {
 	if m.rules.mintedDots == nil {
 		return none
 	}
+
 	w := gapWalk{}
 	for r := range m.rules.mintedDots.all(m.Actor).Runs() {
 		w.kept.push(Run{draftActor, r.From, r.To})
 	}
+
 	return closePart(dropped, &w)
 }
 
@@ -258,17 +277,20 @@ func (m *GMap[K, L]) prune(as *Minter) {
 		v    L
 		last uint64
 	}
+
 	var keys []key
 	for _, e := range m.entries.sorted(m.keys) { // in order, so that all replicas of the ledger drop the same keys
 		if seen, only := onlyDots(e.value); only {
 			keys = append(keys, key{e.key, e.value, seen.Max(as.Actor)})
 		}
 	}
+
 	order.StableBy(keys, func(a, b key) int { return cmp.Compare(a.last, b.last) })
 	half := len(keys) / 2
 	if left := dotRecord(keys[0].v, as); !left.IsEmpty() {
 		keys[half].v.Join(left)
 	}
+
 	for _, k := range keys[:half] {
 		m.entries.delete(k.k)
 	}

@@ -25,12 +25,16 @@ func putOn(key uint64, as *Minter) func(*shelf) *shelf {
 // same, and the rest are closed from a state.
 func TestStoredDotsAreBounded(t *testing.T) {
 	t.Parallel()
-	state, own, m := newTagged(), newTagged(), &Minter{Actor: 1}
+
+	state := newTagged()
+	own := newTagged()
+	m := &Minter{Actor: 1}
 	perform := func(change func(p *tagged, as *Minter) *tagged) {
 		delta, err := Effect(change(state.Clone(), NewDraft()), m, own)
 		require.NoError(t, err)
 		state.Join(delta)
 	}
+
 	const keys = 4 * trackedKeys
 	for i := range uint64(2 * keys) {
 		perform(func(p *tagged, as *Minter) *tagged { return p.ChangeSecond(putOn(i%keys, as)) })
@@ -39,8 +43,10 @@ func TestStoredDotsAreBounded(t *testing.T) {
 				return p.ChangeFirst(func(s *Set[uint64]) *Set[uint64] { return s.Add(as, 1) })
 			})
 		}
+
 		require.LessOrEqual(t, own.Second().Len(), trackedKeys)
 	}
+
 	require.Equal(t, 1, state.First().Context().NumRuns())
 	runs := func() (n int) {
 		for _, s := range state.Second().All() {
@@ -49,10 +55,12 @@ func TestStoredDotsAreBounded(t *testing.T) {
 		return n
 	}
 	require.Equal(t, 2*keys, runs())
+
 	before := state.Clone()
 	gaps := CloseGaps(state, m)
 	require.True(t, state.Equal(before), "it is the caller's to join")
 	require.Zero(t, gaps.First().Size())
+
 	state.Join(gaps)
 	require.Equal(t, keys, runs())
 	require.Nil(t, CloseGaps(state, m))
@@ -61,8 +69,12 @@ func TestStoredDotsAreBounded(t *testing.T) {
 // What silos of the first release make of a draft, others must make bit for bit while they are in one cluster.
 func TestLeavingGaps(t *testing.T) {
 	t.Parallel()
-	state, own, m := newTagged(), newTagged(), &Minter{Actor: 1}
+
+	state := newTagged()
+	own := newTagged()
+	m := &Minter{Actor: 1}
 	m.LeaveGaps()
+
 	for i := range uint64(3) {
 		var delta *tagged
 		var err error
@@ -74,8 +86,10 @@ func TestLeavingGaps(t *testing.T) {
 		} else {
 			require.Equal(t, []Run{{1, 1, 1}, {1, 3, 3}}, dots.runs, "it replaces the first")
 		}
+
 		state.Join(delta)
 	}
+
 	require.True(t, own.IsEmpty())
 }
 
@@ -112,6 +126,7 @@ func (h *byHand) Effect(m *Minter, own *byHand) (*byHand, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	return &byHand{Pair: NewPair(own.First().Add(m.Actor, 1), b)}, nil
 }
 
@@ -119,9 +134,12 @@ func (h *byHand) Effect(m *Minter, own *byHand) (*byHand, error) {
 // have seen is known.
 func TestGapsOfTypesByHand(t *testing.T) {
 	t.Parallel()
+
 	type both = Pair[*Set[string], *byHand]
 	inner := func() *byHand { return &byHand{Pair: NewPair(NewCounter(), NewSet[string]())} }
-	state, own, m := NewPair(NewSet[string](), inner()), NewPair(NewSet[string](), inner()), &Minter{Actor: 1}
+	state := NewPair(NewSet[string](), inner())
+	own := NewPair(NewSet[string](), inner())
+	m := &Minter{Actor: 1}
 	for range 5 {
 		for _, change := range []func(p *both, as *Minter) *both{
 			func(p *both, as *Minter) *both {
@@ -138,6 +156,7 @@ func TestGapsOfTypesByHand(t *testing.T) {
 			state.Join(delta)
 		}
 	}
+
 	require.Equal(t, 1, state.First().Context().NumRuns())
 	require.Equal(t, 1, state.Second().Second().Context().NumRuns())
 	require.EqualValues(t, 5, state.Second().First().Value())
@@ -147,9 +166,11 @@ func TestGapsOfTypesByHand(t *testing.T) {
 		state.First().Add(one, "x")
 		state.Second().Second().Add(one, "y")
 	}
+
 	gaps := CloseGaps(state, one)
 	require.NotZero(t, state.Second().asked)
 	require.True(t, gaps.Second().IsEmpty())
+
 	state.Join(gaps)
 	require.Equal(t, 2, state.First().Context().NumRuns())
 	require.EqualValues(t, 5, state.Second().First().Value())

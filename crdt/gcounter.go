@@ -80,6 +80,7 @@ func (c *GCounter) Join(delta *GCounter) *GCounter {
 	if novelty == nil {
 		return nil
 	}
+
 	return &GCounter{rows: novelty, sum: sum}
 }
 
@@ -87,10 +88,12 @@ func (c *GCounter) joinRows(rows tally, sum *uint128) tally {
 	if len(rows) == 0 {
 		return nil
 	}
+
 	novelty := c.rows.join(rows, func(_ number, by uint64) { c.sum.add(by) })
 	for _, r := range novelty {
 		sum.add(r.n)
 	}
+
 	return novelty
 }
 
@@ -136,6 +139,7 @@ func (c *GCounter) Append(b []byte) []byte {
 			return appendUint(appendUint(b, 1, uint64(r.of)), 2, r.n)
 		})
 	}
+
 	return b
 }
 
@@ -144,6 +148,7 @@ func DecodeGCounter(b []byte) (*GCounter, error) {
 	c := &GCounter{}
 	r := reader{message: "GCounter", b: b}
 	r.version()
+
 	var last Actor
 	for r.repeated(2) {
 		in := reader{message: "GCounter.Row", b: r.bytes()}
@@ -152,14 +157,18 @@ func DecodeGCounter(b []byte) (*GCounter, error) {
 		for in.optional(2) {
 			n = in.uint()
 		}
+
 		if n == 0 {
 			in.fail("a row without a count")
 		}
-		if r.inner(&in); r.err == nil {
+
+		r.inner(&in)
+		if r.err == nil {
 			c.rows = push(&r, c.rows, amount{number{of: last}, n}, 4)
 			c.sum.add(n)
 		}
 	}
+
 	return finished(&r, c)
 }
 
@@ -185,10 +194,12 @@ func (op GCounterOp) Effect(actor Actor, row *CounterRow) *GCounter {
 	if row.overflows(actor, CounterRow{P: op.N}) {
 		return new(GCounter).Add(overflowActor, 1) // marks the draft as overflowed; see overflow.go
 	}
+
 	p := addSaturated(row.P, op.N)
 	if p == row.P {
 		return nil
 	}
+
 	row.P = p
 	return &GCounter{rows: tally{{number{of: actor}, p}}, sum: uint128{lo: p}}
 }

@@ -74,6 +74,7 @@ func (m *GMap[K, L]) All() iter.Seq2[K, L] {
 		if m.IsEmpty() {
 			return
 		}
+
 		for _, e := range m.entries.sorted(m.keys) {
 			if m.entries.leads(e.key) && !yield(e.key.v, e.value) {
 				return
@@ -95,13 +96,16 @@ func (m *GMap[K, L]) Update(k K, mutate func(L) L) *GMap[K, L] {
 		}
 		v = m.least()
 	}
+
 	inner := mutate(v)
 	if inner.IsEmpty() {
 		return nil
 	}
+
 	m.put(key, v)
 	delta := m.like()
 	delta.put(key, inner)
+
 	return delta
 }
 
@@ -110,30 +114,36 @@ func (m *GMap[K, L]) Join(delta *GMap[K, L]) *GMap[K, L] {
 	if delta == nil || m == delta {
 		return nil
 	}
+
 	if m.keys.Append == nil {
 		m.keys = delta.keys
 	}
 	if m.least == nil {
 		m.least = delta.least
 	}
+
 	var novelty *GMap[K, L]
 	for k, theirs := range delta.entries.all {
 		mine, ok := m.entries.get(k)
 		if !ok && m.least != nil {
 			mine = m.least() // it has the value's codecs, which the delta may lack
 		}
+
 		news := joinPart(&mine, theirs)
 		if news.IsEmpty() {
 			continue
 		}
+
 		if !ok {
 			m.put(k, mine)
 		}
 		if novelty == nil {
 			novelty = m.like()
 		}
+
 		novelty.put(k, news)
 	}
+
 	return novelty
 }
 
@@ -144,6 +154,7 @@ func (m *GMap[K, L]) LessOrEqual(o *GMap[K, L]) bool {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -152,11 +163,13 @@ func (m *GMap[K, L]) Equal(o *GMap[K, L]) bool {
 	if m.list().size() != o.list().size() {
 		return false
 	}
+
 	for k, v := range m.list().all {
 		if theirs, ok := o.list().get(k); !ok || !v.Equal(theirs) {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -179,6 +192,7 @@ func (m *GMap[K, L]) Parts() []*GMap[K, L] {
 			parts = append(parts, p)
 		}
 	}
+
 	return parts
 }
 
@@ -210,6 +224,7 @@ func (m *GMap[K, L]) Since(digest []byte) (*GMap[K, L], error) {
 	if err != nil {
 		return nil, err
 	}
+
 	byKey := make(map[uint64][]kept[K])
 	m.states(func(k kept[K], s keyState) { byKey[s.key] = append(byKey[s.key], k) })
 	delta := m.like()
@@ -220,6 +235,7 @@ func (m *GMap[K, L]) Since(digest []byte) (*GMap[K, L], error) {
 				delta.put(k, v.Clone())
 				continue
 			}
+
 			lacks, sinceErr := v.Since(theirs)
 			if sinceErr != nil {
 				err = fmt.Errorf("crdt: the digest's value of key %v: %w", k.v, sinceErr)
@@ -228,9 +244,11 @@ func (m *GMap[K, L]) Since(digest []byte) (*GMap[K, L], error) {
 			}
 		}
 	})
+
 	if err != nil || delta.IsEmpty() {
 		return nil, err
 	}
+
 	return delta, nil
 }
 
@@ -242,6 +260,7 @@ func (m *GMap[K, L]) String() string {
 			m.list().all(func(k kept[K], v L) bool { return yield(k.v, v) })
 		}
 	}
+
 	return fmt.Sprintf("GMap(%d)%s", m.Len(), printed(printedPairs(entries)))
 }
 
@@ -264,6 +283,7 @@ func DecodeGMap[K comparable, L Lattice[L]](b []byte, keys Codec[K], values Code
 	m := NewGMap(keys, least)
 	r := reader{message: "GMap", b: b}
 	r.version()
+
 	var last []byte
 	for r.repeated(2) {
 		in := reader{message: "GMap.Entry", b: r.bytes()}
@@ -271,15 +291,20 @@ func DecodeGMap[K comparable, L Lattice[L]](b []byte, keys Codec[K], values Code
 		if in.err == nil && v.IsEmpty() {
 			in.fail("an entry without a value")
 		}
-		if r.inner(&in); r.err != nil {
+
+		r.inner(&in)
+		if r.err != nil {
 			break
 		}
+
 		if _, ok := m.entries.get(k); ok {
 			r.fail("a key comes twice")
 		}
+
 		m.entries.count(b, k)
 		m.put(k, v)
 		last = raw
 	}
+
 	return finished(&r, m)
 }

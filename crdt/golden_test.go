@@ -18,6 +18,7 @@ var update = flag.Bool("update", false, "write testdata/golden anew")
 // differs from it they cannot read. With -update it writes the file.
 func requireGolden(t *testing.T, name string, enc []byte) {
 	t.Helper()
+
 	path := filepath.Join("testdata", "golden", name+".hex")
 	if *update {
 		var b strings.Builder
@@ -28,10 +29,12 @@ func requireGolden(t *testing.T, name string, enc []byte) {
 			}
 			b.WriteString(hex.EncodeToString(rest[:32]) + "\n")
 		}
+
 		require.NoError(t, os.MkdirAll(filepath.Dir(path), 0o755))
 		require.NoError(t, os.WriteFile(path, []byte(b.String()), 0o644))
 		return
 	}
+
 	text, err := os.ReadFile(path)
 	require.NoError(t, err, "run the test with -update to write it")
 	want, err := hex.DecodeString(strings.Join(strings.Fields(string(text)), ""))
@@ -42,7 +45,8 @@ func requireGolden(t *testing.T, name string, enc []byte) {
 // TestGoldenEncodingsOfSetsCountersAndRegisters holds the formats that are most in use.
 func TestGoldenEncodingsOfSetsCountersAndRegisters(t *testing.T) {
 	t.Parallel()
-	text, uints := stringCodec(), uintCodec()
+	text := stringCodec()
+	uints := uintCodec()
 	m, n := &Minter{Actor: 1}, &Minter{Actor: 300, Next: 1000}
 
 	s := NewSet[string]()
@@ -107,7 +111,9 @@ func TestGoldenEncodingsOfSetsCountersAndRegisters(t *testing.T) {
 
 func TestGoldenEncodings(t *testing.T) {
 	t.Parallel()
-	codec, m, n := stringCodec(), &Minter{Actor: 1}, &Minter{Actor: 300, Next: 1000}
+	codec := stringCodec()
+	m := &Minter{Actor: 1}
+	n := &Minter{Actor: 300, Next: 1000}
 	golden := func(name string, enc, digest []byte) {
 		requireGolden(t, name, enc)
 		requireGolden(t, name+"-digest", digest)
@@ -133,7 +139,8 @@ func TestGoldenEncodings(t *testing.T) {
 	golden("IVar-conflict", y.Append(nil, codec), y.Digest())
 	require.Equal(t, x.EncodedSize(codec), len(x.Append(nil, codec)))
 
-	most, least := NewMaxRegister(uintCodec()), NewMinRegister(uintCodec())
+	most := NewMaxRegister(uintCodec())
+	least := NewMinRegister(uintCodec())
 	most.Set(300)
 	least.Set(0)
 	golden("MaxRegister-value", most.Append(nil, uintCodec()), most.Digest())
@@ -158,7 +165,8 @@ func TestGoldenEncodings(t *testing.T) {
 	require.Equal(t, ew.EncodedSize(), len(ew.Append(nil)))
 	requireGolden(t, "FlagOp-on", dw.Prepare(FlagOp{On: true}).Append(nil))
 
-	g, two := NewGSet(codec), NewTwoPhaseSet(codec)
+	g := NewGSet(codec)
+	two := NewTwoPhaseSet(codec)
 	g.Add("b", "", "a")
 	two.Add("b", "", "a")
 	two.Remove("b", "")
@@ -185,7 +193,9 @@ func TestGoldenEncodings(t *testing.T) {
 // The samples above have these messages only as bytes, or lack these fields.
 func TestGoldenParts(t *testing.T) {
 	t.Parallel()
-	text, m := stringCodec(), &Minter{Actor: 2}
+
+	text := stringCodec()
+	m := &Minter{Actor: 2}
 	_, inner := tagMapsCodec()
 	tags, _ := seedTagMaps()[1].Get("a")
 	requireGolden(t, "MapStore", inner.Append(nil, tags))
@@ -198,11 +208,13 @@ func TestGoldenParts(t *testing.T) {
 	const head = 6 // the tag of opaqueField, and a length
 	requireGolden(t, "OpaquePart", opaques{1: {2, []byte("s"), true, 3, []uint64{4}}}.append(nil, -1)[head:])
 
-	set, counters := NewGSet(text), newCounters()
+	set := NewGSet(text)
+	counters := newCounters()
 	for i := range 2000 {
 		set.Add(strconv.Itoa(i))
 		counters.Update(strconv.Itoa(i), add(1))
 	}
+
 	requireGolden(t, "SetHashes-fine", FineDigest(set))
 	requireGolden(t, "KeyDigest-fine", FineDigest(counters))
 }

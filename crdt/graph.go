@@ -64,6 +64,7 @@ func (g *Graph[V]) index() {
 	if g.at != nil {
 		return
 	}
+
 	g.at = make(map[V]map[graphItem[V]]struct{})
 	for _, e := range g.set.AllDots() {
 		g.note(e)
@@ -74,6 +75,7 @@ func (g *Graph[V]) note(e graphItem[V]) {
 	if !e.edge || g.at == nil {
 		return
 	}
+
 	for _, v := range []V{e.from, e.to} {
 		if g.at[v] == nil {
 			g.at[v] = make(map[graphItem[V]]struct{})
@@ -87,8 +89,10 @@ func (g *Graph[V]) forget(e graphItem[V]) {
 	if !e.edge || g.at == nil || g.set.Contains(e) {
 		return
 	}
+
 	for _, v := range []V{e.from, e.to} {
-		if delete(g.at[v], e); len(g.at[v]) == 0 {
+		delete(g.at[v], e)
+		if len(g.at[v]) == 0 {
 			delete(g.at, v)
 		}
 	}
@@ -126,6 +130,7 @@ func (g *Graph[V]) AddVertex(m *Minter, vs ...V) *Graph[V] {
 			op.Remove = g.edges(op.Remove, v) // its hidden edges must not come back with it
 		}
 	}
+
 	return g.perform(m, op)
 }
 
@@ -148,6 +153,7 @@ func (g *Graph[V]) AddEdge(m *Minter, from, to V) (*Graph[V], error) {
 			return nil, &MissingVertex[V]{v}
 		}
 	}
+
 	return g.perform(m, SetOp[graphItem[V]]{Add: []graphItem[V]{edgeOf(from, to)}}), nil
 }
 
@@ -197,24 +203,29 @@ func (g *Graph[V]) Neighbours(v V) iter.Seq[Edge[V]] {
 		if g == nil {
 			return
 		}
+
 		type dated struct {
 			dot Dot
 			e   graphItem[V]
 		}
+
 		if g.at == nil { // a reader must not build the index
 			for e := range g.Edges() {
 				if (e.From == v || e.To == v) && !yield(e) {
 					return
 				}
 			}
+
 			return
 		}
+
 		var found []dated
 		for e := range g.at[v] {
 			if g.shows(e) {
 				found = append(found, dated{g.set.Dots(e)[0], e})
 			}
 		}
+
 		order.By(found, func(a, b dated) int { return a.dot.Compare(b.dot) })
 		for _, f := range found {
 			if !yield(Edge[V]{f.e.from, f.e.to}) {
@@ -232,6 +243,7 @@ func (g *Graph[V]) Join(delta *Graph[V]) *Graph[V] {
 	if delta == nil || g == delta {
 		return nil
 	}
+
 	return graphOf(g.set.JoinTrace(&delta.set,
 		func(e graphItem[V], _ Dot) { g.note(e) },
 		func(e graphItem[V], _ Dot) { g.forget(e) }))
@@ -303,10 +315,12 @@ func marshalGraph[V comparable](vs iter.Seq[V], es iter.Seq[Edge[V]]) ([]byte, e
 	if err != nil {
 		return nil, err
 	}
+
 	edges, err := marshalItems(es)
 	if err != nil {
 		return nil, err
 	}
+
 	return json.Marshal(map[string]json.RawMessage{"vertices": vertices, "edges": edges})
 }
 
@@ -325,9 +339,12 @@ func graphItemCodec[V comparable](vertices Codec[V]) Codec[graphItem[V]] {
 			if r.required(1, "the vertex") {
 				e.from = decodeValue(&r, vertices)
 			}
+
 			if r.optional(2) {
-				e.edge, e.to = true, decodeValue(&r, vertices)
+				e.edge = true
+				e.to = decodeValue(&r, vertices)
 			}
+
 			checkKey(&r, e)
 			return finished(&r, e)
 		},

@@ -19,6 +19,7 @@ func mustEdge(t *testing.T, g *Graph[string], m *Minter, from, to string) *Graph
 // An edge that was added while its end was removed is hidden, and does not come back with a later end.
 func TestEdgesVanishWithTheirEnds(t *testing.T) {
 	t.Parallel()
+
 	ma, mb := &Minter{Actor: 1}, &Minter{Actor: 2}
 	a, b := NewGraph[string](), NewGraph[string]()
 	b.Join(a.AddVertex(ma, "u", "v", "w"))
@@ -26,6 +27,7 @@ func TestEdgesVanishWithTheirEnds(t *testing.T) {
 	late := mustEdge(t, b, mb, "w", "v")
 	gone := a.RemoveVertex("v")
 	require.Equal(t, "{1:2,4}", gone.Context().String(), "the vertex and the edge seen")
+
 	a.Join(late)
 	b.Join(gone)
 	require.True(t, a.Equal(b))
@@ -33,11 +35,13 @@ func TestEdgesVanishWithTheirEnds(t *testing.T) {
 	require.Empty(t, slices.Collect(a.Edges()))
 	require.Empty(t, slices.Collect(a.Neighbours("w")))
 	require.Equal(t, []string{"u", "w"}, slices.Collect(b.Vertices()))
+
 	b.Join(a.AddVertex(ma, "v"))
 	for _, g := range []*Graph[string]{a, b} {
 		require.True(t, g.HasVertex("v"))
 		require.False(t, g.HasEdge("w", "v"), "it stays without the edges that it had")
 	}
+
 	_, err := a.AddEdge(ma, "u", "nobody")
 	var missing *MissingVertex[string]
 	require.True(t, errors.As(err, &missing))
@@ -58,6 +62,7 @@ func TestEdgesVanishWithTheirEnds(t *testing.T) {
 // A vertex that is added again while it is removed stays, with the edges that the remove had not seen.
 func TestGraphAddsWin(t *testing.T) {
 	t.Parallel()
+
 	ma, mb := &Minter{Actor: 1}, &Minter{Actor: 2}
 	a, b := NewGraph[string](), NewGraph[string]()
 	b.Join(a.AddVertex(ma, "u", "v"))
@@ -66,6 +71,7 @@ func TestGraphAddsWin(t *testing.T) {
 	edge := mustEdge(t, b, mb, "u", "v")
 	a.Join(edge) // ahead of the vertex
 	require.False(t, a.HasEdge("u", "v"))
+
 	a.Join(again)
 	b.Join(gone)
 	require.True(t, a.Equal(b))
@@ -73,13 +79,16 @@ func TestGraphAddsWin(t *testing.T) {
 }
 
 func seedGraph() *Graph[string] {
-	g, m := NewGraph[string](), &Minter{Actor: 9}
+	g := NewGraph[string]()
+	m := &Minter{Actor: 9}
 	g.AddVertex(m, "a", "b", "")
+
 	for _, e := range []Edge[string]{{"a", "b"}, {"b", ""}, {"a", "a"}} {
 		if _, err := g.AddEdge(m, e.From, e.To); err != nil {
 			panic(err)
 		}
 	}
+
 	g.RemoveVertex("b")
 	return g
 }
@@ -93,15 +102,18 @@ func TestGraphGolden(t *testing.T) {
 func FuzzDecodeGraph(f *testing.F) {
 	f.Add(seedGraph().Append(nil, stringCodec()))
 	f.Add((*Graph[string])(nil).Append(nil, stringCodec()))
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		g, err := DecodeGraph(b, stringCodec())
 		if !check(t, err) {
 			return
 		}
+
 		require.Equal(t, string(b), string(g.Append(nil, stringCodec())))
 		other := seedGraph()
 		other.Join(g)
 		require.True(t, g.LessOrEqual(other))
+
 		other.RemoveVertex(slices.Collect(other.Vertices())...)
 		require.Empty(t, slices.Collect(other.Edges()))
 	})

@@ -16,6 +16,7 @@ func (s *Set[E]) hides() bool {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -29,6 +30,7 @@ func (s *GSet[E]) hides() bool {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -38,5 +40,6 @@ func (m *RegisterMap[K, V]) hides() bool {
 			return true
 		}
 	}
+
 	return false
 }

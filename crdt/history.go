@@ -51,16 +51,20 @@ func (h *History[L]) Record(state, delta L, merge bool) {
 	if delta.IsEmpty() {
 		return
 	}
+
 	if step := state.inverse(delta); merge && h.open {
 		h.undo[len(h.undo)-1].Join(step)
 	} else {
 		h.undo = append(h.undo, step)
 	}
+
 	if over := len(h.undo) - cmp.Or(max(h.Limit, 0), 1000); over > 0 {
 		clear(h.undo[:over])
 		h.undo = h.undo[over:]
 	}
-	h.redo, h.open = nil, true
+
+	h.redo = nil
+	h.open = true
 }
 
 // Undo returns the delta that takes back the last step. It does not change state: join the delta, and send it. Steps of which
@@ -84,11 +88,14 @@ func (h *History[L]) step(state L, m *Minter, from, to *[]L) (none L) {
 		if err != nil {
 			break
 		}
-		if *from = slices.Delete(*from, last, last+1); !delta.IsEmpty() {
+
+		*from = slices.Delete(*from, last, last+1)
+		if !delta.IsEmpty() {
 			*to = append(*to, state.inverse(delta))
 			return delta
 		}
 	}
+
 	return none
 }
 
@@ -99,9 +106,11 @@ func (s *sequence[E]) inverse(delta *sequence[E]) *sequence[E] {
 	for d := range delta.dead.all {
 		step.copyElements(s, d.Run)
 	}
+
 	for chunk := range delta.live.all {
 		step.kill(chunk.Run)
 	}
+
 	return step
 }
 
@@ -109,7 +118,8 @@ func (s *sequence[E]) inverse(delta *sequence[E]) *sequence[E] {
 // of those elements. Then it inserts the step's elements again, under new ids. renamed maps each restored run of old ids to
 // its first new id.
 func (s *sequence[E]) revert(m *Minter, step *sequence[E]) (delta *sequence[E], renamed spans[Dot], err error) {
-	e, o := s.edit(), s.positionIndex()
+	e := s.edit()
+	o := s.positionIndex()
 	for d := range step.dead.all {
 		s.live.inside(d.Run, func(r Run, _ *span[[]E]) {
 			e.delta.kill(r)
@@ -118,6 +128,7 @@ func (s *sequence[E]) revert(m *Minter, step *sequence[E]) (delta *sequence[E], 
 			}
 		})
 	}
+
 	// Chained ids with nothing between them come back as one run, directly before their old places. The runs must not depend
 	// on how this replica's positionIndex happens to be split into leaves.
 	var last *indexNode
@@ -134,19 +145,24 @@ func (s *sequence[E]) revert(m *Minter, step *sequence[E]) (delta *sequence[E], 
 			last = leaf
 		}
 	}
+
 	for old := range renamed.all {
 		var elements []E
 		step.live.inside(old.Run, func(r Run, chunk *span[[]E]) { elements = append(elements, elementsOf(chunk, r)...) })
 		e.insert(Cursor{old.head(), true}, elements)
 	}
-	if delta, err = e.finish(m); err != nil || renamed.n == 0 {
+
+	delta, err = e.finish(m)
+	if err != nil || renamed.n == 0 {
 		return delta, spans[Dot]{}, err
 	}
+
 	next := delta.places.first[0].head() // finish has numbered the insertions consecutively, in this order
 	for old := range renamed.all {
 		old.v = next
 		next.Counter += old.length()
 	}
+
 	return delta, renamed, nil
 }
 
@@ -160,6 +176,7 @@ func (e *editBuilder[E]) mayMoveBack(id Dot, step *sequence[E]) bool {
 	if w := e.state.positionIndex().moved[id]; w != nil && !w.places.ids().LessOrEqual(step.dead.ids()) {
 		return false
 	}
+
 	return e.state.live.at(id) != nil && step.dead.at(id) == nil
 }
 
@@ -169,6 +186,7 @@ func (s *sequence[E]) follow(renamed *spans[Dot]) {
 	if renamed.n == 0 {
 		return
 	}
+
 	for _, dead := range s.dead.ids().runs {
 		renamed.inside(dead, func(r Run, old *span[Dot]) { s.kill(runOf(renamedID(old, r.head()), int(r.length()))) })
 	}

@@ -50,10 +50,12 @@ func (e *ClockDrift) Error() string {
 	if e.Wall >= 0 || e.Timestamp <= math.MaxInt64+e.Wall {
 		ahead = time.Duration(e.Timestamp - e.Wall)
 	}
+
 	if e.Local {
 		return fmt.Sprintf("crdt: this clock is %v behind timestamps that were made or taken in before, allowed are %v: set the clock",
 			ahead, e.MaxDrift)
 	}
+
 	return fmt.Sprintf("crdt: timestamp %d is %v ahead of this clock, allowed are %v: set the clock that made it, or this one",
 		e.Timestamp, ahead, e.MaxDrift)
 }
@@ -86,6 +88,7 @@ func (c *HLC) Now(wall int64) (int64, error) {
 	if !c.within(wall, ts) || ts == c.Last {
 		return 0, &ClockDrift{Timestamp: ts, Wall: wall, MaxDrift: c.drift(), Local: true}
 	}
+
 	c.Last = ts
 	return ts, nil
 }

@@ -82,6 +82,7 @@ func (x *IVar[V]) Set(v V) (*IVar[V], error) {
 	case x.value.as.hides() || compareValues(x.codec, plain(x.value.v), delta.value) != 0:
 		return nil, &IVarConflict{Held: fmt.Sprint(x.value.v), Written: fmt.Sprint(v)}
 	}
+
 	return nil, nil
 }
 
@@ -91,12 +92,15 @@ func (x *IVar[V]) Join(delta *IVar[V]) *IVar[V] {
 	if delta.LessOrEqual(x) {
 		return nil
 	}
+
 	x.codec = either(x.codec, delta.codec)
 	if x.state == ivarEmpty {
 		x.state, x.value = delta.state, delta.value
 	} else {
-		x.state, x.value = ivarConflict, kept[V]{}
+		x.state = ivarConflict
+		x.value = kept[V]{}
 	}
+
 	novelty := delta.Clone()
 	novelty.codec = x.codec
 	return novelty
@@ -115,6 +119,7 @@ func (x *IVar[V]) Equal(o *IVar[V]) bool {
 	case !x.is(ivarAssigned) || !o.is(ivarAssigned):
 		return x.IsEmpty() == o.IsEmpty() && x.InConflict() == o.InConflict()
 	}
+
 	return compareValues(either(x.codec, o.codec), x.value, o.value) == 0
 }
 
@@ -181,6 +186,7 @@ func (x *IVar[V]) Append(b []byte, codec Codec[V]) []byte {
 		mustHave(codec)
 		b = x.value.field(b, 2, codec)
 	}
+
 	return appendUint(b, 3, uint64(boolInt(x.InConflict())))
 }
 
@@ -192,6 +198,7 @@ func DecodeIVar[V any](b []byte, codec Codec[V]) (*IVar[V], error) {
 	x := NewIVar(codec)
 	r := reader{message: "IVar", b: b}
 	r.version()
+
 	for r.next() {
 		switch r.num {
 		case 2:
@@ -205,6 +212,7 @@ func DecodeIVar[V any](b []byte, codec Codec[V]) (*IVar[V], error) {
 			}
 		}
 	}
+
 	return finished(&r, x)
 }
 
@@ -223,22 +231,27 @@ func (x *IVar[V]) Since(digest []byte) (*IVar[V], error) {
 	assigned, conflict := false, false
 	r := reader{message: "IVarDigest", b: digest}
 	r.version()
+
 	for r.next() {
 		switch r.num {
 		case 2:
-			hash, assigned = r.fixed64(), true
+			hash = r.fixed64()
+			assigned = true
 		case 3:
 			conflict = r.bool()
 		}
 	}
+
 	if r.err == nil && assigned && conflict {
 		r.fail("a conflict with a value")
 	}
+
 	if err := r.finish(); err != nil {
 		return nil, err
 	}
 	if x.IsEmpty() || conflict || assigned && x.is(ivarAssigned) && x.Hash() == hash {
 		return nil, nil
 	}
+
 	return x.Clone(), nil
 }

@@ -13,6 +13,7 @@ func (s *GSet[E]) JoinTrace(delta *GSet[E], added func(E)) (novelty *GSet[E]) {
 			had[e.v] = s.Contains(e.v)
 		}
 	}
+
 	novelty = s.Join(delta)
 	if news := novelty.inner().list(); added != nil {
 		for e := range news.all {
@@ -21,6 +22,7 @@ func (s *GSet[E]) JoinTrace(delta *GSet[E], added func(E)) (novelty *GSet[E]) {
 			}
 		}
 	}
+
 	return novelty
 }
 
@@ -32,6 +34,7 @@ func (m *RegisterMap[K, V]) JoinTrace(delta *RegisterMap[K, V], born, died func(
 		k K
 		v V
 	}
+
 	var before []was // of the keys that the delta writes
 	if died != nil && m != delta && !m.IsEmpty() {
 		for k := range delta.list().all {
@@ -40,6 +43,7 @@ func (m *RegisterMap[K, V]) JoinTrace(delta *RegisterMap[K, V], born, died func(
 			}
 		}
 	}
+
 	novelty = m.Join(delta)
 	if born != nil {
 		for k := range novelty.list().all {
@@ -48,11 +52,13 @@ func (m *RegisterMap[K, V]) JoinTrace(delta *RegisterMap[K, V], born, died func(
 			}
 		}
 	}
+
 	for _, w := range before {
 		if _, _, written := novelty.list().first(w.k); written {
 			died(w.k, w.v)
 		}
 	}
+
 	return novelty
 }
 
@@ -65,6 +71,7 @@ func (m *GMap[K, L]) JoinTrace(delta *GMap[K, L], touched func(K)) (novelty *GMa
 			if !delta.entries.leads(k) {
 				continue
 			}
+
 			for variant, theirs := range delta.entries.variants(k.v) {
 				if mine, ok := m.list().get(variant); !ok || !theirs.LessOrEqual(mine) {
 					touched(k.v)
@@ -73,5 +80,6 @@ func (m *GMap[K, L]) JoinTrace(delta *GMap[K, L], touched func(K)) (novelty *GMa
 			}
 		}
 	}
+
 	return m.Join(delta)
 }

@@ -71,16 +71,20 @@ func keep[V any](codec Codec[V], raw []byte) (kept[V], error) {
 	case codec.Append == nil:
 		return plain(v), nil
 	}
+
 	buffer := scratch.Get().(*[]byte)
 	again := codec.Append((*buffer)[:0], v)
 	same := bytes.Equal(again, raw)
+
 	if cap(again) <= 64<<10 {
 		*buffer = again
 	}
+
 	scratch.Put(buffer)
 	if same {
 		return plain(v), nil
 	}
+
 	meter.Take(raw, 1, 2*noteBytes)
 	return kept[V]{v, &written{bytes: string(raw)}}, nil
 }
@@ -92,6 +96,7 @@ func ofAnotherBuild(raw []byte, err error) bool {
 	if !errors.As(err, &other) {
 		return false
 	}
+
 	for len(raw) > 0 {
 		_, typ, n := protowire.ConsumeField(raw)
 		if n < 0 || typ == protowire.StartGroupType {
@@ -99,6 +104,7 @@ func ofAnotherBuild(raw []byte, err error) bool {
 		}
 		raw = raw[n:]
 	}
+
 	return true
 }
 
@@ -108,11 +114,13 @@ func readKept[V any](r *reader, codec Codec[V]) (k kept[V]) {
 	if r.err != nil {
 		return k
 	}
+
 	meter.Take(raw, 1, unsafe.Sizeof(k))
 	k, err := keep(codec, raw)
 	if err != nil {
 		r.failWith(err, fmt.Sprintf("field %d", r.num))
 	}
+
 	return k
 }
 
@@ -151,6 +159,7 @@ func acceptable[V any](codec Codec[V], raw []byte) error {
 		meter.Failed[V](raw)
 		meter.Take(raw, 1, errorBytes)
 	}
+
 	meter.Take(raw, 1, unsafe.Sizeof(v))
 	return nil
 }
@@ -170,5 +179,6 @@ func compareValues[V any](codec Codec[V], a, b kept[V]) int {
 	if max(len(x), len(y)) >= 0x80 {
 		return compareFullness(x, y)
 	}
+
 	return bytes.Compare(x, y)
 }

@@ -52,6 +52,7 @@ func (each keyStates) fineDigest(n, size int) []byte {
 			return b
 		}
 	}
+
 	return each.hashes().append(appendVersion(nil), 3, n, true)
 }
 
@@ -63,12 +64,14 @@ func (each keyStates) list(n int, fine bool) []byte {
 	order.By(states, func(a, b keyState) int {
 		return cmp.Or(cmp.Compare(a.key, b.key), cmp.Compare(a.value, b.value))
 	})
+
 	for _, s := range states {
 		b = appendNested(b, 2, func(b []byte) []byte {
 			b = appendFixed64(b, 1, s.key)
 			return appendBytes(b, 2, s.state(fine))
 		})
 	}
+
 	return b
 }
 
@@ -76,6 +79,7 @@ func decodeKeyDigest(b []byte) (*keyDigest, error) {
 	d := &keyDigest{}
 	r := reader{message: "KeyDigest", b: b}
 	r.version()
+
 	for r.next(2) {
 		switch r.num {
 		case 2:
@@ -84,12 +88,16 @@ func decodeKeyDigest(b []byte) (*keyDigest, error) {
 			key := in.fixed64()
 			in.required(2, "the state")
 			state := in.bytes()
-			if r.inner(&in); r.err != nil {
+			r.inner(&in)
+
+			if r.err != nil {
 				break
 			}
+
 			if d.listed == nil {
 				d.listed = make(map[uint64][]byte)
 			}
+
 			d.listed[key] = state
 		case 3:
 			d.readLog2(&r)
@@ -99,6 +107,7 @@ func decodeKeyDigest(b []byte) (*keyDigest, error) {
 			d.table = r.bloom()
 		}
 	}
+
 	return d, d.finish(&r, d.listed != nil)
 }
 
@@ -109,6 +118,7 @@ func (d *keyDigest) lacking(each keyStates, f func(s keyState, theirs []byte)) {
 		each(func(s keyState) { f(s, d.listed[s.key]) })
 		return
 	}
+
 	differs := d.differ(each.hashes())
 	each(func(s keyState) {
 		if differs(s.entryHash) {

@@ -47,6 +47,7 @@ func (m keyMap[K, V]) get(k kept[K]) (v V, ok bool) {
 		e, ok = m.foreign.entries[k.as.bytes]
 		v = e.value
 	}
+
 	return v, ok
 }
 
@@ -57,6 +58,7 @@ func (m keyMap[K, V]) count(b []byte, k kept[K]) {
 		meter.Entry(b, len(m.plain), unsafe.Sizeof(k.v), unsafe.Sizeof(v))
 		return
 	}
+
 	others := m.size() - len(m.plain)
 	meter.Entry(b, others, unsafe.Sizeof(""), unsafe.Sizeof(foreignEntry[K, V]{}))
 	meter.Entry(b, others, unsafe.Sizeof(k.v), unsafe.Sizeof([]string{}))
@@ -80,9 +82,11 @@ func (m *keyMap[K, V]) put(k kept[K], v V) {
 		m.plain[k.v] = v
 		return
 	}
+
 	if m.foreign == nil {
 		m.foreign = &foreignKeys[K, V]{map[string]foreignEntry[K, V]{}, map[K][]string{}}
 	}
+
 	f := m.foreign
 	f.entries[k.as.bytes] = foreignEntry[K, V]{k, v}
 	if at, found := slices.BinarySearch(f.of[k.v], k.as.bytes); !found && !k.as.hidden {
@@ -95,15 +99,19 @@ func (m *keyMap[K, V]) delete(k kept[K]) {
 	if k.as == nil {
 		delete(m.plain, k.v)
 	}
+
 	if k.as == nil || f == nil {
 		return
 	}
+
 	delete(f.entries, k.as.bytes)
 	if at, found := slices.BinarySearch(f.of[k.v], k.as.bytes); found {
-		if f.of[k.v] = slices.Delete(f.of[k.v], at, at+1); len(f.of[k.v]) == 0 {
+		f.of[k.v] = slices.Delete(f.of[k.v], at, at+1)
+		if len(f.of[k.v]) == 0 {
 			delete(f.of, k.v)
 		}
 	}
+
 	if len(f.entries) == 0 {
 		m.foreign = nil
 	}
@@ -116,6 +124,7 @@ func (m keyMap[K, V]) all(yield func(kept[K], V) bool) {
 			return
 		}
 	}
+
 	if m.foreign != nil {
 		for _, e := range m.foreign.entries {
 			if !yield(e.key, e.value) {
@@ -131,6 +140,7 @@ func (m keyMap[K, V]) variants(k K) iter.Seq2[kept[K], V] {
 		if v, ok := m.plain[k]; ok && !yield(plain(k), v) || m.foreign == nil {
 			return
 		}
+
 		for _, b := range m.foreign.of[k] {
 			if e := m.foreign.entries[b]; !yield(e.key, e.value) {
 				return
@@ -141,9 +151,11 @@ func (m keyMap[K, V]) variants(k K) iter.Seq2[kept[K], V] {
 
 // first returns the first variant of k, or the plain key if there is none.
 func (m keyMap[K, V]) first(k K) (key kept[K], v V, ok bool) {
-	if v, ok = m.plain[k]; ok || m.foreign == nil || len(m.foreign.of[k]) == 0 {
+	v, ok = m.plain[k]
+	if ok || m.foreign == nil || len(m.foreign.of[k]) == 0 {
 		return plain(k), v, ok
 	}
+
 	e := m.foreign.entries[m.foreign.of[k][0]]
 	return e.key, e.value, true
 }
@@ -171,6 +183,7 @@ func (m keyMap[K, V]) len() int {
 		_, both := m.plain[k]
 		n += boolInt(!both)
 	}
+
 	return n
 }
 
@@ -182,6 +195,7 @@ func (m keyMap[K, V]) clone() keyMap[K, V] {
 			c.put(e.key, e.value)
 		}
 	}
+
 	return c
 }
 
@@ -199,6 +213,7 @@ func (m keyMap[K, V]) sorted(keys Codec[K]) []sortedEntry[K, V] {
 		mustHave(keys)
 		out = append(out, sortedEntry[K, V]{k, k.append(nil, keys), v})
 	}
+
 	order.By(out, func(a, b sortedEntry[K, V]) int { return bytes.Compare(a.bytes, b.bytes) })
 	return out
 }
@@ -208,18 +223,21 @@ func (m keyMap[K, V]) alike(keys Codec[K], like []string) iter.Seq2[kept[K], V] 
 	if len(like) == 0 {
 		return m.all
 	}
+
 	return func(yield func(kept[K], V) bool) {
 		for _, b := range like {
 			k, err := keep(keys, []byte(b))
 			if err != nil {
 				continue
 			}
+
 			if k.as.hides() {
 				if v, ok := m.get(k); ok && !yield(k, v) {
 					return
 				}
 				continue
 			}
+
 			for k, v := range m.variants(k.v) {
 				if !yield(k, v) {
 					return

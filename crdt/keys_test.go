@@ -33,7 +33,11 @@ const notItself = "is not equal to itself"
 // A NaN as a key would be a new one at each join, and gossip for ever.
 func TestKeysThatAreNotEqualToThemselvesAreRefused(t *testing.T) {
 	t.Parallel()
-	nan, m, floats, text := math.NaN(), &Minter{Actor: 1}, floatCodec(), stringCodec()
+
+	nan := math.NaN()
+	m := &Minter{Actor: 1}
+	floats := floatCodec()
+	text := stringCodec()
 	add := func(s *SetStore[int]) Change[*SetStore[int]] { return s.Add(m, 1) }
 	for name, f := range map[string]func(){
 		"ORMap":         func() { NewORMap[float64, *SetStore[int]]().Update(nan, add) },
@@ -68,14 +72,18 @@ func refusal(name string, nan float64) string {
 
 func TestDecodedKeysThatAreNotEqualToThemselvesAreRefused(t *testing.T) {
 	t.Parallel()
-	m, floats, nans, text := &Minter{Actor: 1}, floatCodec(), nanCodec(), stringCodec()
+	m := &Minter{Actor: 1}
+	floats := floatCodec()
+	nans := nanCodec()
+	text := stringCodec()
 	refused := func(name string, err error) {
 		require.ErrorContains(t, err, notItself, name)
 		var e *DecodeError
 		require.ErrorAs(t, err, &e, name)
 	}
 
-	or, sets := NewORMap[float64, *SetStore[uint64]](), SetStoreCodec(uintCodec())
+	or := NewORMap[float64, *SetStore[uint64]]()
+	sets := SetStoreCodec(uintCodec())
 	or.Update(1, func(s *SetStore[uint64]) Change[*SetStore[uint64]] { return s.Add(m, 1) })
 	_, err := DecodeORMap(or.Append(nil, nans, sets), floats, sets)
 	refused("ORMap", err)
@@ -113,11 +121,14 @@ func TestDecodedKeysThatAreNotEqualToThemselvesAreRefused(t *testing.T) {
 // The elements of a Set are told apart by their dots.
 func TestSetOfNaNsIsEqualToItsClone(t *testing.T) {
 	t.Parallel()
-	s, m := NewSet[float64](), &Minter{Actor: 1}
+
+	s := NewSet[float64]()
+	m := &Minter{Actor: 1}
 	s.Add(m, math.NaN(), 1)
 	require.True(t, s.Equal(s.Clone()))
 	require.True(t, s.Clone().LessOrEqual(s))
 	require.Nil(t, s.Join(s.Clone()))
+
 	other := s.Clone()
 	other.live.remove(Dot{1, 1})
 	other.live.insert(Dot{1, 1}, 2)

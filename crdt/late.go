@@ -28,6 +28,7 @@ func (m *Minter) Within(change uint64, before func(change uint64) (Minter, bool)
 		m.Next = change
 		return
 	}
+
 	m.rules.block = &blockDots{before}
 }
 
@@ -48,6 +49,7 @@ func (m *Minter) translateBlockRun(r Run) (Run, bool) {
 	if m.rules.block == nil {
 		return Run{}, false
 	}
+
 	change := (r.From - 1) / BlockDots * BlockDots // the number of the change that has these dots
 	before, ok := m.rules.block.before(change)
 	return Run{m.Actor, before.Next + r.From - change, before.Next + r.To - change}, ok
@@ -89,26 +91,34 @@ func (m *RegisterMap[K, V]) ObserveLate(op RegisterMapOp[K, V]) RegisterMapOp[K,
 	next := func(k K, at int64) int64 {
 		held, ok := last[k]
 		if !ok {
-			if held, ok = m.Timestamp(k); !ok {
+			held, ok = m.Timestamp(k)
+			if !ok {
 				held = math.MinInt64
 			}
 		}
+
 		last[k] = nextStamp(at, held)
 		return last[k]
 	}
+
 	removes := make([]RegisterMapRemove[K], len(op.Remove))
 	for i, e := range op.Remove {
 		removes[i] = RegisterMapRemove[K]{e.Key, next(e.Key, e.Timestamp)}
 	}
+
 	sets := make([]RegisterMapSet[K, V], len(op.Set))
 	for i, e := range op.Set {
 		sets[i] = RegisterMapSet[K, V]{e.Key, e.Value, next(e.Key, e.Timestamp)}
 	}
+
 	if op.prepared == nil {
 		op.prepared = op.Set
 	}
-	op.Set, op.Remove = sets, removes
+
+	op.Set = sets
+	op.Remove = removes
 	op.Update = stampUpdates(m, op.Update, func(given int64) int64 { return given })
+
 	return op
 }
 
@@ -123,6 +133,7 @@ func Dependent[L Lattice[L]](draft L) bool {
 			_, _ = op.Effect(&Minter{Actor: draftActor, rules: draftRules{check: true, observed: true, dependent: &dependent}}, own)
 		}
 	}
+
 	return dependent
 }
 
@@ -143,5 +154,6 @@ func observes(c *Context) bool {
 			return true
 		}
 	}
+
 	return false
 }

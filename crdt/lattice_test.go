@@ -35,6 +35,7 @@ func requireJSON(t *testing.T, want string, v json.Marshaler) {
 // requireNilReads reads a nil state by every method that Lattice has.
 func requireNilReads[L Lattice[L]](t *testing.T, some L) {
 	t.Helper()
+
 	var none L
 	require.True(t, none.IsEmpty() && none.Clone().IsEmpty())
 	require.True(t, none.Equal(none.Clone()) && none.LessOrEqual(some) && !some.LessOrEqual(none) && !some.Equal(none))
@@ -42,12 +43,15 @@ func requireNilReads[L Lattice[L]](t *testing.T, some L) {
 	require.Empty(t, none.Parts())
 	require.NotEmpty(t, none.String())
 	require.Equal(t, none.Hash(), none.Clone().Hash())
+
 	answer, err := some.Since(none.Digest())
 	require.NoError(t, err)
 	require.True(t, answer.Equal(some))
+
 	answer, err = none.Since(some.Digest())
 	require.NoError(t, err)
 	require.True(t, answer.IsEmpty())
+
 	zero := none.Clone()
 	require.True(t, zero.Join(none).IsEmpty())
 	require.True(t, zero.Join(some).Equal(some) && zero.Equal(some), "a zero state takes what it needs from what is joined")
@@ -57,7 +61,9 @@ func requireNilReads[L Lattice[L]](t *testing.T, some L) {
 
 func TestNilStatesCanBeRead(t *testing.T) {
 	t.Parallel()
-	codec, m := stringCodec(), &Minter{Actor: 1}
+
+	codec := stringCodec()
+	m := &Minter{Actor: 1}
 	ivar, err := NewIVar(codec).Set("x")
 	require.NoError(t, err)
 	requireNilReads(t, ivar)
@@ -75,6 +81,7 @@ func TestNilStatesCanBeRead(t *testing.T) {
 	require.Empty(t, (*MVRegister[string])(nil).Values())
 	require.False(t, (*DWFlag)(nil).On() || (*EWFlag)(nil).On() || (*GFlag)(nil).On())
 	require.False(t, (*TwoPhaseSet[string])(nil).Removed("x") || (*TwoPhaseSet[string])(nil).Contains("x"))
+
 	_, ok := (*MaxRegister[string])(nil).Get()
 	require.False(t, ok)
 }
@@ -82,7 +89,8 @@ func TestNilStatesCanBeRead(t *testing.T) {
 // What logs, sizes and readers see of states that do not say it elsewhere.
 func TestSizesAndForms(t *testing.T) {
 	t.Parallel()
-	codec, m := stringCodec(), &Minter{Actor: 1}
+	codec := stringCodec()
+	m := &Minter{Actor: 1}
 	r := NewRegister(codec)
 	require.Zero(t, r.Size())
 	r.Set(7, 3, "x")

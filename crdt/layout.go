@@ -96,6 +96,7 @@ func Field[S any, L Lattice[L]](num int, name string, at func(*S) *L, codec Code
 		}
 		return *at(s)
 	}
+
 	return StructField[S]{
 		num: n, name: name,
 		init:        func(s *S) { *at(s) = emptyPart(codec) },
@@ -155,6 +156,7 @@ func NewLayout[S any](name string, fields ...StructField[S]) *Layout[S] {
 		}
 		last = f.num
 	}
+
 	return &Layout[S]{name, fields, &sideTable[S]{}}
 }
 
@@ -180,13 +182,16 @@ func (l *Layout[S]) Join(s, delta *S) (novelty *S) {
 	if delta == nil || s == delta {
 		return nil
 	}
+
 	novelty = new(S)
 	for _, f := range l.fields {
 		f.join(s, delta, novelty)
 	}
+
 	news := l.sideTable.get(delta).beyond(l.sideTable.get(s))
 	l.sideTable.add(s, news)
 	l.sideTable.add(novelty, news)
+
 	return l.Delta(novelty)
 }
 
@@ -197,13 +202,16 @@ func (l *Layout[S]) LessOrEqual(s, o *S) bool {
 			return false
 		}
 	}
+
 	for _, p := range l.sideTable.get(s).beyond(l.sideTable.get(o)) {
 		// s may be an answer of Since, with a summary of a field that this build has. Compare that as the field.
-		f, part := l.field(p.field), new(S)
+		f := l.field(p.field)
+		part := new(S)
 		if f == nil || f.absorb(part, p.state) != nil || !f.lessOrEqual(part, o) {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -224,6 +232,7 @@ func (l *Layout[S]) Clone(s *S) *S {
 	for _, f := range l.fields {
 		f.clone(s, c)
 	}
+
 	l.sideTable.add(c, l.sideTable.get(s))
 	return c
 }
@@ -235,6 +244,7 @@ func (l *Layout[S]) IsEmpty(s *S) bool {
 			return false
 		}
 	}
+
 	return len(l.sideTable.get(s)) == 0
 }
 
@@ -251,9 +261,11 @@ func (l *Layout[S]) Hash(s *S) (h uint64) {
 	for _, f := range l.fields {
 		h += f.hash(s)
 	}
+
 	if parts := l.sideTable.get(s); parts != nil {
 		h += parts.hash()
 	}
+
 	return h
 }
 
@@ -283,12 +295,15 @@ func (l *Layout[S]) Since(s *S, digest []byte) (*S, error) {
 			theirs = theirs.with(p.id(), p)
 		}
 	}
+
 	if len(digests) == 0 && len(l.fields) > 0 {
 		r.fail("it has no field")
 	}
+
 	if err := r.finish(); err != nil {
 		return nil, err
 	}
+
 	out := new(S)
 	for _, f := range l.fields {
 		if d, known := digests[f.num]; known {
@@ -299,6 +314,7 @@ func (l *Layout[S]) Since(s *S, digest []byte) (*S, error) {
 			l.sideTable.add(out, opaques{p.id(): p})
 		}
 	}
+
 	l.sideTable.add(out, l.sideTable.get(s).beyond(theirs))
 	return l.Delta(out), nil
 }
@@ -313,10 +329,12 @@ func (l *Layout[S]) Parts(s *S) []*S {
 			return p
 		})
 	}
+
 	for id, part := range l.sideTable.get(s) {
 		parts = append(parts, new(S))
 		l.sideTable.add(parts[len(parts)-1], opaques{id: part})
 	}
+
 	return parts
 }
 
@@ -335,22 +353,27 @@ func (l *Layout[S]) String(s *S) string {
 func (l *Layout[S]) JSON(s *S) ([]byte, error) {
 	var b bytes.Buffer
 	b.WriteByte('{')
+
 	for i, f := range l.fields {
 		if i > 0 {
 			b.WriteByte(',')
 		}
+
 		name, err := json.Marshal(f.name)
 		if err != nil {
 			return nil, err
 		}
+
 		value, err := f.json(s)
 		if err != nil {
 			return nil, fmt.Errorf("crdt: JSON of %s.%s: %w", l.name, f.name, err)
 		}
+
 		b.Write(name)
 		b.WriteByte(':')
 		b.Write(value)
 	}
+
 	b.WriteByte('}')
 	return b.Bytes(), nil
 }
@@ -365,9 +388,11 @@ func (l *Layout[S]) Append(b []byte, s *S) []byte {
 		}
 		b = f.append(b, s)
 	}
+
 	for _, p := range alone {
 		b = appendBytes(b, p.field, p.state)
 	}
+
 	return rest.append(b, -1) // -1: no limit
 }
 
@@ -386,15 +411,18 @@ func (l *Layout[S]) Decode(b []byte) (*S, error) {
 		for len(rest) > 0 && rest[0].num < r.num {
 			rest = rest[1:]
 		}
+
 		if len(rest) > 0 && rest[0].num == r.num {
 			rest[0].decode(&r, s)
 		} else if p := l.readOpaque(&r, s); p != nil {
 			parts = parts.with(p.id(), p)
 		}
 	}
+
 	if err := r.finish(); err != nil {
 		return nil, err
 	}
+
 	l.sideTable.add(s, parts)
 	return s, nil
 }
@@ -409,14 +437,17 @@ func (l *Layout[S]) readOpaque(r *reader, s *S) *opaque {
 		}
 		return p
 	}
+
 	p := r.opaque()
 	f := l.field(p.field)
 	if f == nil || r.err != nil {
 		p.state = slices.Clone(p.state)
 		return p
 	}
+
 	if err := f.absorb(s, p.state); err != nil {
 		r.failWith(err, fmt.Sprintf("a part of field %d", p.field))
 	}
+
 	return nil
 }

@@ -64,10 +64,12 @@ func (c *LexCounter) raise(a Actor, r LexRow) bool {
 		}
 		c.rows = slices.Insert(c.rows, i, lexRow{actor: a})
 	}
+
 	row := &c.rows[i]
 	if r.compare(row.LexRow) <= 0 {
 		return false
 	}
+
 	c.sum += uint64(r.V) - uint64(row.V)
 	row.LexRow = r
 	return true
@@ -127,11 +129,14 @@ func (c *LexCounter) Join(delta *LexCounter) *LexCounter {
 		if !c.raise(r.actor, r.LexRow) {
 			continue
 		}
+
 		if novelty == nil {
 			novelty = &LexCounter{}
 		}
+
 		novelty.raise(r.actor, r.LexRow)
 	}
+
 	return novelty
 }
 
@@ -142,6 +147,7 @@ func (c *LexCounter) LessOrEqual(o *LexCounter) bool {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -190,6 +196,7 @@ func (c *LexCounter) Append(b []byte) []byte {
 			return r.LexRow.append(appendUint(b, 1, uint64(r.actor)))
 		})
 	}
+
 	return b
 }
 
@@ -202,6 +209,7 @@ func DecodeLexCounter(b []byte) (*LexCounter, error) {
 	c := &LexCounter{}
 	r := reader{message: "LexCounter", b: b}
 	r.version()
+
 	var last Actor
 	for r.repeated(2) {
 		in := reader{message: "LexCounter.Row", b: r.bytes()}
@@ -210,11 +218,14 @@ func DecodeLexCounter(b []byte) (*LexCounter, error) {
 		if row == (LexRow{}) {
 			in.fail("a row without counts")
 		}
-		if r.inner(&in); r.err == nil {
+
+		r.inner(&in)
+		if r.err == nil {
 			c.rows = push(&r, c.rows, lexRow{last, row}, 4)
 			c.sum += uint64(row.V)
 		}
 	}
+
 	return finished(&r, c)
 }
 
@@ -228,9 +239,11 @@ func (r *reader) lexRow() (row LexRow) {
 			row.V = unzigzag(r.uint())
 		}
 	}
+
 	if row.Epoch == 0 && row.V < 0 {
 		r.fail("a negative row in epoch 0")
 	}
+
 	return row
 }
 
@@ -264,12 +277,14 @@ func (op LexCounterOp) Effect(actor Actor, row *LexRow) *LexCounter {
 		next.Epoch++
 		next.V += max(op.N, math.MinInt64-min(next.V, 0))
 	}
+
 	if actor == draftActor && next.V != row.V+op.N {
 		return new(LexCounter).Add(overflowActor, 1) // marks the draft as overflowed; see overflow.go
 	}
 	if next == *row {
 		return nil
 	}
+
 	*row = next
 	return &LexCounter{rows: []lexRow{{actor, next}}, sum: uint64(next.V)}
 }

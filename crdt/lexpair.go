@@ -53,6 +53,7 @@ func (p *LexPair[A, B]) ChangeFirst(mutate func(A) A) *LexPair[A, B] {
 	if mutate(p.a).IsEmpty() {
 		return nil
 	}
+
 	p.b = p.none.Clone()
 	return &LexPair[A, B]{a: p.a.Clone(), none: p.none}
 }
@@ -79,11 +80,14 @@ func (p *LexPair[A, B]) Join(delta *LexPair[A, B]) *LexPair[A, B] {
 	if p == delta || delta.IsEmpty() {
 		return nil
 	}
+
 	if isNil(p.none) {
 		p.none = delta.none
 	}
+
 	// below and above say how the delta's first part lies to p's. If it is neither, both second parts are dropped.
-	below, above := delta.a.LessOrEqual(p.a), p.a.LessOrEqual(delta.a)
+	below := delta.a.LessOrEqual(p.a)
+	above := p.a.LessOrEqual(delta.a)
 	switch {
 	case below && above:
 		return p.second(joinPart(&p.b, delta.b))
@@ -95,6 +99,7 @@ func (p *LexPair[A, B]) Join(delta *LexPair[A, B]) *LexPair[A, B] {
 		joinPart(&p.b, delta.b)
 		return delta.Clone()
 	}
+
 	p.b = p.none.Clone()
 	return &LexPair[A, B]{a: joinPart(&p.a, delta.a), none: p.none}
 }
@@ -121,6 +126,7 @@ func (p *LexPair[A, B]) Clone() *LexPair[A, B] {
 			c.b = p.none.Clone()
 		}
 	}
+
 	return c
 }
 
@@ -145,9 +151,11 @@ func (p *LexPair[A, B]) Parts() []*LexPair[A, B] {
 		}
 		return parts
 	}
+
 	for _, b := range p.b.Parts() {
 		parts = append(parts, &LexPair[A, B]{a: p.a.Clone(), b: b, none: p.none})
 	}
+
 	return parts
 }
 
@@ -206,6 +214,7 @@ func (p *LexPair[A, B]) Since(digest []byte) (*LexPair[A, B], error) {
 	var hash uint64
 	fields := 0
 	r.version()
+
 	for ; r.next(); fields++ {
 		switch r.num {
 		case 2:
@@ -216,16 +225,20 @@ func (p *LexPair[A, B]) Since(digest []byte) (*LexPair[A, B], error) {
 			hash = r.fixed64()
 		}
 	}
+
 	if r.err == nil && fields != 3 {
 		r.fail("%d fields of 3", fields)
 	}
+
 	if err := r.finish(); err != nil {
 		return nil, err
 	}
+
 	ahead, err := partSince(message, 2, p.First(), first)
 	if err != nil {
 		return nil, err
 	}
+
 	// Both are asked, so that what is no digest is refused whatever the first part says.
 	lacking, err := partSince(message, 3, p.Second(), second)
 	switch {
@@ -238,5 +251,6 @@ func (p *LexPair[A, B]) Since(digest []byte) (*LexPair[A, B], error) {
 	case ahead.IsEmpty(): // the other first part is larger, and would ignore this state
 		return nil, nil
 	}
+
 	return p.Clone(), nil
 }

@@ -95,8 +95,10 @@ func listEncodings[T any](codec Codec[T], values ...T) ([]string, error) {
 		if _, err := codec.Decode(b); err != nil {
 			return nil, badEdit("an element cannot be read back (%v): insert another value", err)
 		}
+
 		encoded[n] = string(b)
 	}
+
 	return encoded, nil
 }
 
@@ -156,6 +158,7 @@ func (l *List[T]) PrepareEdits(m *Minter, edits ...ListEdit[T]) (*List[T], error
 			return nil, cannotMove()
 		}
 	}
+
 	return l.prepareEdits(m, edits)
 }
 
@@ -167,6 +170,7 @@ func (l *List[T]) prepareEdits(m *Minter, edits []ListEdit[T]) (*List[T], error)
 		values, bad := listEncodings(l.elements(), e.Insert...)
 		encoded[i] = itemEdit{ListEdit[string]{e.At, values, e.Move, e.Delete}, bad}
 	}
+
 	delta, err := l.core().prepareEdits(m, encoded)
 	return l.with(delta), err
 }
@@ -190,6 +194,7 @@ func (l *List[T]) JoinTrace(delta *List[T], each func(ListChange[T])) (novelty *
 	for _, c := range changes {
 		each(listChange(l.codec, c))
 	}
+
 	return l.with(news)
 }
 

@@ -55,8 +55,10 @@ func (listItem) read(to []listItem, live *spans[[]listItem], r Run) []listItem {
 		if id != d {
 			i, _ = elementAt(live, id)
 		}
+
 		to = append(to, listItem{value: i.value, element: id})
 	}
+
 	return to
 }
 
@@ -66,7 +68,8 @@ func (listItem) read(to []listItem, live *spans[[]listItem], r Run) []listItem {
 func (listItem) show(o *positionIndex, live *spans[[]listItem], r Run, items []listItem, on bool) {
 	for n, i := range items {
 		d := Dot{r.Actor, r.From + uint64(n)}
-		id, isMove := cmp.Or(i.element, d), !i.element.IsZero()
+		id := cmp.Or(i.element, d)
+		isMove := !i.element.IsZero()
 		w := o.moved[id]
 		switch {
 		case i.hidden, isMove && o.leaf(d) == nil: // a move counts only once it is in the order
@@ -75,22 +78,27 @@ func (listItem) show(o *positionIndex, live *spans[[]listItem], r Run, items []l
 			o.mark(d.run(), on, nil)
 			continue
 		case w == nil: // the element's first move
-			if w = new(moveState); readableAt(live, id) && o.shows(id) {
+			w = new(moveState)
+			if readableAt(live, id) && o.shows(id) {
 				w.shown = id
 			}
 			if o.moved == nil {
 				o.moved = map[Dot]*moveState{}
 			}
+
 			o.moved[id] = w
 		}
+
 		if isMove && on {
 			w.places.insert(d.run(), struct{}{})
 		} else if isMove {
 			w.places.remove(d)
 		}
+
 		if !on && (!isMove || w.shown == d) {
 			w.showAt(o, Dot{})
 		}
+
 		o.pendingMoves = append(o.pendingMoves, id)
 	}
 }
@@ -102,16 +110,19 @@ func (listItem) showMoved(o *positionIndex, live *spans[[]listItem]) {
 		if w == nil {
 			continue
 		}
+
 		at := id
 		if w.places.n > 0 {
 			at = w.places.last().head()
 		} else {
 			delete(o.moved, id)
 		}
+
 		if readableAt(live, id) {
 			w.showAt(o, at)
 		}
 	}
+
 	o.pendingMoves = nil
 }
 
@@ -120,10 +131,13 @@ func (w *moveState) showAt(o *positionIndex, d Dot) {
 	if d == w.shown {
 		return
 	}
+
 	if !w.shown.IsZero() {
 		o.mark(w.shown.run(), false, nil)
 	}
-	if w.shown = d; !d.IsZero() {
+
+	w.shown = d
+	if !d.IsZero() {
 		o.mark(d.run(), true, nil)
 	}
 }

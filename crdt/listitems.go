@@ -90,8 +90,11 @@ func (x *items) apply(delta items) { ownSequence(x).apply(sequenceIn(delta)) }
 
 func (x items) at(pos int) (id Dot, value string, ok bool) {
 	for i := range shownItems(sequenceIn(x), pos, 1) {
-		id, value, ok = i.element, i.value, true
+		id = i.element
+		value = i.value
+		ok = true
 	}
+
 	return id, value, ok
 }
 
@@ -100,10 +103,12 @@ func (x items) index(id Dot) (pos int, ok bool) {
 	if !readableAt(&s.live, id) {
 		return 0, false
 	}
+
 	o := s.positionIndex()
 	if w := o.moved[id]; w != nil {
 		id = w.shown
 	}
+
 	return o.position(Cursor{id, true})
 }
 
@@ -130,6 +135,7 @@ func (x items) valuesOf(ids []Run) (values []string) {
 			}
 		})
 	}
+
 	return values
 }
 
@@ -138,12 +144,14 @@ func (x items) valuesOf(ids []Run) (values []string) {
 func (x items) moved(delta items) []string {
 	s, d := sequenceIn(x), sequenceIn(delta)
 	var ids []Dot
+
 	// d has the items that the delta inserts, and its inverse those that the delta deletes.
 	for _, places := range []*sequence[listItem]{d, s.inverse(d)} {
 		for _, i := range places.contents {
 			ids = append(ids, i.element)
 		}
 	}
+
 	moved := contextOf(ids)
 	return x.valuesOf(moved.minus(d.dead.ids()).runs)
 }
@@ -154,6 +162,7 @@ func (x items) hides() bool {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -164,6 +173,7 @@ func (x items) shape() Shape[string] {
 			contents = append(contents, Content[string]{d, i.value, i.element})
 		}
 	}
+
 	return shapeWith(sequenceIn(x), contents)
 }
 
@@ -176,11 +186,13 @@ func (x items) prepare(m *Minter, pos, remove int, insert []string, bad error) (
 	e := sequenceIn(x).edit()
 	e.fail(bad)
 	e.splice(pos, remove, placed(insert))
+
 	// splice has deleted the shown ids. For a moved element that is a move, so delete its own id and its other moves too.
 	for i := range shownItems(e.state, pos, remove) {
 		e.delta.kill(i.element.run())
 		e.forgetMoves(i.element)
 	}
+
 	delta, err := e.finish(m)
 	return itemsOf(delta), err
 }
@@ -189,6 +201,7 @@ func (x items) prepareMove(m *Minter, from, to int) (items, error) {
 	if e := sequenceIn(x).edit(); !e.spans(from, 1) || !e.spans(to, 1) || from == to {
 		return items{}, e.err
 	}
+
 	id, _, _ := x.at(from)
 	move := ListEdit[string]{At: x.cursor(to+boolInt(to > from), false), Move: []Dot{id}} // positions still count the element
 	return x.prepareEdits(m, []itemEdit{{ListEdit: move}})
@@ -202,6 +215,7 @@ type itemEdit struct {
 
 func (x items) prepareEdits(m *Minter, edits []itemEdit) (items, error) {
 	e := sequenceIn(x).edit()
+
 	// leaves deletes the earlier moves of an element that is about to be moved or deleted. It returns false if the element
 	// is deleted already, or the edit has failed.
 	leaves := func(id Dot) bool {
@@ -210,20 +224,25 @@ func (x items) prepareEdits(m *Minter, edits []itemEdit) (items, error) {
 		} else if !i.element.IsZero() {
 			e.fail(badEdit("%v is a place, not an element: pass what ID or All returns", id))
 		}
+
 		if e.err != nil || e.state.dead.at(id) != nil {
 			return false
 		}
+
 		e.forgetMoves(id)
 		return true
 	}
+
 	for _, edit := range edits {
 		inserted := placed(edit.Insert)
 		e.fail(edit.bad)
+
 		for _, id := range edit.Move {
 			if leaves(id) {
 				inserted = append(inserted, listItem{element: id})
 			}
 		}
+
 		e.insert(edit.At, inserted)
 		for _, id := range edit.Delete {
 			if leaves(id) {
@@ -231,6 +250,7 @@ func (x items) prepareEdits(m *Minter, edits []itemEdit) (items, error) {
 			}
 		}
 	}
+
 	delta, err := e.finish(m)
 	return itemsOf(delta), err
 }
@@ -240,6 +260,7 @@ func (x *items) join(delta items, trace bool) (novelty items, changes []ListChan
 	if !trace {
 		return itemsOf(ownSequence(x).join(sequenceIn(delta), nil)), nil
 	}
+
 	var log changeLog[listItem]
 	novelty = itemsOf(ownSequence(x).join(sequenceIn(delta), &log))
 	return novelty, convert(log, itemChange)
@@ -255,9 +276,11 @@ func itemChange(c loggedChange[listItem]) ListChange[string] {
 	if c.inserts {
 		values = &out.Insert
 	}
+
 	for _, i := range c.elements {
 		*values, out.IDs = append(*values, i.value), append(out.IDs, i.element)
 	}
+
 	return out
 }
 
@@ -290,6 +313,7 @@ func (x items) revert(m *Minter, step items, others []items) (items, error) {
 			followMoves(sequenceIn(other), &renamed)
 		}
 	}
+
 	return itemsOf(delta), err
 }
 

@@ -30,17 +30,22 @@ func (x items) append(b []byte) []byte {
 		if i.element.IsZero() {
 			values++
 		} else {
-			moves, values = appendPacked(appendPacked(appendPacked(moves, values), uint64(i.element.Actor)), i.element.Counter), 0
+			moves = appendPacked(appendPacked(appendPacked(moves, values), uint64(i.element.Actor)), i.element.Counter)
+			values = 0
 		}
 	}
-	if b = s.appendHead(b); len(moves) > 0 {
+
+	b = s.appendHead(b)
+	if len(moves) > 0 {
 		b = appendBytes(b, movesField, moves)
 	}
+
 	for _, i := range s.contents {
 		if i.element.IsZero() {
 			b = protowire.AppendString(protowire.AppendTag(b, valuesField, protowire.BytesType), i.value)
 		}
 	}
+
 	return b
 }
 
@@ -65,7 +70,8 @@ func decodeList[T any](b []byte, codec Codec[T], movable bool) (*List[T], error)
 // decodeItems reads a list in two passes. The first reads the ids, and counts the items. The second merges values and moves,
 // and gives each live id its item. check validates one value.
 func decodeItems(b []byte, movable bool, check func(raw []byte) (hidden bool, err error)) (items, error) {
-	r, n := readSequence[listItem](b), 0
+	r := readSequence[listItem](b)
+	n := 0
 	moves, values := reader{message: "Sequence.moves"}, r.reader
 	for r.next(valuesField) {
 		switch {
@@ -74,42 +80,53 @@ func decodeItems(b []byte, movable bool, check func(raw []byte) (hidden bool, er
 			n++
 			continue
 		case r.num == movesField && movable:
-			if moves.b = r.bytes(); len(moves.b) == 0 {
+			moves.b = r.bytes()
+			if len(moves.b) == 0 {
 				r.fail("field %d is empty and should be left out", r.num)
 			}
 			n += varints(moves.b) / 3
 		default:
 			r.head()
 		}
+
 		values = r.reader // stays just before the first value, where the second pass begins
 	}
+
 	var since uint64 // values since the last move
 	next := func() listItem {
 		if ahead := moves; moves.off < len(moves.b) && ahead.varint() == since { // the next move is due
-			moves, since = ahead, 0
+			moves = ahead
+			since = 0
 			id := Dot{Actor(moves.varint()), moves.varint()}
 			if !id.run().validIDs() {
 				r.fail("a move names no element")
 			}
+
 			return listItem{element: id}
 		}
-		if since++; r.err != nil || !values.next(valuesField) {
+
+		since++
+		if r.err != nil || !values.next(valuesField) {
 			r.fail("a move comes after more values than there are")
 			return listItem{}
 		}
+
 		raw := values.bytes()
 		meter.Take(raw, 1, 8) // the least that a string takes
 		hidden, err := check(raw)
 		if err != nil {
 			r.failWith(err, "element")
 		}
+
 		return listItem{value: string(raw), hidden: hidden}
 	}
+
 	r.elements(n, func(chunk []listItem) {
 		for i := range chunk {
 			chunk[i] = next()
 		}
 	})
+
 	r.inner(&moves)
 	return finished(&r.reader, itemsOf(r.s))
 }

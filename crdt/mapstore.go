@@ -33,6 +33,7 @@ func putDot[K comparable](s *store[K], d Dot, k K) {
 		s.insert(d, k)
 		return
 	}
+
 	x := byDot(s)
 	x.insertDot(x.blockFor(d), d, k)
 }
@@ -55,6 +56,7 @@ func byDot[K comparable](s *store[K]) *indexed[K] {
 			s.big().insertDot(s.big().blockFor(p.dot), p.dot, p.e)
 		}
 	}
+
 	return s.big()
 }
 
@@ -63,24 +65,30 @@ func (s *MapStore[K, S]) Get(k K) (v S, ok bool) {
 	if s == nil {
 		return v, false
 	}
+
 	if s.values.foreign == nil {
 		v, ok = s.values.plain[k]
 		return v, ok
 	}
+
 	// Keys that differ only in fields that this build lacks show as one, with all their dots.
 	n := 0
 	for _, other := range s.values.variants(k) {
-		if n++; n == 1 {
+		n++
+		if n == 1 {
 			v = other
 			continue
 		}
+
 		if n == 2 { // merge into a copy, since readers must not change the map
 			v = cloneStore(v)
 		}
+
 		for d := range other.Dots() {
 			v.Take(other, d, d)
 		}
 	}
+
 	return v, n > 0
 }
 
@@ -99,11 +107,13 @@ func (s *MapStore[K, S]) All() iter.Seq2[K, S] {
 		if s == nil {
 			return
 		}
+
 		seen := make(map[K]struct{}, s.values.size())
 		for _, k := range s.keys.AllDots() {
 			if _, ok := seen[k]; ok {
 				continue
 			}
+
 			seen[k] = struct{}{}
 			if v, _ := s.Get(k); !yield(k, v) {
 				return
@@ -119,12 +129,14 @@ func (s *MapStore[K, S]) Update(k K, f func(S) Change[S]) (c Change[*MapStore[K,
 	v, _ := s.Get(k)
 	inner := f(v)
 	c.Context = inner.Context
+
 	if inner.Live.NumDots() > 0 {
 		c.Live = &MapStore[K, S]{values: keyMap[K, S]{plain: map[K]S{k: inner.Live}}}
 		for d := range inner.Live.Dots() {
 			putDot(&c.Live.keys.live, d, k)
 		}
 	}
+
 	return c
 }
 
@@ -137,6 +149,7 @@ func (s *MapStore[K, S]) Remove(ks ...K) (c Change[*MapStore[K, S]]) {
 			dots = slices.AppendSeq(dots, v.Dots())
 		}
 	}
+
 	c.Context = contextOf(dots)
 	return c
 }
@@ -170,6 +183,7 @@ func (s *MapStore[K, S]) Take(from *MapStore[K, S], d, as Dot) {
 	if !ok {
 		return
 	}
+
 	key := from.keys.element(d, k)
 	theirs, _ := from.values.get(key)
 	v, ok := s.values.get(key)
@@ -177,6 +191,7 @@ func (s *MapStore[K, S]) Take(from *MapStore[K, S], d, as Dot) {
 		v = theirs.New()
 		s.values.put(key, v)
 	}
+
 	v.Take(theirs, d, as)
 	putDot(&s.keys.live, as, k)
 	s.keys.note(as, key.as)
@@ -188,11 +203,13 @@ func (s *MapStore[K, S]) Drop(d Dot) {
 	if !ok {
 		return
 	}
+
 	key := s.keys.element(d, k)
 	dropDot(&s.keys.live, d)
 	s.keys.note(d, nil)
 	v, _ := s.values.get(key)
 	v.Drop(d)
+
 	if v.NumDots() == 0 {
 		s.values.delete(key)
 	}
@@ -220,24 +237,29 @@ func (s *MapStore[K, S]) readEntry(r *reader, last []byte, keys Codec[K], values
 	if r.err != nil {
 		return raw, dots
 	}
+
 	if _, ok := s.values.get(k); ok {
 		r.fail("a key comes twice")
 		return raw, dots
 	}
+
 	if v.NumDots() == 0 {
 		r.fail("a key without dots")
 		return raw, dots
 	}
+
 	if n := v.NumDots(); len(dots)+n > cap(dots) {
 		dots = meter.Grow(r.b, dots, max(n, len(dots)))
 	}
 	if k.as != nil {
 		meter.Take(r.b, v.NumDots(), noteBytes)
 	}
+
 	for d := range v.Dots() {
 		dots = append(dots, pair[K]{d, k.v})
 		s.keys.note(d, k.as)
 	}
+
 	s.values.count(r.b, k)
 	s.values.put(k, v)
 	return raw, dots
@@ -248,6 +270,7 @@ func (s *MapStore[K, S]) index(r *reader, dots []pair[K]) {
 	if r.err != nil {
 		return
 	}
+
 	order.By(dots, func(a, b pair[K]) int { return a.dot.Compare(b.dot) })
 	var last Dot
 	for _, p := range dots {
@@ -257,6 +280,7 @@ func (s *MapStore[K, S]) index(r *reader, dots []pair[K]) {
 		}
 		last = p.dot
 	}
+
 	s.keys.live.setFlat(dots)
 }
 
@@ -274,6 +298,7 @@ func MapStoreCodec[K comparable, S DotStore[S]](keys Codec[K], values Codec[S]) 
 				last, dots = s.readEntry(&in, last, keys, values, dots)
 				r.inner(&in)
 			}
+
 			s.index(&r, dots)
 			return finished(&r, s)
 		},
@@ -289,6 +314,7 @@ func appendSorted[K comparable, V any](b []byte, field int32, m keyMap[K, V], ke
 			return appendNested(b, 2, func(b []byte) []byte { return values.Append(b, e.value) })
 		})
 	}
+
 	return b
 }
 
@@ -299,6 +325,7 @@ func readEntry[K comparable, V any](r *reader, last []byte, keys Codec[K], value
 		meter.Take(r.b, 1, valueBytes+unsafe.Sizeof(k))
 		v = decodeValue(r, values)
 	}
+
 	return k, v, raw
 }
 
@@ -307,6 +334,7 @@ func readKey[K comparable](r *reader, last []byte, keys Codec[K]) (k kept[K], ra
 	if !r.required(1, "the key") {
 		return k, nil
 	}
+
 	at := *r // reads the field again, for its bytes
 	k = readKept(r, keys)
 	checkKey(r, k.v)
@@ -317,5 +345,6 @@ func readKey[K comparable](r *reader, last []byte, keys Codec[K]) (k kept[K], ra
 	if r.err == nil && last != nil && bytes.Compare(raw, last) <= 0 {
 		r.fail("keys are not in order")
 	}
+
 	return k, raw
 }

@@ -115,6 +115,7 @@ func recordOf[V any](e *mapEntry[V], values Codec[V]) record {
 	if e.live {
 		r.base = withoutFields(e.value.append(nil, values), r.shown())
 	}
+
 	return r
 }
 
@@ -124,10 +125,12 @@ func entryOf[V any](r record, values Codec[V]) mapEntry[V] {
 	if r.live {
 		var err error
 		whole := r.whole()
-		if e.value, err = keep(values, whole); err != nil {
+		e.value, err = keep(values, whole)
+		if err != nil {
 			e.value = kept[V]{as: &written{string(whole), true}}
 		}
 	}
+
 	return e
 }
 
@@ -166,6 +169,7 @@ func (m *RegisterMap[K, V]) split() iter.Seq[*RegisterMap[K, V]] {
 				}
 				continue
 			}
+
 			for _, part := range m.merging.split(m.values, e) {
 				if !yield(m.only(k, part)) {
 					return
@@ -182,23 +186,29 @@ func decodeMergingMap[K comparable, V any](b []byte, keys Codec[K], values Codec
 	if r.required(1, "the version") && r.uint() != mergingVersion {
 		r.fail("these are not the bytes of a map that merges by field: declare the map alike in all programs")
 	}
+
 	// The record is assembled in new memory, where a trial of package meter does not count. So a trial decodes each part.
 	weigh := func(part []byte) {
 		if meter.Counts(part) {
 			_, _ = keep(values, part)
 		}
 	}
+
 	var last []byte
 	for r.repeated(2) {
 		in := reader{message: "MergingMap.Entry", b: r.bytes()}
 		k, raw := readKey(&in, last, keys)
 		last = raw
 		one := in.record(weigh)
-		if r.inner(&in); r.err != nil {
+		r.inner(&in)
+
+		if r.err != nil {
 			break
 		}
+
 		m.entries.count(b, k)
 		m.put(k, entryOf(one, values))
 	}
+
 	return finished(&r, m)
 }

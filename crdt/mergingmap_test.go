@@ -28,6 +28,7 @@ func messageOf(texts ...string) string {
 			b = append(b, appendBytes(nil, 1, []byte(text))[1:]...)
 		}
 	}
+
 	return string(b)
 }
 
@@ -51,6 +52,7 @@ func denseRecords(out map[string][]byte, n int) {
 		many.Set(0, 0, i, "")
 		op.Update, numbers = append(op.Update, updateOf(many, i, "", 1).Update...), append(numbers, uint32(i+2))
 	}
+
 	out["MergingMap"], out["MergingMapOp"] = recordsCodec().Append(nil, many), encodedOp(op)
 	many.Join(many.Prepare(op, 0).Effect(0))
 	wide.Set(0, 0, 0, strings.Repeat("\x08\x00", n))
@@ -61,6 +63,7 @@ func denseRecords(out map[string][]byte, n int) {
 
 func TestGoldenEncodingsOfMergingMaps(t *testing.T) {
 	t.Parallel()
+
 	m, elsewhere := newRecords(), newRecords()
 	m.Set(5, 1, 1, messageOf("a", "b", "c"))
 	m.Remove(7, 300, 2)
@@ -76,12 +79,14 @@ func TestGoldenEncodingsOfMergingMaps(t *testing.T) {
 // Ledgers of all releases must refuse these with the same text.
 func TestPlainMapsRefuseRecordsAndUpdates(t *testing.T) {
 	t.Parallel()
+
 	m := newRecords()
 	for range 2 {
 		_, err := DecodeRegisterMap(recordsCodec().Append(nil, m), uintCodec(), stringCodec())
 		require.EqualError(t, err, "crdt: decode RegisterMap at byte 2: version 2, this release reads version 1")
 		m.Set(5, 1, 1, messageOf("a"))
 	}
+
 	_, err := DecodeRegisterMapOp(encodedOp(updateOf(m, 1, "", 1)), uintCodec(), stringCodec())
 	require.ErrorContains(t, err, "unknown field 4")
 	_, err = recordsCodec().Decode(NewRegisterMap(uintCodec(), stringCodec()).Append(nil, uintCodec(), stringCodec()))
@@ -90,6 +95,7 @@ func TestPlainMapsRefuseRecordsAndUpdates(t *testing.T) {
 
 func TestMalformedUpdatesAreRefused(t *testing.T) {
 	t.Parallel()
+
 	with := func(fields ...FieldValue) []RegisterMapUpdate[uint64] {
 		return []RegisterMapUpdate[uint64]{{Key: 1, Record: RecordID{1, 1}, Fields: fields}}
 	}
@@ -112,10 +118,12 @@ func TestMalformedUpdatesAreRefused(t *testing.T) {
 func TestTheSizeOfARecordFollowsItsContents(t *testing.T) {
 	t.Parallel()
 	const now = 1 << 60
-	m, size := newRecords(), 0
+	m := newRecords()
+	size := 0
 	m.Set(now, 1, 1, messageOf("secret", "b", "c"))
 	for i := range 3000 {
-		if updateAt(m, now, 1, messageOf("x", "y"), uint32(1+i%2)); i == 1 {
+		updateAt(m, now, 1, messageOf("x", "y"), uint32(1+i%2))
+		if i == 1 {
 			size = len(recordsCodec().Append(nil, m))
 		}
 	}
@@ -130,23 +138,29 @@ func TestTheSizeOfARecordFollowsItsContents(t *testing.T) {
 
 func TestARecordThatExceedsAPieceIsDivided(t *testing.T) {
 	t.Parallel()
-	m, large := newRecords(), strings.Repeat("x", 900)
+
+	m := newRecords()
+	large := strings.Repeat("x", 900)
 	m.Set(1, 1, 1, messageOf("a", "b", large))
 	earlier := m.Clone()
 	updateAt(m, 2, 1, messageOf(large), 1)
 	updateAt(m, 3, 1, messageOf("", large), 2)
+
 	for _, other := range []*records{newRecords(), earlier} {
 		pieces, err := Pieces(m, other.Digest(), recordsCodec(), 1000)
 		require.NoError(t, err)
+
 		for piece := range pieces {
 			require.LessOrEqual(t, len(piece), 1000)
 			delta, err := recordsCodec().Decode(piece)
 			require.NoError(t, err)
 			other.Join(delta)
+
 			if v, ok := other.Get(1); ok {
 				require.NotContains(t, PickFields([]byte(v), []uint32{1, 2}), FieldValue{Number: 2}, "a field is missing")
 			}
 		}
+
 		require.True(t, other.Equal(m))
 	}
 }
@@ -180,14 +194,18 @@ func TestAnUpdateSurvivesAnotherTimestampOfItsSet(t *testing.T) {
 }
 
 func FuzzDecodeMergingMap(f *testing.F) {
-	seeds, m := map[string][]byte{}, newRecords()
+	seeds := map[string][]byte{}
+	m := newRecords()
 	denseRecords(seeds, 3)
+
 	for _, b := range seeds {
 		f.Add(b)
 	}
+
 	m.Set(0, 0, 0, messageOf("a", "b"))
 	f.Add(recordsCodec().Append(nil, updateAt(m, 5, 0, messageOf("c"), 1)))
 	f.Add(recordsCodec().Append(nil, m))
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		got, err := recordsCodec().Decode(b)
 		if check(t, err) {
@@ -198,6 +216,7 @@ func FuzzDecodeMergingMap(f *testing.F) {
 		} else {
 			return
 		}
+
 		other := m.Clone()
 		other.Join(got)
 		got.Join(m)

@@ -40,10 +40,12 @@ func (r *MVRegister[V]) wrap(s *Set[string]) *MVRegister[V] {
 	if s == nil {
 		return nil
 	}
+
 	out := &MVRegister[V]{set: *s}
 	if r != nil {
 		out.codec = r.codec
 	}
+
 	return out
 }
 
@@ -55,15 +57,18 @@ func (r *MVRegister[V]) All() iter.Seq[V] {
 		if r.inner().Len() > 1 {
 			seen = map[string]bool{}
 		}
+
 		for raw := range r.inner().All() {
 			mustHave(r.codec)
 			v, err := r.codec.Decode([]byte(raw))
 			if err != nil && ofAnotherBuild([]byte(raw), err) {
 				continue
 			}
+
 			if err != nil { // they were made by Append, or passed Decode
 				panic(fmt.Sprintf("crdt: a Codec does not decode what it appended: %v", err))
 			}
+
 			if seen != nil {
 				known := string(r.codec.Append(nil, v))
 				if seen[known] {
@@ -71,6 +76,7 @@ func (r *MVRegister[V]) All() iter.Seq[V] {
 				}
 				seen[known] = true
 			}
+
 			if !yield(v) {
 				return
 			}
@@ -153,6 +159,7 @@ func (r *MVRegister[V]) String() string {
 			shown = append(shown, fmt.Sprint(v))
 		}
 	}
+
 	return fmt.Sprintf("MVRegister[%s]%v", strings.Join(shown, " | "), r.Context())
 }
 
@@ -215,6 +222,7 @@ func (op MVRegisterOp[V]) Effect(m *Minter) *MVRegister[V] {
 		mustHave(op.codec)
 		of.Add = []string{string(op.codec.Append(nil, op.Value))}
 	}
+
 	return NewMVRegister(op.codec).wrap(of.Effect(m))
 }
 
@@ -227,6 +235,7 @@ func AppendMVRegisterOp[V any](b []byte, op MVRegisterOp[V], codec Codec[V]) []b
 	if len(op.Observed) > 0 {
 		b = appendDots(b, 3, op.Observed)
 	}
+
 	return b
 }
 
@@ -235,14 +244,17 @@ func DecodeMVRegisterOp[V any](b []byte, codec Codec[V]) (MVRegisterOp[V], error
 	op := MVRegisterOp[V]{codec: codec, Clear: true}
 	r := reader{message: "MVRegisterOp", b: b}
 	r.version()
+
 	for r.next(3) {
 		switch r.num {
 		case 2:
 			meter.Pointers[V](b)
-			op.Clear, op.Value = false, decodeValue(&r, codec)
+			op.Clear = false
+			op.Value = decodeValue(&r, codec)
 		case 3:
 			op.Observed = r.dots(op.Observed)
 		}
 	}
+
 	return finished(&r, op)
 }

@@ -8,7 +8,9 @@ import (
 
 func TestMVRegisterKeepsConcurrentValues(t *testing.T) {
 	t.Parallel()
-	a, b := NewMVRegister(stringCodec()), NewMVRegister(stringCodec())
+
+	a := NewMVRegister(stringCodec())
+	b := NewMVRegister(stringCodec())
 	ma, mb := &Minter{Actor: 1}, &Minter{Actor: 2}
 	b.Join(a.Set(ma, "old"))
 	da, db := a.Set(ma, "left"), b.Set(mb, "right")
@@ -17,6 +19,7 @@ func TestMVRegisterKeepsConcurrentValues(t *testing.T) {
 	require.Equal(t, []string{"left", "right"}, a.Values())
 	require.True(t, a.Equal(b))
 	require.Equal(t, "MVRegister[left | right]{1:1-2 2:1}", a.String())
+
 	requireJSON(t, `["left","right"]`, a)
 	same := b.Set(mb, "both")
 	a.Join(same)
@@ -24,6 +27,7 @@ func TestMVRegisterKeepsConcurrentValues(t *testing.T) {
 	require.NotNil(t, a.Clear())
 	require.Nil(t, a.Clear())
 	require.Empty(t, a.Values())
+
 	requireJSON(t, `[]`, a)
 	require.Equal(t, `MVRegister["x"]{1:1}`, (&MVRegister[string]{set: *NewSet[string]().Add(&Minter{Actor: 1}, "x")}).String())
 

@@ -74,9 +74,14 @@ type Findings struct {
 
 // Name has the next Effect with m follow n. Call done after it.
 func (m *Minter) Name(n *Naming) (done func()) {
-	m.rules.naming, m.Next = n, max(m.Next, n.After)
+	m.rules.naming = n
+	m.Next = max(m.Next, n.After)
 	n.Found.First = m.Next
-	return func() { m.rules.naming, n.Found.Last = nil, m.Next }
+
+	return func() {
+		m.rules.naming = nil
+		n.Found.Last = m.Next
+	}
 }
 
 // naming returns what m follows, nil for nothing. m may be nil.
@@ -114,6 +119,7 @@ func (m *Minter) observesDevice(a Actor) bool {
 	if n == nil || !a.OnDevice() {
 		return false
 	}
+
 	n.Found.Observed = true
 	return true
 }
@@ -130,6 +136,7 @@ func (n *Naming) observe(into *Context, r Run, m *Minter) {
 	default:
 		err = n.Became(r, func(r Run) { into.AddRun(r) })
 	}
+
 	if n.Found.Err == nil {
 		n.Found.Err = err
 	}
@@ -148,13 +155,16 @@ func (n *Naming) sign(at int64, a Actor) stamp {
 	if n == nil {
 		return stamp{at, a}
 	}
-	n.Found.Stamps, n.Found.Newest = true, max(n.Found.Newest, at)
+
+	n.Found.Stamps = true
+	n.Found.Newest = max(n.Found.Newest, at)
 	if n.Latest != 0 {
 		at = min(at, n.Latest)
 	}
 	if n.Writer != 0 {
 		a = n.Writer
 	}
+
 	return stamp{at, a}
 }
 
@@ -170,10 +180,12 @@ func (op RegisterMapOp[K, V]) EffectAs(actor Actor, n *Naming) *RegisterMap[K, V
 	if len(op.Set)+len(op.Remove)+len(op.Update) == 0 {
 		return nil
 	}
+
 	delta := &RegisterMap[K, V]{keys: op.keys, values: op.values, merging: op.merging}
 	for _, e := range op.Remove {
 		delta.putLater(e.Key, mapEntry[V]{stamp: n.sign(e.Timestamp, actor)})
 	}
+
 	for i, e := range op.Set {
 		prepared := e.Timestamp
 		if i < len(op.prepared) {
@@ -181,11 +193,13 @@ func (op RegisterMapOp[K, V]) EffectAs(actor Actor, n *Naming) *RegisterMap[K, V
 		}
 		delta.putLater(e.Key, delta.newEntry(n.sign(e.Timestamp, actor), prepared, e.Value))
 	}
+
 	for _, u := range op.Update {
 		if r, ok := updateRecord(u.Record, u.Fields, n.sign(u.Timestamp, actor)); ok {
 			delta.write(nil, plain(u.Key), mapEntry[V]{stamp: r.stamp, history: r.history()})
 		}
 	}
+
 	return orNil(delta)
 }
 
@@ -202,6 +216,7 @@ func (c *Context) rename(by Renaming) {
 			by(r, func(r Run) { out.AddRun(r) })
 		}
 	}
+
 	*c = out
 }
 
@@ -227,10 +242,12 @@ func (op *SetOp[E]) Rename(by Renaming) {
 // structs with a Layout. Any other type passes only if its delta is the same under two different actors. Otherwise the
 // change requires a silo.
 func checkNaming[L Lattice[L]](draft, delta L, m *Minter) {
-	n, t := m.naming(), reflect.TypeFor[L]()
+	n := m.naming()
+	t := reflect.TypeFor[L]()
 	if n == nil || any(delta) == n.made || t.Kind() == reflect.Pointer && t.Elem().PkgPath() == reflect.TypeFor[Actor]().PkgPath() {
 		return
 	}
+
 	var none L
 	op := any(draft).(Operation[L])
 	one, errOne := op.Effect(&Minter{Actor: FirstOverlay}, none.Clone())

@@ -8,11 +8,13 @@ import (
 
 // findings returns what a naming finds out about a draft.
 func findings[L Lattice[L]](t *testing.T, draft, own L) Findings {
-	m, n := &Minter{Actor: FirstOpening + 1}, &Naming{}
+	m := &Minter{Actor: FirstOpening + 1}
+	n := &Naming{}
 	done := m.Name(n)
 	_, err := Effect(draft, m, own)
 	done()
 	require.NoError(t, err)
+
 	return n.Found
 }
 
@@ -42,17 +44,20 @@ func TestWhichChangesRequireTheSilos(t *testing.T) {
 
 func TestObservedDotsAreTranslatedAndOwnOnesWithdrawn(t *testing.T) {
 	t.Parallel()
+
 	shown := NewSet[string]()
 	shown.Add(&Minter{Actor: FirstOpening}, "a", "b")
 	shown.Add(&Minter{Actor: 1 << 63}, "c")
 	draft := shown.Remove("b", "c")
 	draft.Join(shown.Add(NewDraft(), "d"))
+
 	for withdraw, live := range map[bool]int{false: 1, true: 0} {
 		m := &Minter{Actor: 1, Next: 50}
 		n := &Naming{Withdraw: withdraw, Became: func(r Run, each func(Run)) error {
 			each(Run{1, r.From + 40, r.To + 40})
 			return nil
 		}}
+
 		done := m.Name(n)
 		delta, err := Effect(draft, m, NewSet[string]())
 		done()

@@ -55,11 +55,13 @@ func (all opaques) lacks(id uint64, p *opaque) bool {
 	if held := all[id]; held != nil {
 		return p.summary && !held.summary || slices.ContainsFunc(p.covers, func(id uint64) bool { return all[id] != nil })
 	}
+
 	for _, held := range all {
 		if _, covered := slices.BinarySearch(held.covers, id); covered {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -70,6 +72,7 @@ func (all opaques) beyond(theirs opaques) (more opaques) {
 			more = more.with(id, p)
 		}
 	}
+
 	return more
 }
 
@@ -78,9 +81,11 @@ func (all opaques) with(id uint64, p *opaque) opaques {
 	if all == nil {
 		all = opaques{}
 	}
+
 	for _, covered := range p.covers {
 		delete(all, covered)
 	}
+
 	all[id] = p
 	return all
 }
@@ -107,7 +112,9 @@ func (all opaques) split() (alone []*opaque, rest opaques) {
 	if len(all) == 0 {
 		return nil, nil
 	}
-	parts, rest := all.counts(), opaques{}
+
+	parts := all.counts()
+	rest = opaques{}
 	for id, p := range all {
 		if !p.summary && parts[p.field] == 1 {
 			alone = append(alone, p)
@@ -115,6 +122,7 @@ func (all opaques) split() (alone []*opaque, rest opaques) {
 			rest[id] = p
 		}
 	}
+
 	order.By(alone, func(a, b *opaque) int { return cmp.Compare(a.field, b.field) })
 	return alone, rest
 }
@@ -129,6 +137,7 @@ func (all opaques) hash() (sum uint64) {
 		}
 		sum += id
 	}
+
 	return sum
 }
 
@@ -138,10 +147,12 @@ func (all opaques) append(b []byte, room int) []byte {
 	if len(all) == 0 {
 		return b
 	}
+
 	ids := slices.Collect(maps.Keys(all))
 	order.By(ids, func(x, y uint64) int {
 		return cmp.Or(cmp.Compare(len(all[y].state), len(all[x].state)), cmp.Compare(x, y))
 	})
+
 	for _, id := range ids {
 		p := all[id]
 		if size := len(p.state) + 8*len(p.covers) + 32; room >= 0 {
@@ -150,22 +161,27 @@ func (all opaques) append(b []byte, room int) []byte {
 			}
 			room -= size
 		}
+
 		b = appendNested(b, opaqueField, func(b []byte) []byte {
-			if b = appendBytes(appendUint(b, 1, uint64(p.field)), 2, p.state); p.summary {
+			b = appendBytes(appendUint(b, 1, uint64(p.field)), 2, p.state)
+			if p.summary {
 				b = appendFixed64(b, 3, p.hash)
 			}
 			if len(p.covers) > 0 {
 				b = appendWords(b, 4, p.covers)
 			}
+
 			return b
 		})
 	}
+
 	return b
 }
 
 // opaque reads one part. Its state aliases the input.
 func (r *reader) opaque() *opaque {
-	p, in := &opaque{}, reader{message: "OpaquePart", b: r.bytes()}
+	p := &opaque{}
+	in := reader{message: "OpaquePart", b: r.bytes()}
 	for in.next() {
 		switch in.num {
 		case 1:
@@ -178,9 +194,11 @@ func (r *reader) opaque() *opaque {
 			p.covers = in.words()
 		}
 	}
+
 	if p.field < 2 || p.field == opaqueField || len(p.state) == 0 || !slices.IsSorted(p.covers) || slices.Contains(p.covers, p.id()) {
 		in.fail("it is no part of a field")
 	}
+
 	r.inner(&in)
 	return p
 }
@@ -192,24 +210,31 @@ func summarise[L Lattice[L]](field protowire.Number, mine L, codec Codec[L], the
 	if mine.IsEmpty() {
 		return nil
 	}
+
 	for _, p := range theirs {
 		if len(theirs) == 1 && p.summary && p.hash == mine.Hash() {
 			return nil
 		}
 	}
-	sum, p := mine.Clone(), &opaque{field: field, summary: true}
+
+	sum := mine.Clone()
+	p := &opaque{field: field, summary: true}
 	for id, part := range theirs {
 		if delta, err := codec.Decode(part.state); err == nil {
 			sum.Join(delta)
 			p.covers = append(p.covers, id)
 		}
 	}
+
 	p.state, p.hash = codec.Append(nil, sum), sum.Hash()
 	id := p.id()
 	p.covers = slices.DeleteFunc(p.covers, func(other uint64) bool { return other == id })
-	if slices.Sort(p.covers); len(p.state) > maxSummary || !theirs.lacks(id, p) {
+	slices.Sort(p.covers)
+
+	if len(p.state) > maxSummary || !theirs.lacks(id, p) {
 		return nil
 	}
+
 	return p
 }
 
@@ -233,6 +258,7 @@ func (a *sideTable[S]) entry(s *S) *sideEntry[S] {
 	if e, ok := a.entries.Load(reflect.ValueOf(s).Pointer()); ok && e.(*sideEntry[S]).of.Value() == s {
 		return e.(*sideEntry[S])
 	}
+
 	return nil
 }
 
@@ -249,6 +275,7 @@ func (a *sideTable[S]) add(s *S, parts opaques) {
 	if len(parts) == 0 {
 		return
 	}
+
 	e := a.entry(s)
 	if e == nil {
 		e = &sideEntry[S]{of: weak.Make(s)}
@@ -257,6 +284,7 @@ func (a *sideTable[S]) add(s *S, parts opaques) {
 		a.entries.Store(address, e)
 		runtime.AddCleanup(s, func(address uintptr) { a.entries.CompareAndDelete(address, e) }, address)
 	}
+
 	for id, p := range parts {
 		if e.parts.lacks(id, p) {
 			e.parts = e.parts.with(id, p)

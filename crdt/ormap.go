@@ -87,6 +87,7 @@ func (m *ORMap[K, S]) Apply(c Change[*MapStore[K, S]]) *ORMap[K, S] {
 	if delta == nil {
 		return nil
 	}
+
 	m.store.keys.mustBeFresh(&delta.store.keys)
 	m.Join(delta)
 	return delta
@@ -96,10 +97,12 @@ func deltaOf[K comparable, S DotStore[S]](c Change[*MapStore[K, S]]) *ORMap[K, S
 	if c.Context.IsEmpty() {
 		return nil
 	}
+
 	delta := &ORMap[K, S]{}
 	if c.Live != nil {
 		delta.store = *c.Live
 	}
+
 	delta.store.keys.ctx = c.Context
 	return delta
 }
@@ -113,10 +116,12 @@ func (m *ORMap[K, S]) JoinTrace(delta *ORMap[K, S], touched func(K)) (novelty *O
 	if delta.IsEmpty() || delta == m {
 		return nil
 	}
+
 	mine, theirs := &m.store.keys, &delta.store.keys
 	if m.encode == nil {
 		m.encode = delta.encode
 	}
+
 	// First find all changes, then make them. killed is the dots that are live here and dead in the delta. fresh is the dots
 	// that m has not seen, and births the dots to take from the delta. The novelty has all of these.
 	var killed []Dot
@@ -130,19 +135,23 @@ func (m *ORMap[K, S]) JoinTrace(delta *ORMap[K, S], touched func(K)) (novelty *O
 			}
 		})
 	}
+
 	fresh := theirs.ctx.minus(&mine.ctx)
 	births := delta.fuller(m) // live on both sides, with fuller bytes in the delta: they are dropped and taken again
 	for _, d := range births {
-		if killed = append(killed, d); touched != nil {
+		killed = append(killed, d)
+		if touched != nil {
 			was, _ := mine.live.get(d)
 			now, _ := theirs.live.get(d)
 			touched(was)
 			touched(now)
 		}
 	}
+
 	if len(killed) == 0 && fresh.IsEmpty() {
 		return nil
 	}
+
 	// What is live in the delta was live here, is dead here and stays dead, or is fresh.
 	for _, run := range fresh.runs {
 		theirs.live.within(run, func(d Dot, k K) {
@@ -152,18 +161,22 @@ func (m *ORMap[K, S]) JoinTrace(delta *ORMap[K, S], touched func(K)) (novelty *O
 			}
 		})
 	}
+
 	for _, d := range killed {
 		m.store.Drop(d)
 	}
+
 	novelty = &ORMap[K, S]{encode: m.encode}
 	for _, d := range births {
 		m.store.Take(&delta.store, d, d)
 		novelty.store.Take(&delta.store, d, d)
 	}
+
 	mine.ctx.Join(&fresh)
 	ended := contextOf(killed)
 	fresh.Join(&ended)
 	novelty.store.keys.ctx = fresh
+
 	return novelty
 }
 
@@ -172,10 +185,12 @@ func (m *ORMap[K, S]) fuller(o *ORMap[K, S]) []Dot {
 	if m.Size() == 0 || o.Size() == 0 || m.encode == nil && o.encode == nil {
 		return nil
 	}
+
 	encode := m.encode
 	if encode == nil {
 		encode = o.encode
 	}
+
 	encoded := func(of *ORMap[K, S], dots ...Dot) []byte {
 		var part MapStore[K, S]
 		for _, d := range dots {
@@ -183,15 +198,18 @@ func (m *ORMap[K, S]) fuller(o *ORMap[K, S]) []Dot {
 		}
 		return encode(&part)
 	}
+
 	var both []Dot
 	for d := range m.store.Dots() {
 		if _, live := o.store.keys.live.get(d); live {
 			both = append(both, d)
 		}
 	}
+
 	if len(both) == 0 || bytes.Equal(encoded(m, both...), encoded(o, both...)) {
 		return nil
 	}
+
 	return slices.DeleteFunc(both, func(d Dot) bool { return compareFullness(encoded(m, d), encoded(o, d)) <= 0 })
 }
 
@@ -206,9 +224,11 @@ func (m *ORMap[K, S]) Size() int { return m.Values().NumDots() }
 func (m *ORMap[K, S]) Clone() *ORMap[K, S] {
 	c := &ORMap[K, S]{}
 	if m != nil {
-		c.store, c.encode = *cloneStore(&m.store), m.encode
+		c.store = *cloneStore(&m.store)
+		c.encode = m.encode
 		c.store.keys.ctx = *m.store.keys.ctx.Clone()
 	}
+
 	return c
 }
 
@@ -252,6 +272,7 @@ func (m *ORMap[K, S]) of(dots *Set[K]) *ORMap[K, S] {
 	for d := range dots.allKept {
 		out.store.Take(&m.store, d, d)
 	}
+
 	out.store.keys.ctx = dots.ctx
 	return out
 }
@@ -270,6 +291,7 @@ func (m *ORMap[K, S]) Append(b []byte, keys Codec[K], values Codec[S]) []byte {
 	if m.IsEmpty() {
 		return b
 	}
+
 	b = appendNested(b, 2, m.store.keys.ctx.Append)
 	return m.store.appendEntries(b, 3, keys, values)
 }
@@ -297,11 +319,13 @@ func DecodeORMap[K comparable, S DotStore[S]](b []byte, keys Codec[K], values Co
 			r.inner(&in)
 		}
 	}
+
 	m.store.index(&r, dots)
 	for d := range m.store.Dots() {
 		if r.err == nil && !m.store.keys.ctx.Contains(d) {
 			r.fail("live dot %v is not in the context", d)
 		}
 	}
+
 	return finished(&r, m)
 }

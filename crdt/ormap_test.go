@@ -47,14 +47,17 @@ func requireSoundMap[K comparable, S DotStore[S]](t require.TestingT, s *MapStor
 			require.Positive(t, d.Compare(last))
 			got, ok := s.keys.live.get(d)
 			require.True(t, ok && got == k)
-			n, last = n+1, d
+			n = n + 1
+			last = d
 		}
 	}
+
 	require.Equal(t, n, s.NumDots())
 	var sum uint64
 	for d := range s.Dots() {
 		sum += d.hash()
 	}
+
 	require.Equal(t, sum, s.keys.live.sum())
 	if s.keys.live.indexed() {
 		require.Zero(t, s.keys.live.big().elements.n)
@@ -64,6 +67,7 @@ func requireSoundMap[K comparable, S DotStore[S]](t require.TestingT, s *MapStor
 // A remove of a key resets what it observed, at any depth, and nothing else.
 func TestRemovedKeysLoseWhatWasObserved(t *testing.T) {
 	t.Parallel()
+
 	ma, mb := &Minter{Actor: 1}, &Minter{Actor: 2}
 	a, b := &tagMaps{}, &tagMaps{}
 	b.Join(a.Update("k", in("x", addTags(ma, "old", "older"))))
@@ -71,6 +75,7 @@ func TestRemovedKeysLoseWhatWasObserved(t *testing.T) {
 	late := b.Update("k", in("x", addTags(mb, "new")))
 	gone := a.Remove("k")
 	require.Equal(t, "{1:1-2}", gone.Context().String())
+
 	_, ok := a.Get("k")
 	require.False(t, ok)
 	a.Join(late)
@@ -78,6 +83,7 @@ func TestRemovedKeysLoseWhatWasObserved(t *testing.T) {
 	require.True(t, a.Equal(b))
 	require.Equal(t, `[{"key":"other","value":[{"key":"x","value":["stays"]}]},{"key":"k","value":[{"key":"x","value":["new"]}]}]`, jsonOf(t, a))
 	require.Equal(t, "OR"+`Map(2)[other:Map(1)[x:Set(1)[stays]] k:Map(1)[x:Set(1)[new]]]{1:1-3 2:1}`, a.String())
+
 	requireSoundMap(t, a.Values())
 }
 
@@ -85,6 +91,7 @@ func TestRemovedKeysLoseWhatWasObserved(t *testing.T) {
 // Contexts that live in the values forget with their key what they had seen.
 func TestRemovedKeysStayRemoved(t *testing.T) {
 	t.Parallel()
+
 	m := &Minter{Actor: 1}
 	a, b := &tagMaps{}, &tagMaps{}
 	add := a.Update("k", in("x", addTags(m, "e")))
@@ -99,11 +106,15 @@ func TestRemovedKeysStayRemoved(t *testing.T) {
 // Deltas of nested values out of order: a gap is no dot seen, whichever key the missing dot is of.
 func TestNestedDeltasOutOfOrderLoseNothing(t *testing.T) {
 	t.Parallel()
+
 	m := &Minter{Actor: 1}
 	a, b := &tagMap{}, &tagMap{}
-	d1, d2, d3 := a.Update("x", addTags(m, "1")), a.Update("y", addTags(m, "2")), a.Update("x", addTags(m, "3"))
+	d1 := a.Update("x", addTags(m, "1"))
+	d2 := a.Update("y", addTags(m, "2"))
+	d3 := a.Update("x", addTags(m, "3"))
 	b.Join(d3)
 	require.Equal(t, "{1:3}", b.Context().String())
+
 	c := b.Clone()
 	c.Join(b)
 	require.NotNil(t, c.Join(d1))
@@ -114,19 +125,23 @@ func TestNestedDeltasOutOfOrderLoseNothing(t *testing.T) {
 // A delta of one key says nothing of others: with the whole context it would kill what it leaves out.
 func TestDeltasOfKeysNameOnlyTheirDots(t *testing.T) {
 	t.Parallel()
+
 	ma, mb := &Minter{Actor: 1}, &Minter{Actor: 2}
 	a, b := &tagMap{}, &tagMap{}
 	b.Join(a.Update("x", addTags(ma, "1")))
 	delta := b.Update("y", addTags(mb, "2"))
 	require.Equal(t, "{2:1}", delta.Context().String())
+
 	again := b.Update("y", addTags(mb, "2"))
 	require.Equal(t, "{2:1-2}", again.Context().String(), "the new dot and the one replaced")
 	a.Join(delta)
 	require.Equal(t, 2, a.Len())
+
 	digest := (&tagMap{}).Digest()
 	answer, err := a.Since(digest)
 	require.NoError(t, err)
 	require.True(t, answer.Equal(a))
+
 	b.Remove("x")
 	answer, err = b.Since(a.Digest())
 	require.NoError(t, err)
@@ -137,15 +152,18 @@ func TestDeltasOfKeysNameOnlyTheirDots(t *testing.T) {
 // A key on both sides is decided dot by dot, and a larger context is no licence.
 func TestKeysRemovedByHalvesAreGone(t *testing.T) {
 	t.Parallel()
+
 	m1, m2 := &Minter{Actor: 1}, &Minter{Actor: 2}
 	a, b := &tagMap{}, &tagMap{}
-	d1, d2 := a.Update("k", addTags(m1, "e")), b.Update("k", addTags(m2, "e"))
+	d1 := a.Update("k", addTags(m1, "e"))
+	d2 := b.Update("k", addTags(m2, "e"))
 	c := d1.Clone()
 	a.Join(&tagMap{}) // a holds 1.1 and has seen 2.1 removed; b the other way round
 	d := d2.Clone()
 	a.Join(d.Remove("k"))
 	b.Join(c.Remove("k"))
 	require.True(t, a.Len() == 1 && b.Len() == 1)
+
 	a.Join(b)
 	require.Zero(t, a.Len())
 }
@@ -154,8 +172,10 @@ func TestKeysRemovedByHalvesAreGone(t *testing.T) {
 // meanwhile are lost or what was reset comes back; under one dot for each actor's total, too.
 func TestNestedResetsNameTheObservedAmounts(t *testing.T) {
 	t.Parallel()
+
 	ma, mb := &Minter{Actor: 1}, &Minter{Actor: 2}
-	a, b := &ORMap[string, *CounterStore]{}, &ORMap[string, *CounterStore]{}
+	a := &ORMap[string, *CounterStore]{}
+	b := &ORMap[string, *CounterStore]{}
 	b.Join(a.Update("k", count(ma, 10)))
 	a.Join(b.Update("k", count(mb, 100)))
 	more := a.Update("k", count(ma, 5)) // by the owner of the row, while b removes the key
@@ -164,15 +184,18 @@ func TestNestedResetsNameTheObservedAmounts(t *testing.T) {
 	v, ok := a.Get("k")
 	require.True(t, ok)
 	require.EqualValues(t, 5, v.Value(), "neither 0, nor 15")
+
 	b.Join(more)
 	require.True(t, a.Equal(b))
 	v, _ = b.Get("k")
 	require.EqualValues(t, 5, v.Value())
+
 	b.Update("k", count(mb, -7))
 	v, _ = b.Get("k")
 	require.EqualValues(t, -2, v.Value())
 	require.Equal(t, "Counter(-2)", v.String())
 	require.Nil(t, b.Update("k", count(mb, 0)))
+
 	b.Update("k", (*CounterStore).Reset)
 	_, ok = b.Get("k")
 	require.False(t, ok)
@@ -187,14 +210,17 @@ func TestDigestsSeeRemovedKeys(t *testing.T) {
 		for i := range n {
 			b.Join(a.Update(fmt.Sprint(i/2), addTags(m, fmt.Sprint(i))))
 		}
+
 		requireSoundMap(t, a.Values())
 		for i := 0; i <= n/2; i += 2 {
 			a.Remove(fmt.Sprint(i))
 		}
+
 		require.True(t, a.Context().Equal(b.Context()))
 		answer, err := a.Since(b.Digest())
 		require.NoError(t, err)
 		require.Zero(t, answer.Size())
+
 		b.Join(answer)
 		require.True(t, a.Equal(b))
 		requireSoundMap(t, b.Values())
@@ -209,7 +235,9 @@ func TestDigestsSeeRemovedKeys(t *testing.T) {
 // A dot that was minted before is noticed before anything changes.
 func TestMapsNoticeReusedDots(t *testing.T) {
 	t.Parallel()
-	a, m := &tagMap{}, Minter{Actor: 1}
+
+	a := &tagMap{}
+	m := Minter{Actor: 1}
 	first := m
 	a.Update("x", addTags(&m, "1"))
 	before := a.Clone()
@@ -220,14 +248,18 @@ func TestMapsNoticeReusedDots(t *testing.T) {
 // A block records the operation; its dots are those of who applies it.
 func TestMapOperationsGetTheirDotsLater(t *testing.T) {
 	t.Parallel()
-	keys, values := stringCodec(), SetStoreCodec(stringCodec())
-	a, m := &tagMap{}, &Minter{Actor: 1}
+
+	keys := stringCodec()
+	values := SetStoreCodec(stringCodec())
+	a := &tagMap{}
+	m := &Minter{Actor: 1}
 	a.Update("x", addTags(m, "1"))
 	op := a.Prepare(func(v *MapStore[string, tags], m *Minter) Change[*MapStore[string, tags]] {
 		return v.Update("x", addTags(m, "1", "2"))
 	})
 	decoded, err := DecodeORMapOp(AppendORMapOp(nil, op, keys, values), keys, values)
 	require.NoError(t, err)
+
 	delta := decoded.Effect(&Minter{Actor: 3, Next: 6})
 	require.Equal(t, "{1:1 3:7-8}", delta.Context().String())
 	a.Update("x", addTags(m, "3"))
@@ -235,13 +267,16 @@ func TestMapOperationsGetTheirDotsLater(t *testing.T) {
 	v, _ := a.Get("x")
 	require.ElementsMatch(t, []string{"1", "2", "3"}, slices.Collect(v.All()))
 	require.True(t, v.Contains("2"))
+
 	none := a.Prepare(func(v *MapStore[string, tags], _ *Minter) Change[*MapStore[string, tags]] { return v.Remove("no") })
 	require.True(t, none.IsZero())
 	require.Nil(t, none.Effect(nil))
+
 	for _, bad := range []*tagMap{a, delta} {
 		_, err = DecodeORMapOp(bad.Append(nil, keys, values), keys, values)
 		require.False(t, check(t, err))
 	}
+
 	stale := &tagMap{}
 	stale.store.keys.ctx.Add(Dot{draftActor, 1})
 	_, err = DecodeORMapOp(stale.Append(nil, keys, values), keys, values)
@@ -251,24 +286,28 @@ func TestMapOperationsGetTheirDotsLater(t *testing.T) {
 // The other stores under a key.
 func TestStoresUnderKeys(t *testing.T) {
 	t.Parallel()
+
 	ma, mb := &Minter{Actor: 1}, &Minter{Actor: 2}
 	type values = *ValueStore[string]
 	set := func(m *Minter, v string) func(values) Change[values] {
 		return func(s values) Change[values] { return s.Set(m, v) }
 	}
 	a, b := NewORMap[int, values](), NewORMap[int, values]()
-	da, db := a.Update(1, set(ma, "a")), b.Update(1, set(mb, "b"))
+	da := a.Update(1, set(ma, "a"))
+	db := b.Update(1, set(mb, "b"))
 	a.Join(db)
 	b.Join(da)
 	v, _ := a.Get(1)
 	require.Equal(t, []string{"a", "b"}, slices.Collect(v.All()))
 	require.Equal(t, `[{"key":1,"value":["a","b"]}]`, jsonOf(t, b))
 	require.Equal(t, "Values[a b]", v.String())
+
 	var touched []int
 	a.JoinTrace(b.Update(1, set(mb, "c")), func(k int) { touched = append(touched, k) })
 	v, _ = a.Get(1)
 	require.Equal(t, []string{"c"}, slices.Collect(v.All()))
 	require.Equal(t, []int{1, 1, 1}, touched)
+
 	a.Update(1, values.Clear)
 	require.Zero(t, a.Len())
 
@@ -281,14 +320,17 @@ func TestStoresUnderKeys(t *testing.T) {
 	require.False(t, on.Enabled())
 	require.Equal(t, "Flag(off)", on.String())
 	require.Equal(t, "false", jsonOf(t, &FlagStore{}))
+
 	f.Join(again)
 	on, _ = f.Get(1)
 	require.True(t, on.Enabled())
 	require.Equal(t, "Flag(on)", on.String())
+
 	s := &tagMap{}
 	s.Update("k", addTags(ma, "x", "y"))
 	s.Update("k", func(v tags) Change[tags] { return v.Remove("x") })
 	require.Equal(t, `[{"key":"k","value":["y"]}]`, jsonOf(t, s))
+
 	s.Update("k", tags.Clear)
 	require.Zero(t, s.Len())
 	require.Nil(t, s.Update("k", tags.Clear))
@@ -296,16 +338,19 @@ func TestStoresUnderKeys(t *testing.T) {
 
 // seedTagMaps are maps of maps of several shapes.
 func seedTagMaps() []*tagMaps {
-	m, n := &Minter{Actor: 1}, &Minter{Actor: 1 << 63, Next: 1 << 62}
+	m := &Minter{Actor: 1}
+	n := &Minter{Actor: 1 << 63, Next: 1 << 62}
 	small, large := &tagMaps{}, &tagMaps{}
 	small.Update("a", in("x", addTags(m, "1", "2")))
 	small.Update("", in("", addTags(m, "")))
 	small.Update("a", func(s tagsOf) Change[tagsOf] {
 		return s.Update("x", func(v tags) Change[tags] { return v.Remove("1") })
 	})
+
 	for i := range 100 {
 		large.Update(fmt.Sprint(i%7), in(fmt.Sprint(i%3), addTags(n, fmt.Sprint(i))))
 	}
+
 	large.Remove("3")
 	return []*tagMaps{nil, small, large}
 }
@@ -321,11 +366,13 @@ func seedCounters() *ORMap[string, *CounterStore] {
 		c.Update("k", count(m, 100*i-200))
 		c.Update(fmt.Sprint(i), count(m, i))
 	}
+
 	return c
 }
 
 func TestORMapGolden(t *testing.T) {
 	t.Parallel()
+
 	keys, values := tagMapsCodec()
 	small := seedTagMaps()[1]
 	requireGolden(t, "ORMap-sets", small.Append(nil, keys, values))
@@ -339,6 +386,7 @@ func TestORMapGolden(t *testing.T) {
 	f.Update("k", func(s *FlagStore) Change[*FlagStore] { return s.Enable(m) })
 	requireGolden(t, "ORMap-flags", f.Append(nil, keys, FlagStoreCodec()))
 	require.Equal(t, len(f.Append(nil, keys, FlagStoreCodec())), f.EncodedSize(keys, FlagStoreCodec()))
+
 	op := small.Prepare(func(s *MapStore[string, tagsOf], m *Minter) Change[*MapStore[string, tagsOf]] {
 		return s.Update("a", in("x", addTags(m, "2")))
 	})
@@ -352,6 +400,7 @@ func FuzzDecodeORMap(f *testing.F) {
 		f.Add(s.Append(nil, keys, values))
 		f.Add(s.Digest())
 	}
+
 	f.Add(seedCounters().Append(nil, keys, CounterStoreCodec()))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if got, err := DecodeORMap(b, keys, values); check(t, err) {
@@ -363,19 +412,23 @@ func FuzzDecodeORMap(f *testing.F) {
 			answer, err := got.Since(other.Digest())
 			require.NoError(t, err)
 			require.True(t, answer.LessOrEqual(other), "the other has all that is here")
+
 			other.Clear()
 			require.Zero(t, other.Len())
 		}
+
 		if got, err := DecodeORMap(b, keys, CounterStoreCodec()); check(t, err) {
 			require.Equal(t, string(b), string(got.Append(nil, keys, CounterStoreCodec())))
 		}
 		if got, err := DecodeORMap(b, keys, FlagStoreCodec()); check(t, err) {
 			require.Equal(t, string(b), string(got.Append(nil, keys, FlagStoreCodec())))
 		}
+
 		if op, err := DecodeORMapOp(b, keys, values); check(t, err) {
 			require.Equal(t, string(b), string(AppendORMapOp(nil, op, keys, values)))
 			op.Effect(&Minter{Actor: 1})
 		}
+
 		if d, err := maps[2].Since(b); check(t, err) {
 			require.True(t, d.LessOrEqual(maps[2]))
 		}
@@ -384,7 +437,9 @@ func FuzzDecodeORMap(f *testing.F) {
 
 func TestHostileMapsAreRefused(t *testing.T) {
 	t.Parallel()
-	keys, values := stringCodec(), SetStoreCodec(stringCodec())
+
+	keys := stringCodec()
+	values := SetStoreCodec(stringCodec())
 	m := &Minter{Actor: 1}
 	a := &tagMap{}
 	a.Update("k", addTags(m, "x"))
@@ -392,10 +447,12 @@ func TestHostileMapsAreRefused(t *testing.T) {
 	other.store.values.plain["l"] = a.store.values.plain["k"]
 	_, err := DecodeORMap(other.Append(nil, keys, values), keys, values)
 	require.ErrorContains(t, err, "two places")
+
 	other = a.Clone()
 	other.store.values.plain["k"] = &SetStore[string]{}
 	_, err = DecodeORMap(other.Append(nil, keys, values), keys, values)
 	require.ErrorContains(t, err, "without dots")
+
 	other = a.Clone()
 	other.store.keys.ctx = Context{runs: []Run{{2, 1, 1}}}
 	_, err = DecodeORMap(other.Append(nil, keys, values), keys, values)
@@ -405,7 +462,9 @@ func TestHostileMapsAreRefused(t *testing.T) {
 // Drafts that are dead would be as many as a stranger likes, up to all that an actor can mint.
 func TestOperationsWithDeadDraftsAreRefused(t *testing.T) {
 	t.Parallel()
-	keys, values := stringCodec(), SetStoreCodec(stringCodec())
+
+	keys := stringCodec()
+	values := SetStoreCodec(stringCodec())
 	m := &tagMap{}
 	live := m.Prepare(func(v *MapStore[string, *SetStore[string]], m *Minter) Change[*MapStore[string, *SetStore[string]]] {
 		return v.Update("k", addTags(m, "x"))

@@ -26,6 +26,7 @@ func (op ORMapOp[K, S]) Effect(m *Minter) *ORMap[K, S] {
 	if op.IsZero() {
 		return nil
 	}
+
 	out := &ORMap[K, S]{}
 	var fresh Context
 	for d := range op.draft.store.Dots() {
@@ -35,10 +36,12 @@ func (op ORMapOp[K, S]) Effect(m *Minter) *ORMap[K, S] {
 		}
 		fresh.push(Run{as.Actor, as.Counter, as.Counter})
 	}
+
 	out.store.keys.ctx = renamedContext(op.draft.Context(), &fresh, m)
 	if out.IsEmpty() {
 		return nil
 	}
+
 	return out
 }
 
@@ -53,6 +56,7 @@ func DecodeORMapOp[K comparable, S DotStore[S]](b []byte, keys Codec[K], values 
 	if err != nil {
 		return ORMapOp[K, S]{}, err
 	}
+
 	// Every live dot must be the operation's own (draftActor), and every dot of its own must be live.
 	seen := uint64(0)
 	for r := range draft.Context().Runs() {
@@ -60,13 +64,16 @@ func DecodeORMapOp[K comparable, S DotStore[S]](b []byte, keys Codec[K], values 
 			seen += r.To - r.From + 1
 		}
 	}
+
 	for d := range draft.store.Dots() {
 		if d.Actor != draftActor {
 			return ORMapOp[K, S]{}, &DecodeError{Message: "ORMapOp", Offset: len(b), Reason: "a dot of " + d.String() + " that is no draft"}
 		}
 	}
+
 	if seen != uint64(draft.Size()) {
 		return ORMapOp[K, S]{}, &DecodeError{Message: "ORMapOp", Offset: len(b), Reason: "drafts that are dead"}
 	}
+
 	return ORMapOp[K, S]{draft}, nil
 }

@@ -12,24 +12,30 @@ import (
 // overfills checks that a draft holds an amount fits times, and no more.
 func overfills[L crdt.Lattice[L], N any](empty L, add func(L, crdt.Actor, N) L, amount N, fits int) func(*testing.T) {
 	return func(t *testing.T) {
-		state, draft, as := empty.Clone(), empty.Clone(), crdt.NewDraft().Actor
+		state := empty.Clone()
+		draft := empty.Clone()
+		as := crdt.NewDraft().Actor
 		for range fits {
 			draft.Join(add(state, as, amount))
 			require.NoError(t, crdt.CheckDraft(draft, empty))
 		}
+
 		for range 2 {
 			draft.Join(add(state, as, amount))
 			require.ErrorIs(t, crdt.CheckDraft(draft, empty), crdt.ErrOverflow)
 		}
+
 		require.ErrorIs(t, crdt.CheckDraft(crdt.NewPair(empty, draft), crdt.NewPair(empty, empty)), crdt.ErrOverflow)
 		require.ErrorIs(t, crdt.CheckDraft(crdt.NewLexPair(draft, empty), crdt.NewLexPair(empty, empty)), crdt.ErrOverflow)
 		_, err := crdt.Effect(draft, &crdt.Minter{Actor: 1}, empty.Clone())
 		require.ErrorIs(t, err, crdt.ErrOverflow)
 
-		m, own := &crdt.Minter{Actor: 1}, crdt.NewLexPair(empty.Clone(), empty.Clone())
+		m := &crdt.Minter{Actor: 1}
+		own := crdt.NewLexPair(empty.Clone(), empty.Clone())
 		_, err = crdt.Effect(crdt.NewLexPair(draft, empty), m, own)
 		require.ErrorIs(t, err, crdt.ErrOverflow)
 		require.True(t, own.IsEmpty())
+
 		m.Replay()
 		_, err = crdt.Effect(crdt.NewLexPair(draft, empty), m, own)
 		require.NoError(t, err, "format 5 took every name in a first part for observed")
@@ -51,7 +57,8 @@ func TestADraftWhoseAmountsOverflowIsRefused(t *testing.T) {
 }
 
 func TestADecrementAfterAnOverflowNamesIt(t *testing.T) {
-	c, as := new(crdt.BoundedCounter), crdt.NewDraft().Actor
+	c := new(crdt.BoundedCounter)
+	as := crdt.NewDraft().Actor
 	c.Inc(as, 1)
 	c.Inc(as, math.MaxUint64)
 	_, err := c.Dec(as, 10)
@@ -60,7 +67,8 @@ func TestADecrementAfterAnOverflowNamesIt(t *testing.T) {
 
 func TestAnEffectThatFailsHasClippedNothing(t *testing.T) {
 	of := func(a crdt.Actor) *crdt.GCounter { return new(crdt.GCounter).Add(a, math.MaxUint64) }
-	m, own := &crdt.Minter{Actor: 1}, crdt.NewPair(of(1), new(crdt.GCounter))
+	m := &crdt.Minter{Actor: 1}
+	own := crdt.NewPair(of(1), new(crdt.GCounter))
 	_, err := crdt.Effect(crdt.NewPair(of(crdt.NewDraft().Actor), of(2)), m, own)
 	require.ErrorAs(t, err, new(*crdt.ForeignChange))
 	require.False(t, m.Clipped())

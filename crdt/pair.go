@@ -97,9 +97,11 @@ func (p *Pair[A, B]) Parts() []*Pair[A, B] {
 	for _, a := range p.First().Parts() {
 		parts = append(parts, &Pair[A, B]{a: a})
 	}
+
 	for _, b := range p.Second().Parts() {
 		parts = append(parts, &Pair[A, B]{b: b})
 	}
+
 	return parts
 }
 
@@ -114,10 +116,12 @@ func jsonPair[A Lattice[A], B Lattice[B]](a A, b B) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	second, err := partJSON(b)
 	if err != nil {
 		return nil, err
 	}
+
 	return json.Marshal([]json.RawMessage{first, second})
 }
 
@@ -143,8 +147,10 @@ func DecodePair[A Lattice[A], B Lattice[B]](b []byte, first Codec[A], second Cod
 
 func decodeParts[A Lattice[A], B Lattice[B]](r *reader, first Codec[A], second Codec[B]) (A, B) {
 	meter.Take(r.b, 2, valueBytes)
-	a, b := emptyPart(first), emptyPart(second)
+	a := emptyPart(first)
+	b := emptyPart(second)
 	r.version()
+
 	for r.next() {
 		switch r.num {
 		case 2:
@@ -153,6 +159,7 @@ func decodeParts[A Lattice[A], B Lattice[B]](r *reader, first Codec[A], second C
 			b = decodePart(r, second)
 		}
 	}
+
 	return a, b
 }
 
@@ -180,13 +187,16 @@ func (p *Pair[A, B]) Since(digest []byte) (*Pair[A, B], error) {
 	if err != nil {
 		return nil, err
 	}
+
 	a, err := partSince("PairDigest", 2, p.First(), ds[0])
 	if err != nil {
 		return nil, err
 	}
+
 	b, err := partSince("PairDigest", 3, p.Second(), ds[1])
 	if err != nil {
 		return nil, err
 	}
+
 	return pairOrNil(a, b), nil
 }

@@ -101,10 +101,12 @@ func orderOf[E comparable](facts *phases[orderFact[E]]) *PartialOrder[E] {
 	if facts == nil {
 		return nil
 	}
+
 	o := &PartialOrder[E]{facts: *facts}
 	for f := range facts.entries.all {
 		o.note(f)
 	}
+
 	return o
 }
 
@@ -113,14 +115,19 @@ func (o *PartialOrder[E]) note(fact kept[orderFact[E]]) {
 	if fact.as.hides() {
 		return
 	}
+
 	f := fact.v
 	if o.placed == nil {
-		o.placed, o.gone, o.next = map[E]struct{}{}, map[E]struct{}{}, map[E][]E{}
+		o.placed = map[E]struct{}{}
+		o.gone = map[E]struct{}{}
+		o.next = map[E][]E{}
 	}
+
 	if f.gone {
 		o.gone[f.e] = struct{}{}
 		return
 	}
+
 	o.placed[f.e] = struct{}{}
 	if f.after.kind == 1 {
 		o.next[f.after.e] = append(o.next[f.after.e], f.e)
@@ -147,14 +154,17 @@ func (o *PartialOrder[E]) Add(e E, after, before Position[E]) (*PartialOrder[E],
 	if _, gone := o.gone[e]; placed || gone {
 		return nil, &AddedBefore[E]{e}
 	}
+
 	for _, p := range []Position[E]{after, before} {
 		if p.kind == 1 && !o.Contains(p.e) {
 			return nil, &MissingVertex[E]{p.e}
 		}
 	}
+
 	if !o.Before(after, before) {
 		return nil, &NotBefore[E]{after, before}
 	}
+
 	return o.fact(orderFact[E]{e: e, after: after, before: before}), nil
 }
 
@@ -166,6 +176,7 @@ func (o *PartialOrder[E]) Remove(e E) (*PartialOrder[E], error) {
 	if o.facts.entries.foreign == nil {
 		return o.fact(orderFact[E]{e: e, gone: true}), nil
 	}
+
 	// Another build has written some facts, perhaps with fields that this build lacks. Remove each variant of e under its
 	// own bytes: copy field 1 of the fact (the element), and add field 2 (removed).
 	removes := o.facts.like()
@@ -173,14 +184,17 @@ func (o *PartialOrder[E]) Remove(e E) (*PartialOrder[E], error) {
 		if f.v.e != e || f.as.hides() {
 			continue
 		}
+
 		r := reader{b: f.append(nil, removes.codec)}
 		r.next()
 		gone, err := keep(removes.codec, appendUint(appendBytes(nil, 1, r.bytes()), 2, 1))
 		if err != nil {
 			return nil, err
 		}
+
 		removes.raise(gone, false)
 	}
+
 	return o.Join(orderOf(removes)), nil
 }
 
@@ -189,6 +203,7 @@ func (o *PartialOrder[E]) Contains(e E) bool {
 	if o == nil {
 		return false
 	}
+
 	_, placed := o.placed[e]
 	_, gone := o.gone[e]
 	return placed && !gone
@@ -203,6 +218,7 @@ func (o *PartialOrder[E]) Before(a, b Position[E]) bool {
 	if o == nil {
 		return false
 	}
+
 	seen := map[E]struct{}{}
 	for todo := []E{a.e}; len(todo) > 0; {
 		e := todo[len(todo)-1]
@@ -211,12 +227,14 @@ func (o *PartialOrder[E]) Before(a, b Position[E]) bool {
 			if n == b.e {
 				return true
 			}
+
 			if _, ok := seen[n]; !ok {
 				seen[n] = struct{}{}
 				todo = append(todo, n)
 			}
 		}
 	}
+
 	return false
 }
 
@@ -238,16 +256,19 @@ func (o *PartialOrder[E]) line() []E {
 	if o.IsEmpty() {
 		return nil
 	}
+
 	names := map[E][]byte{}
 	name := func(e E) {
 		if _, ok := names[e]; !ok {
 			names[e] = o.facts.codec.Append(nil, orderFact[E]{e: e, gone: true})
 		}
 	}
+
 	before := map[E]int{} // how many edges come in
 	for e := range o.placed {
 		name(e)
 	}
+
 	for e, ns := range o.next {
 		name(e)
 		for _, n := range ns {
@@ -255,10 +276,12 @@ func (o *PartialOrder[E]) line() []E {
 			before[n]++
 		}
 	}
+
 	rest := make([]E, 0, len(names))
 	for e := range names {
 		rest = append(rest, e)
 	}
+
 	byName := func(a, b E) int { return slices.Compare(names[a], names[b]) }
 	order.By(rest, byName)
 	ready := &elementHeap[E]{compare: byName}
@@ -267,6 +290,7 @@ func (o *PartialOrder[E]) line() []E {
 			ready.es = append(ready.es, e) // sorted, so a heap
 		}
 	}
+
 	line := make([]E, 0, len(names))
 	done := map[E]struct{}{}
 	for len(line) < len(names) {
@@ -280,18 +304,23 @@ func (o *PartialOrder[E]) line() []E {
 				}
 			}
 		}
+
 		e := heap.Pop(ready).(E)
 		if _, ok := done[e]; ok {
 			continue
 		}
+
 		done[e] = struct{}{}
 		line = append(line, e)
+
 		for _, n := range o.next[e] {
-			if before[n]--; before[n] == 0 {
+			before[n]--
+			if before[n] == 0 {
 				heap.Push(ready, n)
 			}
 		}
 	}
+
 	return line
 }
 
@@ -316,10 +345,12 @@ func (o *PartialOrder[E]) Join(delta *PartialOrder[E]) *PartialOrder[E] {
 	if delta == nil || o == delta {
 		return nil
 	}
+
 	news := o.facts.join(&delta.facts)
 	for f := range news.list().all {
 		o.note(f)
 	}
+
 	return orderOf(news)
 }
 

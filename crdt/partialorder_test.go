@@ -26,9 +26,11 @@ func seedOrder(t require.TestingT) *PartialOrder[string] {
 // A removed element leaves the order of the rest as it is; what was added next to it meanwhile stays.
 func TestPartialOrderKeepsTheOrderOfTheRest(t *testing.T) {
 	t.Parallel()
+
 	o := seedOrder(t)
 	other := o.Clone()
 	require.Equal(t, []string{"z", "a", "m"}, slices.Collect(o.All()))
+
 	gone, err := o.Remove("a")
 	require.NoError(t, err)
 	late := place(t, other, "b", At("a"), At("m"))
@@ -58,13 +60,16 @@ func TestPartialOrderKeepsTheOrderOfTheRest(t *testing.T) {
 // Deltas ahead of what they refer to are kept, and shown in their place.
 func TestPartialOrderTakesAnyOrder(t *testing.T) {
 	t.Parallel()
+
 	o := seedOrder(t)
 	parts := o.Parts()
 	slices.Reverse(parts)
+
 	late := NewPartialOrder(stringCodec())
 	for _, p := range parts {
 		late.Join(p)
 	}
+
 	require.True(t, o.Equal(late))
 	require.Equal(t, slices.Collect(o.All()), slices.Collect(late.All()))
 }
@@ -72,7 +77,9 @@ func TestPartialOrderTakesAnyOrder(t *testing.T) {
 // One element added twice, at places that contradict each other: each once, the same everywhere.
 func TestPartialOrderOfContradictions(t *testing.T) {
 	t.Parallel()
-	a, b := NewPartialOrder(stringCodec()), NewPartialOrder(stringCodec())
+
+	a := NewPartialOrder(stringCodec())
+	b := NewPartialOrder(stringCodec())
 	place(t, a, "x", Start[string](), End[string]())
 	place(t, a, "y", At("x"), End[string]())
 	place(t, b, "y", Start[string](), End[string]())
@@ -86,6 +93,7 @@ func TestPartialOrderOfContradictions(t *testing.T) {
 
 func TestPartialOrderGolden(t *testing.T) {
 	t.Parallel()
+
 	o := seedOrder(t)
 	_, err := o.Remove("a")
 	require.NoError(t, err)
@@ -100,19 +108,23 @@ func FuzzDecodePartialOrder(f *testing.F) {
 	_, err := o.Remove("z")
 	require.NoError(f, err)
 	f.Add(o.Append(nil, stringCodec()))
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		seed := seedOrder(t)
 		if got, err := DecodePartialOrder(b, stringCodec()); check(t, err) {
 			require.Equal(t, string(b), string(got.Append(nil, stringCodec())))
 			seed.Join(got)
 			require.True(t, got.LessOrEqual(seed))
+
 			n := 0
 			for e := range seed.All() {
 				require.True(t, seed.Contains(e))
 				n++
 			}
+
 			require.LessOrEqual(t, n, seed.Size())
 		}
+
 		if d, err := seed.Since(b); check(t, err) {
 			require.True(t, d.LessOrEqual(seed))
 		}

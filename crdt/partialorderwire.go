@@ -14,12 +14,14 @@ func orderFactCodec[E comparable](elements Codec[E]) Codec[orderFact[E]] {
 			if f.gone {
 				return appendUint(b, 2, 1)
 			}
+
 			if f.after.kind == 1 {
 				b = appendNested(b, 3, func(b []byte) []byte { return elements.Append(b, f.after.e) })
 			}
 			if f.before.kind == 1 {
 				b = appendNested(b, 4, func(b []byte) []byte { return elements.Append(b, f.before.e) })
 			}
+
 			return b
 		},
 		Decode: func(b []byte) (orderFact[E], error) {
@@ -28,6 +30,7 @@ func orderFactCodec[E comparable](elements Codec[E]) Codec[orderFact[E]] {
 			if r.required(1, "the element") {
 				f.e = decodeValue(&r, elements)
 			}
+
 			for r.next() {
 				switch r.num {
 				case 2:
@@ -39,10 +42,12 @@ func orderFactCodec[E comparable](elements Codec[E]) Codec[orderFact[E]] {
 				default:
 					r.unknown()
 				}
+
 				if f.gone && r.num > 2 {
 					r.fail("a remove with a place")
 				}
 			}
+
 			return finished(&r, f)
 		},
 	}
@@ -70,9 +75,11 @@ func countIndexes[E comparable](b []byte, facts *phases[orderFact[E]]) {
 	var e E
 	elements, edges := 0, 0
 	meter.Take(b, 3, valueBytes)
+
 	for f := range facts.entries.all {
 		meter.Entry(b, elements, unsafe.Sizeof(e), 0)
 		elements++
+
 		for range boolInt(f.v.after.kind == 1) + boolInt(f.v.before.kind == 1) {
 			meter.Entry(b, edges, unsafe.Sizeof(e), unsafe.Sizeof([]E{}))
 			meter.Take(b, 1, unsafe.Sizeof(e))

@@ -77,6 +77,7 @@ func (p *Pen) Take(n int) (first Dot, _ Signature) {
 		}
 		p.name = p.signature.Name()
 	})
+
 	return Dot{p.name, p.last.Add(uint64(n)) - uint64(n) + 1}, p.signature
 }
 
@@ -90,6 +91,7 @@ func (m *Minter) takeIDs(n int) (first Dot, _ Signature) {
 		first = m.Mint()
 		m.Next += uint64(n - 1)
 	}
+
 	return first, Signature{}
 }
 
@@ -120,6 +122,7 @@ func (f *Footprint) forged() error {
 	if f.Made.IsEmpty() {
 		return nil
 	}
+
 	name := f.Name()
 	for r := range f.Made.Runs() {
 		switch {
@@ -129,6 +132,7 @@ func (f *Footprint) forged() error {
 			return &ForeignChange{r.Actor}
 		}
 	}
+
 	return nil
 }
 
@@ -139,15 +143,18 @@ func (m *Minter) checkSigned(f Footprint) (bool, error) {
 	if m != nil && m.rules.walk != nil {
 		return false, nil
 	}
+
 	m.depends(true) // its positions may mean other ids in a later state
 	if err := f.forged(); err != nil || m != nil && m.rules.check {
 		return false, err
 	}
+
 	if n := m.naming(); n != nil {
 		n.Found.Sequences = append(n.Found.Sequences, f)
 	} else if f.Owner != 0 && !f.Made.IsEmpty() {
 		return false, ErrOtherWriter
 	}
+
 	return true, nil
 }
 
@@ -160,6 +167,7 @@ func (f *Findings) OwnedBy(owner [16]byte, secret bool) bool {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -173,19 +181,24 @@ func (a *Admission) sequence(f Footprint, has func(Run) bool, contradicts bool) 
 		a.Refuse(Hopeless, "the change inserts under names that are taken: read the variable, and make the change again")
 		return
 	}
-	if a.Made.Join(&f.Made); a.InBlock && !a.Stranger { // the block's earlier writes may have ids from other silos
+
+	a.Made.Join(&f.Made)
+	if a.InBlock && !a.Stranger { // the block's earlier writes may have ids from other silos
 		return
 	}
+
 	lacking := f.Needs.minus(&f.Made)
 	if a.Earlier != nil {
 		lacking = lacking.minus(a.Earlier)
 	}
+
 	// The state lacks the block's earlier writes, so a stranger's block may name any id of its own writer. That needs a
 	// signature without an owner, because other devices know the others.
 	var own Actor
 	if a.InBlock && f.Owner == 0 {
 		own = f.Name()
 	}
+
 	for r := range lacking.Runs() {
 		if r.Actor != own && a.Refused == nil && !has(r) {
 			a.orphan()

@@ -33,11 +33,13 @@ func (p *phases[E]) len() int {
 	if p == nil {
 		return 0
 	}
+
 	n := len(p.entries.plain) - p.removed
 	for e := range p.entries.varied {
 		removed, ok := p.entries.plain[e]
 		n += boolInt((!ok || removed) && p.contains(e))
 	}
+
 	return n
 }
 
@@ -47,6 +49,7 @@ func (p *phases[E]) contains(e E) bool {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -75,6 +78,7 @@ func (p *phases[E]) raise(e kept[E], removed bool) bool {
 	if ok && (old || !removed) {
 		return false
 	}
+
 	p.entries.put(e, removed)
 	p.removed += boolInt(removed && e.as == nil)
 	return true
@@ -88,11 +92,14 @@ func (p *phases[E]) raiseAll(es []E, removed bool) *phases[E] {
 		if !p.raise(e, removed) {
 			return
 		}
+
 		if delta == nil {
 			delta = p.like()
 		}
+
 		delta.raise(e, removed)
 	}
+
 	for _, e := range es {
 		mustEqualItself(e)
 		if removed {
@@ -103,6 +110,7 @@ func (p *phases[E]) raiseAll(es []E, removed bool) *phases[E] {
 			raise(plain(e))
 		}
 	}
+
 	return delta
 }
 
@@ -110,17 +118,21 @@ func (p *phases[E]) join(delta *phases[E]) *phases[E] {
 	if delta == nil || p == delta {
 		return nil
 	}
+
 	p.codec = either(p.codec, delta.codec)
 	var novelty *phases[E]
 	for e, removed := range delta.entries.all {
 		if !p.raise(e, removed) {
 			continue
 		}
+
 		if novelty == nil {
 			novelty = p.like()
 		}
+
 		novelty.raise(e, removed)
 	}
+
 	return novelty
 }
 
@@ -128,11 +140,13 @@ func (p *phases[E]) lessOrEqual(o *phases[E]) bool {
 	if p.size() > o.size() {
 		return false
 	}
+
 	for e, removed := range p.list().all {
 		if other, ok := o.list().get(e); !ok || removed && !other {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -153,12 +167,14 @@ func (p *phases[E]) parts() []*phases[E] {
 	if p == nil {
 		return nil
 	}
+
 	for _, e := range byBucket(p.entries, p.codec) {
 		removed, _ := p.entries.get(e)
 		part := p.like()
 		part.raise(e, removed)
 		parts = append(parts, part)
 	}
+
 	return parts
 }
 
@@ -167,6 +183,7 @@ func (p *phases[E]) all() iter.Seq[E] {
 		if p == nil {
 			return
 		}
+
 		for _, x := range p.entries.sorted(p.codec) {
 			if p.shows(x.key, x.value) && !yield(x.key.v) {
 				return
@@ -180,6 +197,7 @@ func (p *phases[E]) text() string {
 	if p.like().codec.Append != nil {
 		return printed(p.all())
 	}
+
 	return printed(func(yield func(E) bool) {
 		for e, removed := range p.list().all {
 			if p.shows(e, removed) && !yield(e.v) {
@@ -199,6 +217,7 @@ func (p *phases[E]) append(b []byte, codec Codec[E]) []byte {
 			}
 		}
 	}
+
 	return b
 }
 
@@ -215,26 +234,33 @@ func decodePhases[E comparable](b []byte, message string, codec Codec[E], remove
 			r.unknown()
 			break
 		}
+
 		from := r.off
 		e := readKept(&r, codec)
 		checkKey(&r, e.v)
+
 		if r.err != nil {
 			break
 		}
+
 		at := reader{b: b[:r.off], off: from, num: r.num, typ: r.typ} // reads the field again, for its bytes
 		raw := at.bytes()
 		if of == r.num && bytes.Compare(raw, last) <= 0 {
 			r.fail("elements are not in order")
 			break
 		}
-		last, of = raw, r.num
+
+		last = raw
+		of = r.num
 		if _, ok := p.entries.get(e); ok {
 			r.fail("an element comes twice")
 			break
 		}
+
 		p.entries.count(b, e)
 		p.raise(e, r.num == 3)
 	}
+
 	return finished(&r, p)
 }
 
@@ -261,14 +287,17 @@ func (p *phases[E]) digest(fine bool) []byte {
 	if p.size() > listedEntries {
 		return p.hashes().append(b, 4, p.size(), fine)
 	}
+
 	var lists [2][]uint64
 	p.hashes()(func(h entryHash) { lists[h.value] = append(lists[h.value], h.key) })
+
 	for i, list := range lists {
 		slices.Sort(list)
 		if len(list) > 0 {
 			b = appendWords(b, protowire.Number(2+i), list)
 		}
 	}
+
 	return b
 }
 
@@ -283,6 +312,7 @@ func decodePhasesDigest(b []byte) (*phasesDigest, error) {
 	d := &phasesDigest{}
 	r := reader{message: "SetHashes", b: b}
 	r.version()
+
 	for r.next() {
 		switch r.num {
 		case 2, 3:
@@ -299,6 +329,7 @@ func decodePhasesDigest(b []byte) (*phasesDigest, error) {
 			d.table = r.bloom()
 		}
 	}
+
 	return d, d.finish(&r, d.lists[0] != nil || d.lists[1] != nil)
 }
 
@@ -309,6 +340,7 @@ func (d *phasesDigest) has(h entryHash) bool {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -318,20 +350,25 @@ func (p *phases[E]) since(digest []byte) (*phases[E], error) {
 	if err != nil || p.size() == 0 {
 		return nil, err
 	}
+
 	has := d.has
 	if d.sums != nil {
 		differs := d.differ(p.hashes())
 		has = func(h entryHash) bool { return !differs(h) }
 	}
+
 	var delta *phases[E]
 	p.eachHash(func(e kept[E], h entryHash) {
 		if has(h) {
 			return
 		}
+
 		if delta == nil {
 			delta = p.like()
 		}
+
 		delta.raise(e, h.value != 0)
 	})
+
 	return delta, nil
 }

@@ -25,31 +25,40 @@ func Pieces[L Lattice[L]](l L, digest []byte, codec Codec[L], limit int) (iter.S
 	if len(digest) == 0 {
 		digest = EmptyState(codec).Digest()
 	}
+
 	var added, removed L
 	var err error
 	if a, ok := any(l).(sinceApart[L]); ok {
 		added, removed, err = a.sinceApart(digest)
-	} else if added, err = l.Since(digest); err == nil && !added.IsEmpty() {
-		added = added.Clone() // it may be l itself
+	} else {
+		added, err = l.Since(digest)
+		if err == nil && !added.IsEmpty() {
+			added = added.Clone() // it may be l itself
+		}
 	}
+
 	if err != nil {
 		return nil, err
 	}
+
 	return func(yield func([]byte) bool) {
 		first := &heldPieces{room: limit, yield: yield}
 		if !encodePieces(added, codec, limit, firstPiece, first.add) || !encodePieces(removed, codec, limit, firstPiece, first.add) {
 			return
 		}
+
 		if len(first.held) > 1 {
 			if added.IsEmpty() {
 				added = removed
 			} else if !removed.IsEmpty() {
 				added.Join(removed)
 			}
+
 			if whole := codec.Append(nil, added); len(whole) <= limit {
 				first.held = [][]byte{whole}
 			}
 		}
+
 		first.flush()
 	}, nil
 }
@@ -62,7 +71,8 @@ type heldPieces struct {
 }
 
 func (h *heldPieces) add(piece []byte) bool {
-	h.held, h.room = append(h.held, piece), max(h.room-len(piece), -1)
+	h.held = append(h.held, piece)
+	h.room = max(h.room-len(piece), -1)
 	return h.room >= 0 || h.flush()
 }
 
@@ -72,6 +82,7 @@ func (h *heldPieces) flush() bool {
 			return false
 		}
 	}
+
 	h.held = nil
 	return true
 }
@@ -97,6 +108,7 @@ func encodePieces[L Lattice[L]](l L, codec Codec[L], limit, n int, yield func([]
 	if l.IsEmpty() {
 		return true
 	}
+
 	for piece := range divided(l, func() int { return n }) {
 		b := codec.Append(nil, piece)
 		if len(b) > limit && n > 1 {
@@ -106,6 +118,7 @@ func encodePieces[L Lattice[L]](l L, codec Codec[L], limit, n int, yield func([]
 			}
 			continue
 		}
+
 		if large, ok := any(piece).(oversized[L]); ok && len(b) > limit {
 			for part := range large.split() {
 				if !yield(codec.Append(nil, part)) {
@@ -115,9 +128,11 @@ func encodePieces[L Lattice[L]](l L, codec Codec[L], limit, n int, yield func([]
 		} else if !yield(b) {
 			return false
 		}
+
 		// Half the limit leaves room for those that are larger than the ones before them.
 		n = max(1, min(4*n, n*(limit/2)/len(b)))
 	}
+
 	return true
 }
 
@@ -126,18 +141,22 @@ func divided[L Lattice[L]](l L, n func() int) iter.Seq[L] {
 	if d, ok := any(l).(divisible[L]); ok {
 		return d.divide(n)
 	}
+
 	return func(yield func(L) bool) {
 		parts := l.Parts()
 		order.StableBy(parts, func(a, b L) int { return boolInt(a.Size() == 0) - boolInt(b.Size() == 0) })
+
 		for len(parts) > 0 {
 			several := parts[:min(len(parts), max(1, n()))]
 			piece := several[0].Clone()
 			for _, p := range several[1:] {
 				piece.Join(p)
 			}
+
 			if !yield(piece) {
 				return
 			}
+
 			parts = parts[len(several):]
 		}
 	}
@@ -151,6 +170,7 @@ func (s *Set[E]) divide(n func() int) iter.Seq[*Set[E]] {
 		if s.IsEmpty() {
 			return
 		}
+
 		live := s.live.pairs()
 		piece, room, from, at := &Set[E]{}, n(), 0, 0 // live[from:at] belongs to the piece
 		done := func() bool {
@@ -159,10 +179,12 @@ func (s *Set[E]) divide(n func() int) iter.Seq[*Set[E]] {
 			piece, room, from = &Set[E]{}, n(), at
 			return ok
 		}
+
 		for _, r := range s.ctx.runs {
 			if room <= 0 && !done() {
 				return
 			}
+
 			before := at
 			for at < len(live) && live[at].dot.Actor == r.Actor && live[at].dot.Counter <= r.To {
 				if d := live[at].dot; room <= 0 {
@@ -170,18 +192,23 @@ func (s *Set[E]) divide(n func() int) iter.Seq[*Set[E]] {
 						piece.ctx.push(Run{r.Actor, r.From, d.Counter - 1})
 						r.From = d.Counter
 					}
+
 					if !done() {
 						return
 					}
 				}
+
 				at++
 				room--
 			}
+
 			if at == before { // dead dots alone
 				room--
 			}
+
 			piece.ctx.push(r)
 		}
+
 		if !piece.IsEmpty() {
 			done()
 		}
@@ -218,19 +245,22 @@ func (m *ORMap[K, S]) sinceApart(digest []byte) (added, removed *ORMap[K, S], er
 	if err != nil {
 		return nil, nil, err
 	}
+
 	if a != nil {
 		added = m.of(a)
 	}
 	if r != nil {
 		removed = m.of(r)
 	}
+
 	return added, removed, nil
 }
 
 // divide implements divisible: values that are larger than a piece are divided themselves.
 func (m *GMap[K, L]) divide(n func() int) iter.Seq[*GMap[K, L]] {
 	return func(yield func(*GMap[K, L]) bool) {
-		piece, room := m.like(), n()
+		piece := m.like()
+		room := n()
 		for _, k := range byBucket(m.list(), piece.keys) {
 			v, _ := m.entries.get(k)
 			for part := range divided(v, func() int { return max(1, room) }) {
@@ -240,15 +270,19 @@ func (m *GMap[K, L]) divide(n func() int) iter.Seq[*GMap[K, L]] {
 				} else {
 					piece.put(k, part)
 				}
+
 				if room > 0 {
 					continue
 				}
 				if !yield(piece) {
 					return
 				}
-				piece, room = m.like(), n()
+
+				piece = m.like()
+				room = n()
 			}
 		}
+
 		if !piece.IsEmpty() {
 			yield(piece)
 		}
@@ -263,6 +297,7 @@ func (p *Pair[A, B]) divide(n func() int) iter.Seq[*Pair[A, B]] {
 				return
 			}
 		}
+
 		for b := range divided(p.Second(), n) {
 			if !yield(&Pair[A, B]{b: b}) {
 				return

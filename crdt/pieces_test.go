@@ -14,12 +14,14 @@ import (
 // one is sent the rest when it asks again.
 func inPieces[L Lattice[L]](t *testing.T, from, to L, codec Codec[L], limit int, between func(L)) (pieces int) {
 	t.Helper()
+
 	want := to.Clone()
 	want.Join(from)
 	digest := []byte(nil)
 	if !to.IsEmpty() {
 		digest = to.Digest()
 	}
+
 	all, err := Pieces(from, digest, codec, limit)
 	require.NoError(t, err)
 	half := to.Clone()
@@ -28,20 +30,25 @@ func inPieces[L Lattice[L]](t *testing.T, from, to L, codec Codec[L], limit int,
 		delta, err := codec.Decode(b)
 		require.NoError(t, err)
 		to.Join(delta)
-		if pieces++; pieces%2 == 0 {
+		pieces++
+		if pieces%2 == 0 {
 			half.Join(delta)
 		}
+
 		between(to)
 	}
+
 	require.True(t, want.Equal(to), "%v\n%v", want, to)
 
 	rest, err := Pieces(from, half.Digest(), codec, limit)
 	require.NoError(t, err)
+
 	for b := range rest {
 		delta, err := codec.Decode(b)
 		require.NoError(t, err)
 		half.Join(delta)
 	}
+
 	require.True(t, want.Equal(half))
 	return pieces
 }
@@ -50,8 +57,10 @@ func word(rng *rand.Rand) string { return fmt.Sprint(rng.IntN(300), strings.Repe
 
 func TestPieces(t *testing.T) {
 	t.Parallel()
+
 	const limit = 400
-	strs, several := StringCodec[string](), 0
+	strs := StringCodec[string]()
+	several := 0
 	for seed := range uint64(10) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		ms := []*Minter{{Actor: 1}, {Actor: 2}}
@@ -62,7 +71,8 @@ func TestPieces(t *testing.T) {
 		least := func() *Set[string] { return NewSet[string]() }
 		gmaps := []*GMap[string, *Set[string]]{NewGMap(strs, least), NewGMap(strs, least)}
 		for range 1000 {
-			i, w := rng.IntN(2), word(rng)
+			i := rng.IntN(2)
+			w := word(rng)
 			if rng.IntN(3) == 0 {
 				sets[i].Remove(w)
 				maps[i].Remove(w)
@@ -74,6 +84,7 @@ func TestPieces(t *testing.T) {
 				pairs[i].ChangeSecond(func(s *GSet[string]) *GSet[string] { return s.Add(w) })
 				gmaps[i].Update(w[:1], func(s *Set[string]) *Set[string] { return s.Add(ms[i], w) })
 			}
+
 			if rng.IntN(400) == 0 {
 				sets[1-i].Join(sets[i])
 				maps[1-i].Join(maps[i])
@@ -83,20 +94,24 @@ func TestPieces(t *testing.T) {
 		stays := map[string]bool{}
 		after := sets[1].Clone()
 		after.Join(sets[0])
+
 		for w := range sets[1].All() {
 			if after.Contains(w) {
 				stays[w] = true
 			}
 		}
+
 		several += boolInt(inPieces(t, sets[0], sets[1], SetCodec(strs), limit, func(s *Set[string]) {
 			for w := range stays {
 				require.True(t, s.Contains(w), "%q is missing on the way", w)
 			}
 		}) > 4)
+
 		inPieces(t, maps[0], maps[1], ORMapCodec(strs, SetStoreCodec(strs)), limit, func(*ORMap[string, *SetStore[string]]) {})
 		inPieces(t, pairs[0], pairs[1], PairCodec(SetCodec(strs), GSetCodec(strs)), limit, func(*Pair[*Set[string], *GSet[string]]) {})
 		inPieces(t, gmaps[0], gmaps[1], GMapCodec(strs, SetCodec(strs)), limit, func(*GMap[string, *Set[string]]) {})
 	}
+
 	require.Greater(t, several, 5)
 }
 
@@ -105,19 +120,26 @@ func TestPiecesCostWhatTheyHold(t *testing.T) {
 	t.Parallel()
 	const limit, size = 4 << 10, 50
 	for _, n := range []int{1_000, 10_000} {
-		s, m := NewSet[string](), &Minter{Actor: 1}
+		s := NewSet[string]()
+		m := &Minter{Actor: 1}
 		for i := range n {
 			s.Add(m, fmt.Sprintf("%0*d", size, i))
 		}
+
 		encoded := 0
 		codec := StringCodec[string]()
-		counting := Codec[string]{Append: func(b []byte, e string) []byte { encoded++; return codec.Append(b, e) }, Decode: codec.Decode}
+		counting := Codec[string]{Append: func(b []byte, e string) []byte {
+			encoded++
+			return codec.Append(b, e)
+		}, Decode: codec.Decode}
+
 		pieces, err := Pieces(s, nil, SetCodec(counting), limit)
 		require.NoError(t, err)
 		got := 0
 		for range pieces {
 			got++
 		}
+
 		require.LessOrEqual(t, encoded, n+n/10)
 		require.LessOrEqual(t, got, 4*n*size/limit+8)
 	}
@@ -125,10 +147,13 @@ func TestPiecesCostWhatTheyHold(t *testing.T) {
 
 func TestPiecesOfALargeElement(t *testing.T) {
 	t.Parallel()
-	s, m := NewSet[string](), &Minter{Actor: 1}
+
+	s := NewSet[string]()
+	m := &Minter{Actor: 1}
 	s.Add(m, "a", strings.Repeat("x", 1000), "b", "c")
 	pieces, err := Pieces(s, nil, SetCodec(StringCodec[string]()), 100)
 	require.NoError(t, err)
+
 	n, large := 0, 0
 	for b := range pieces {
 		n++
@@ -136,6 +161,7 @@ func TestPiecesOfALargeElement(t *testing.T) {
 			large++
 		}
 	}
+
 	require.Equal(t, 1, large, "of %d", n)
 }
 
@@ -147,13 +173,17 @@ func resumed[L Lattice[L]](t *testing.T, from, to L, codec Codec[L]) {
 		require.Less(t, runs, 15, "%T", from)
 		all, err := Pieces(from, FineDigest(to), codec, 1000)
 		require.NoError(t, err)
+
 		sent := 0
 		for b := range all {
 			delta, err := codec.Decode(b)
 			require.NoError(t, err)
-			if to.Join(delta); sent > whole/10 {
+			to.Join(delta)
+
+			if sent > whole/10 {
 				break
 			}
+
 			sent += len(b)
 		}
 	}
@@ -161,14 +191,18 @@ func resumed[L Lattice[L]](t *testing.T, from, to L, codec Codec[L]) {
 
 func TestPiecesOfTypesWithBucketsResume(t *testing.T) {
 	t.Parallel()
+
 	ints := IntCodec[int]()
 	least := func() *GSet[int] { return NewGSet(ints) }
-	set, lww, gmap := least(), NewRegisterMap(ints, ints), NewGMap(ints, least)
+	set := least()
+	lww := NewRegisterMap(ints, ints)
+	gmap := NewGMap(ints, least)
 	for i := range 5000 {
 		set.Add(i << 20)
 		lww.Set(1, 1, i, i)
 		gmap.Update(i, func(s *GSet[int]) *GSet[int] { return s.Add(i) })
 	}
+
 	resumed(t, set, least(), GSetCodec(ints))
 	resumed(t, lww, NewRegisterMap(ints, ints), RegisterMapCodec(ints, ints))
 	resumed(t, gmap, NewGMap(ints, least), GMapCodec(ints, GSetCodec(ints)))
@@ -177,11 +211,14 @@ func TestPiecesOfTypesWithBucketsResume(t *testing.T) {
 // A piece may end in the middle of a change. So an answer that fits into one piece must not be divided.
 func TestASmallAnswerIsOnePiece(t *testing.T) {
 	t.Parallel()
-	text, m := new(Text), &Minter{Actor: 1}
+
+	text := new(Text)
+	m := &Minter{Actor: 1}
 	for range 20 {
 		_, err := text.Splice(m, 0, 0, " a word ")
 		require.NoError(t, err)
 	}
+
 	pieces, err := Pieces(text, nil, Codec[*Text]{Append: func(b []byte, v *Text) []byte { return v.Append(b) }, Decode: DecodeText}, 1000)
 	require.NoError(t, err)
 	require.Equal(t, [][]byte{text.Append(nil)}, slices.Collect(pieces))
@@ -191,13 +228,16 @@ func TestASmallAnswerIsOnePiece(t *testing.T) {
 	set.Add(m, "removed")
 	replica := set.Clone()
 	set.Remove("removed")
+
 	for i := range 50 {
 		set.Add(m, fmt.Sprint(i))
 	}
+
 	pieces, err = Pieces(set, replica.Digest(), codec, 1000)
 	require.NoError(t, err)
 	all := slices.Collect(pieces)
 	require.Len(t, all, 1, "additions and removals arrive together")
+
 	whole, err := codec.Decode(all[0])
 	require.NoError(t, err)
 	replica.Join(whole)

@@ -48,36 +48,50 @@ func (s *sequence[E]) newPositionIndex() *positionIndex {
 	branches := 2*s.places.n + 1 // each run may cut its parent's, and the zero Dot has a leaf
 	leaves := branches + s.filled/leafBits + 1
 	childLists := leaves/(initialFanOut-1) + 1
-	o := &positionIndex{places: &s.places, first: forestOf(&s.places), nodes: make([]indexNode, 1, 1+leaves+childLists), childLists: make([]childList, 0, childLists)}
+	o := &positionIndex{
+		places:     &s.places,
+		first:      forestOf(&s.places),
+		nodes:      make([]indexNode, 1, 1+leaves+childLists),
+		childLists: make([]childList, 0, childLists),
+	}
+
 	// The walk yields branches (parts of runs) in reading order, but o.leaves must be filled in the order of ids. So byID
 	// notes the leaves of each branch, at an index that ascends with the ids. rooted marks the runs that the walk has
 	// reached.
-	byID, rooted := make([]struct{ from, to nodeID }, branches), make([]bool, s.places.n+1)
+	byID := make([]struct{ from, to nodeID }, branches)
+	rooted := make([]bool, s.places.n+1)
 	o.first.walk(Dot{}, func(b branch) {
 		made := &byID[b.rank+b.children] // rank is 1 + the index of the run, and children the index of the next child
-		made.from, rooted[b.rank] = nodeID(len(o.nodes)), true
+		made.from = nodeID(len(o.nodes))
+		rooted[b.rank] = true
+
 		for b.To-b.From >= leafBits {
 			chunk := s.live.meeting(Run{b.Actor, b.From + leafBits, b.To})
 			if chunk == nil {
 				break
 			}
+
 			cut := max(chunk.From, b.From+leafBits)
 			o.add(indexNode{Run: Run{b.Actor, b.From, cut - 1}, left: b.left, right: b.right})
 			b.From, b.right = cut, b.right.plus(cut-b.From)
 		}
+
 		made.to = o.add(indexNode{Run: b.Run, left: b.left, right: b.right}) + 1
 	})
+
 	for _, made := range byID {
 		for id := made.from; id < made.to; id++ {
 			o.leaves.push(o.nodes[id].Run, id)
 		}
 	}
+
 	o.end = o.add(indexNode{})
 	for i := range o.first.runs {
 		if !rooted[i+1] {
 			o.attach(o.first.runs[i], nil) // it does not lead to the root, so it waits in children
 		}
 	}
+
 	return o
 }
 
@@ -99,12 +113,15 @@ func (o *positionIndex) attach(run span[anchor], entered func(Run)) {
 		}
 		o.children.at(run.v.parent).v[boolInt(run.v.left)].insert(run.Run, struct{}{})
 	}
+
 	if waits {
 		return
 	}
+
 	for queue := []span[anchor](nil); ; run, queue = queue[0], queue[1:] {
 		o.enter(run.Run, run.v)
 		entered(run.Run)
+
 		o.children.inside(run.Run, func(parent Run, in *span[*siblings]) {
 			for side := range in.v {
 				for child := range in.v[side].all {
@@ -112,6 +129,7 @@ func (o *positionIndex) attach(run span[anchor], entered func(Run)) {
 				}
 			}
 		})
+
 		if len(queue) == 0 {
 			return
 		}
@@ -127,10 +145,12 @@ func (o *positionIndex) prevSibling(d Dot, a anchor) Dot {
 			prevSibling = before.head()
 		}
 	}
+
 	next := Dot{a.parent.Actor, a.parent.Counter + 1}
 	if !a.left && next.Compare(d) < 0 && prevSibling.Compare(next) < 0 && o.leaf(next) != nil && anchorAt(o.places.at(next), next) == a {
 		return next
 	}
+
 	return prevSibling
 }
 
@@ -139,18 +159,21 @@ func (o *positionIndex) prevSibling(d Dot, a anchor) Dot {
 // it, if there is one. Otherwise a left child goes before the parent's whole subtree, and a right child directly behind the
 // parent.
 func (o *positionIndex) enter(r Run, a anchor) {
-	in, prevSibling := o.leaves.at(a.parent), o.prevSibling(r.head(), a)
+	in := o.leaves.at(a.parent)
+	prevSibling := o.prevSibling(r.head(), a)
 	parent := &o.nodes[in.v]
 	if prevSibling.IsZero() && a == chained(r.head()) {
 		in.To, parent.To = r.To, r.To
 		return
 	}
+
 	leaf := indexNode{Run: r, left: parent.left, right: parent.rightAt(a.parent)}
 	if a.left {
 		leaf.left++
 	} else {
 		leaf.right = leaf.right.plus(1)
 	}
+
 	switch {
 	case !prevSibling.IsZero(): // the first leaf whose right depth is not greater ends that sibling's subtree
 		o.insert(leaf, o.next(o.leaf(prevSibling), forwards, func(n *indexNode) bool { return !leaf.right.less(n.right) }).self, backwards)
@@ -175,6 +198,7 @@ func (o *positionIndex) behind(n *indexNode, d Dot) anchor {
 	if next := o.next(n, forwards, anyNode); n.rightAt(d).less(next.right) { // d has a right child
 		return anchor{next.head(), true}
 	}
+
 	return anchor{parent: d}
 }
 
@@ -209,7 +233,9 @@ func (o *positionIndex) mark(r Run, on bool, chars []char) {
 			if rest.From-leaf.From >= leafBits {
 				leaf = o.split(leaf, rest.From)
 			}
-			part, skip := Run{r.Actor, rest.From, min(rest.To, leaf.From+leafBits-1)}, rest.From-leaf.From
+
+			part := Run{r.Actor, rest.From, min(rest.To, leaf.From+leafBits-1)}
+			skip := rest.From - leaf.From
 			shown, wide := lowBits(part.length())<<skip, uint64(0)
 			if chars != nil {
 				wide = wideBits(chars[part.From-r.From:part.To-r.From+1]) << skip
@@ -217,11 +243,13 @@ func (o *positionIndex) mark(r Run, on bool, chars []char) {
 			if o.trace != nil {
 				o.trace(part, o.offsetOf(leaf, part.From), on)
 			}
+
 			if on {
 				o.setBits(leaf, leaf.shown|shown, leaf.wide|wide)
 			} else {
 				o.setBits(leaf, leaf.shown&^shown, leaf.wide&^wide)
 			}
+
 			rest.From = part.To + 1
 		}
 	})
@@ -241,9 +269,11 @@ func (o *positionIndex) each(pos, n int, yield func(Run) bool) {
 	if pos < 0 && n > 0 {
 		pos, n = 0, n+pos
 	}
+
 	if n <= 0 || pos >= o.len() {
 		return
 	}
+
 	n = min(n, o.len()-pos)
 	leaf, d := o.find(pos, false)
 	for rest := leaf.shown &^ lowBits(d.Counter-leaf.From); n > 0; {
@@ -251,12 +281,15 @@ func (o *positionIndex) each(pos, n int, yield func(Run) bool) {
 			leaf = o.next(leaf, forwards, func(n *indexNode) bool { return n.total.pos > 0 })
 			rest = leaf.shown
 		}
+
 		skip := bits.TrailingZeros64(rest)
 		length := min(n, bits.TrailingZeros64(^(rest >> skip)))
 		if !yield(runOf(Dot{leaf.Actor, leaf.From + uint64(skip)}, length)) {
 			return
 		}
-		rest, n = rest&^lowBits(uint64(skip+length)), n-length
+
+		rest = rest &^ lowBits(uint64(skip+length))
+		n = n - length
 	}
 }
 
@@ -268,7 +301,9 @@ func (o *positionIndex) ids(pos, n int) (runs []Run) {
 		} else {
 			runs = append(runs, r)
 		}
+
 		return true
 	})
+
 	return runs
 }

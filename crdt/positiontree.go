@@ -64,7 +64,8 @@ func lowBits(n uint64) uint64 { return 1<<n - 1 }
 type depth struct{ high, low uint64 }
 
 func (d depth) plus(n uint64) depth {
-	if d.low += n; d.low < n {
+	d.low += n
+	if d.low < n {
 		d.high++
 	}
 	return d
@@ -77,7 +78,8 @@ func (n *indexNode) rightAt(d Dot) depth { return n.right.plus(d.Counter - n.Fro
 
 // include counts a node that has come below n.
 func (n *indexNode) include(part *indexNode) {
-	n.total, n.left = offset{n.total.pos + part.total.pos, n.total.units + part.total.units}, min(n.left, part.left)
+	n.total = offset{n.total.pos + part.total.pos, n.total.units + part.total.units}
+	n.left = min(n.left, part.left)
 	if part.right.less(n.right) {
 		n.right = part.right
 	}
@@ -103,6 +105,7 @@ func (o *positionIndex) hold(id nodeID, below []nodeID) {
 	n, first := &o.nodes[id], &o.nodes[below[0]]
 	f := &o.childLists[n.childList-1]
 	f.n, n.total, n.left, n.right = copy(f.below[:], below), offset{}, first.left, first.right
+
 	for _, part := range below {
 		o.nodes[part].up = id
 		n.include(&o.nodes[part])
@@ -114,8 +117,10 @@ func (o *positionIndex) buildTree() {
 	below := make([]nodeID, 0, initialFanOut)
 	for first, last := nodeID(1), o.end; first < last; first, last = last+1, o.root {
 		for id := first; id <= last; id++ {
-			if below = append(below, id); len(below) == initialFanOut || id == last {
-				o.root, below = o.addAbove(below), below[:0]
+			below = append(below, id)
+			if len(below) == initialFanOut || id == last {
+				o.root = o.addAbove(below)
+				below = below[:0]
 			}
 		}
 	}
@@ -138,7 +143,9 @@ func (o *positionIndex) row(n *indexNode) (row []nodeID, i int) {
 // setBits replaces the bits of a leaf, and corrects the totals up to the root.
 func (o *positionIndex) setBits(leaf *indexNode, shown, wide uint64) {
 	more := countBits(shown, wide).plus(offset{-leaf.total.pos, -leaf.total.units})
-	leaf.shown, leaf.wide = shown, wide
+	leaf.shown = shown
+	leaf.wide = wide
+
 	for n := leaf; n.self != 0; n = &o.nodes[n.up] {
 		n.total.pos += more.pos
 		n.total.units += more.units
@@ -151,17 +158,21 @@ func anyNode(*indexNode) bool { return true }
 // below it does.
 func (o *positionIndex) next(n *indexNode, direction int, fits func(*indexNode) bool) *indexNode {
 	for row, i := o.row(n); ; {
-		if i += direction; i < 0 || i == len(row) {
+		i += direction
+		if i < 0 || i == len(row) {
 			n = &o.nodes[n.up]
 			row, i = o.row(n)
 			continue
 		}
-		switch n = &o.nodes[row[i]]; {
+
+		n = &o.nodes[row[i]]
+		switch {
 		case !fits(n):
 		case n.childList == 0:
 			return n
 		case direction == forwards:
-			row, i = o.below(n), -1
+			row = o.below(n)
+			i = -1
 		default:
 			row = o.below(n)
 			i = len(row)
@@ -179,6 +190,7 @@ func (o *positionIndex) offsetOf(n *indexNode, counter uint64) offset {
 			at = at.plus(o.nodes[other].total)
 		}
 	}
+
 	return at
 }
 
@@ -192,17 +204,22 @@ func (o *positionIndex) find(at int, units bool) (*indexNode, Dot) {
 			if units {
 				width = n.total.units
 			}
+
 			if at < width {
 				break
 			}
+
 			at -= width
 		}
 	}
+
 	// Pass the leaf's shown ids, lowest bit first. A wide character takes two units.
 	for rest := n.shown; ; rest &= rest - 1 {
-		if at--; units && n.wide&rest&-rest != 0 {
+		at--
+		if units && n.wide&rest&-rest != 0 {
 			at--
 		}
+
 		if at < 0 {
 			return n, Dot{n.Actor, n.From + uint64(bits.TrailingZeros64(rest))}
 		}
@@ -214,21 +231,29 @@ func (o *positionIndex) find(at int, units bool) (*indexNode, Dot) {
 func (o *positionIndex) insert(leaf indexNode, beside nodeID, side int) *indexNode {
 	id := o.add(leaf)
 	o.leaves.insert(leaf.Run, id)
+
 	for above := o.nodes[beside].up; above != 0; above = o.nodes[above].up {
 		o.nodes[above].include(&leaf)
 	}
+
 	// Put n into the row of beside. If that fills the row, its upper half becomes a new node, which goes into the row above.
 	for n := id; ; {
 		up := o.nodes[beside].up
 		row, i := o.row(&o.nodes[beside])
 		row, o.nodes[n].up = slices.Insert(row, i+max(side, 0), n), up // in place
-		if o.childLists[o.nodes[up].childList-1].n++; len(row) < fanOut {
+		o.childLists[o.nodes[up].childList-1].n++
+
+		if len(row) < fanOut {
 			return &o.nodes[id]
 		}
+
 		if up == o.root {
 			o.root = o.addAbove([]nodeID{up})
 		}
-		n, beside, side = o.addAbove(row[fanOut/2:]), up, forwards
+
+		n = o.addAbove(row[fanOut/2:])
+		beside = up
+		side = forwards
 		o.hold(up, row[:fanOut/2])
 	}
 }
@@ -239,10 +264,13 @@ func (o *positionIndex) split(leaf *indexNode, counter uint64) *indexNode {
 	if stay == 0 {
 		return leaf
 	}
+
 	rest := indexNode{Run: Run{leaf.Actor, counter, leaf.To}, left: leaf.left, right: leaf.right.plus(stay)}
-	rest.shown, rest.wide = leaf.shown>>stay, leaf.wide>>stay
+	rest.shown = leaf.shown >> stay
+	rest.wide = leaf.wide >> stay
 	rest.total = countBits(rest.shown, rest.wide)
 	o.setBits(leaf, leaf.shown&lowBits(stay), leaf.wide&lowBits(stay))
 	leaf.To, o.leaves.at(leaf.head()).To = counter-1, counter-1
+
 	return o.insert(rest, leaf.self, forwards)
 }

@@ -71,6 +71,7 @@ func (h *recordHistory) latest(at int64) int64 {
 			at = max(at, u.stamp.at)
 		}
 	}
+
 	return at
 }
 
@@ -113,6 +114,7 @@ func (r record) shown() []fieldUpdate {
 			last[n] = u
 		}
 	}
+
 	return last
 }
 
@@ -122,23 +124,28 @@ func (r record) whole() []byte {
 	if len(shown) == 0 {
 		return r.base
 	}
+
 	whole := slices.Clip(r.base)
 	for _, u := range shown {
 		whole = append(whole, u.Bytes...)
 	}
+
 	return sortFields(whole)
 }
 
 // join returns the join of r and delta, and the join of those parts of delta that r lacks. changed is false if there are none.
 func (r record) join(delta record) (joined, novelty record, changed bool) {
 	wins := cmp.Or(delta.stamp.compare(r.stamp), cmp.Compare(delta.hash, r.hash))
-	if joined = r; wins > 0 {
+	joined = r
+	if wins > 0 {
 		joined = delta
 	}
+
 	isNew := func(u fieldUpdate) bool {
 		at, held := slices.BinarySearchFunc(r.updates, u, compareTargets)
 		return !joined.voids(u) && (!held || u.beats(r.updates[at]))
 	}
+
 	fresh := filtered(delta.updates, isNew)
 	all := slices.Concat(fresh, filtered(r.updates, func(u fieldUpdate) bool { return !joined.voids(u) }))
 	order.StableBy(all, compareTargets)
@@ -148,13 +155,16 @@ func (r record) join(delta record) (joined, novelty record, changed bool) {
 	joined.base = withoutFields(joined.base, shown)
 	if wins == 0 { // Both have the same Set. One copy may lack more fields, if it has come from split.
 		theirs := withoutFields(delta.base, shown)
-		if wins = compareFullness(theirs, joined.base); wins > 0 {
+		wins = compareFullness(theirs, joined.base)
+		if wins > 0 {
 			joined.base = theirs
 		}
 	}
+
 	if wins <= 0 && !slices.ContainsFunc(fresh, delta.owns) {
 		return joined, onlyUpdates(fresh...), len(fresh) > 0
 	}
+
 	// The Set travels with all its updates, because it lacks the fields that they have replaced.
 	novelty = delta
 	novelty.updates = filtered(delta.updates, func(u fieldUpdate) bool { return delta.owns(u) || isNew(u) })
@@ -167,6 +177,7 @@ func filtered(updates []fieldUpdate, keep func(fieldUpdate) bool) (kept []fieldU
 			kept = append(kept, u)
 		}
 	}
+
 	return kept
 }
 
@@ -177,9 +188,12 @@ func (r record) parts() (all []record) {
 			all = append(all, onlyUpdates(u))
 		}
 	}
-	if r.updates = filtered(r.updates, r.owns); r.live || r.stamp != onlyUpdates().stamp {
+
+	r.updates = filtered(r.updates, r.owns)
+	if r.live || r.stamp != onlyUpdates().stamp {
 		all = append(all, r)
 	}
+
 	return all
 }
 
@@ -194,20 +208,24 @@ func (r record) split() (all []record) {
 
 // append appends the fields of message MergingMap.Entry that follow the key.
 func (r record) append(b []byte) []byte {
-	if b = r.stamp.append(b); r.live {
+	b = r.stamp.append(b)
+	if r.live {
 		b = appendFixed64(appendBytes(b, 4, r.base), 5, r.hash)
 	}
+
 	for _, u := range r.updates {
 		b = appendNested(b, 6, func(b []byte) []byte {
 			b = u.of.append(u.stamp.append(b))
 			return u.FieldValue.append(b)
 		})
 	}
+
 	return b
 }
 
 func (id RecordID) append(b []byte) []byte {
-	if b = appendUint(b, 4, zigzag(id.Timestamp)); id.Hash == 0 {
+	b = appendUint(b, 4, zigzag(id.Timestamp))
+	if id.Hash == 0 {
 		return b
 	}
 	return appendFixed64(b, 5, id.Hash)
@@ -226,7 +244,8 @@ func (r *reader) record(weigh func([]byte)) (one record) {
 		case 3:
 			one.stamp.actor = Actor(r.uint())
 		case 4:
-			one.live, one.base = true, r.fields()
+			one.live = true
+			one.base = r.fields()
 			if r.required(5, "the id of the record") {
 				one.hash = r.recordHash()
 			}
@@ -234,18 +253,23 @@ func (r *reader) record(weigh func([]byte)) (one record) {
 			in := reader{message: "MergingMap.Update", b: r.bytes()}
 			u := in.fieldUpdate(weigh)
 			r.inner(&in)
+
 			if n := len(one.updates); one.voids(u) || n > 0 && compareTargets(one.updates[n-1], u) >= 0 {
 				r.fail("an update is void, or not in order")
 			}
+
 			one.updates = push(r, one.updates, u, 16)
 		}
 	}
+
 	if shown := one.shown(); r.err == nil && len(shown) > 0 {
 		meter.Take(r.b, len(r.b), 4) // the copies that checking and assembling the record make
-		if weigh(one.base); string(withoutFields(one.base, shown)) != string(one.base) {
+		weigh(one.base)
+		if string(withoutFields(one.base, shown)) != string(one.base) {
 			r.fail("the value has a field that an update has replaced, or its fields are not in order")
 		}
 	}
+
 	return one
 }
 
@@ -264,9 +288,11 @@ func (r *reader) fieldUpdate(weigh func([]byte)) (u fieldUpdate) {
 			u.FieldValue = r.fieldValue(weigh)
 		}
 	}
+
 	if u.of.Hash == 0 || u.Number == 0 {
 		r.fail("an update needs a record and a field")
 	}
+
 	return u
 }
 

@@ -28,10 +28,12 @@ func PickFields(message []byte, numbers []uint32) []FieldValue {
 			found[at] = append(found[at], field...)
 		}
 	})
+
 	picked := make([]FieldValue, len(numbers))
 	for i, number := range numbers {
 		picked[i] = FieldValue{number, string(found[i])}
 	}
+
 	return picked
 }
 
@@ -50,9 +52,11 @@ func eachField(message []byte, visit func(number uint32, field []byte)) bool {
 		if size < 0 || typ == protowire.StartGroupType || number > protowire.MaxValidNumber {
 			return false
 		}
+
 		visit(uint32(number), message[:size])
 		message = message[size:]
 	}
+
 	return true
 }
 
@@ -62,11 +66,14 @@ func sortFields(message []byte) []byte {
 	eachField(message, func(uint32, []byte) { count++ })
 	places, offset := make([]uint64, 0, count), 0 // the number of each field, and its offset
 	eachField(message, func(number uint32, field []byte) {
-		places, offset = append(places, uint64(number)<<32|uint64(offset)), offset+len(field)
+		places = append(places, uint64(number)<<32|uint64(offset))
+		offset = offset + len(field)
 	})
+
 	if slices.IsSorted(places) {
 		return message
 	}
+
 	slices.Sort(places)
 	sorted := make([]byte, 0, len(message))
 	for _, place := range places {
@@ -74,6 +81,7 @@ func sortFields(message []byte) []byte {
 		_, _, size := protowire.ConsumeField(rest)
 		sorted = append(sorted, rest[:size]...)
 	}
+
 	return sorted
 }
 
@@ -83,12 +91,14 @@ func withoutFields(message []byte, updates []fieldUpdate) []byte {
 	if len(updates) == 0 {
 		return message
 	}
+
 	rest := make([]byte, 0, len(message))
 	eachField(message, func(number uint32, field []byte) {
 		if _, replaced := slices.BinarySearchFunc(updates, number, func(u fieldUpdate, n uint32) int { return cmp.Compare(u.Number, n) }); !replaced {
 			rest = append(rest, field...)
 		}
 	})
+
 	return sortFields(rest)
 }
 
@@ -115,16 +125,20 @@ func (r *reader) fieldValue(check func([]byte)) (f FieldValue) {
 	if in.required(1, "the number") {
 		number = in.uint()
 	}
+
 	if in.required(2, "the value") {
 		message := in.fields()
 		alone := number <= uint64(protowire.MaxValidNumber)
 		eachField(message, func(n uint32, _ []byte) { alone = alone && uint64(n) == number })
+
 		if !alone {
 			in.fail("the value is not that of field %d", number)
 		}
+
 		check(message)
 		f = FieldValue{uint32(number), string(message)}
 	}
+
 	r.inner(&in)
 	return f
 }

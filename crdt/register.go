@@ -91,6 +91,7 @@ func (r *Register[V]) compare(o *Register[V]) int {
 	case r == o:
 		return 0
 	}
+
 	return compareValues(either(r.codec, o.codec), r.value, o.value)
 }
 
@@ -121,10 +122,12 @@ func (r *Register[V]) Join(delta *Register[V]) *Register[V] {
 	if delta == nil {
 		return nil
 	}
+
 	r.codec = either(r.codec, delta.codec)
 	if delta.compare(r) <= 0 {
 		return nil
 	}
+
 	r.set, r.stamp, r.value = true, delta.stamp, delta.value
 	return r.Clone()
 }
@@ -181,6 +184,7 @@ func (r *Register[V]) Append(b []byte, codec Codec[V]) []byte {
 	if r.IsEmpty() {
 		return b
 	}
+
 	b = r.stamp.append(b)
 	return r.value.field(b, 4, codec)
 }
@@ -198,6 +202,7 @@ func DecodeRegister[V any](b []byte, codec Codec[V]) (*Register[V], error) {
 	out := NewRegister(codec)
 	r := reader{message: "Register", b: b}
 	r.version()
+
 	for r.next() {
 		switch r.num {
 		case 2:
@@ -208,9 +213,11 @@ func DecodeRegister[V any](b []byte, codec Codec[V]) (*Register[V], error) {
 			out.set, out.value = true, readKept(&r, codec)
 		}
 	}
+
 	if r.err == nil && !out.set && out.stamp != (stamp{}) {
 		r.fail("a stamp without a value")
 	}
+
 	return finished(&r, out)
 }
 
@@ -220,10 +227,12 @@ func decodeValue[V any](r *reader, codec Codec[V]) (v V) {
 	if r.err != nil {
 		return v
 	}
+
 	v, err := codec.Decode(raw)
 	if err != nil {
 		r.failWith(err, fmt.Sprintf("field %d", r.num))
 	}
+
 	return v
 }
 
@@ -233,6 +242,7 @@ func (r *Register[V]) Digest() []byte {
 	if r.IsEmpty() {
 		return b
 	}
+
 	b = r.stamp.append(b)
 	return appendFixed64(b, 4, r.Hash())
 }
@@ -245,6 +255,7 @@ func (r *Register[V]) Since(digest []byte) (*Register[V], error) {
 	set := false
 	in := reader{message: "RegisterDigest", b: digest}
 	in.version()
+
 	for in.next() {
 		switch in.num {
 		case 2:
@@ -252,16 +263,20 @@ func (r *Register[V]) Since(digest []byte) (*Register[V], error) {
 		case 3:
 			theirs.actor = Actor(in.uint())
 		case 4:
-			hash, set = in.fixed64(), true
+			hash = in.fixed64()
+			set = true
 		}
 	}
+
 	if err := in.finish(); err != nil {
 		return nil, err
 	}
+
 	// The other replica lacks nothing if it has a later write, or this very one.
 	if r.IsEmpty() || set && (r.stamp.compare(theirs) < 0 || r.stamp == theirs && r.Hash() == hash) {
 		return nil, nil
 	}
+
 	return r.Clone(), nil
 }
 
@@ -284,6 +299,7 @@ func (r *Register[V]) Prepare(op RegisterOp[V], now int64) RegisterOp[V] {
 	if r != nil {
 		op.codec = r.codec
 	}
+
 	return op
 }
 
@@ -304,6 +320,7 @@ func DecodeRegisterOp[V any](b []byte, codec Codec[V]) (RegisterOp[V], error) {
 	op := RegisterOp[V]{codec: codec}
 	r := reader{message: "RegisterOp", b: b}
 	r.version()
+
 	found := false
 	for r.next() {
 		switch r.num {
@@ -311,11 +328,14 @@ func DecodeRegisterOp[V any](b []byte, codec Codec[V]) (RegisterOp[V], error) {
 			op.Timestamp = unzigzag(r.uint())
 		case 3:
 			meter.Pointers[V](b)
-			op.Value, found = decodeValue(&r, codec), true
+			op.Value = decodeValue(&r, codec)
+			found = true
 		}
 	}
+
 	if r.err == nil && !found {
 		r.fail("the value is missing")
 	}
+
 	return finished(&r, op)
 }

@@ -63,6 +63,7 @@ func (m *RegisterMap[K, V]) winner(k K) mapEntry[V] {
 			}
 		}
 	}
+
 	return e
 }
 
@@ -70,9 +71,11 @@ func (m *RegisterMap[K, V]) winner(k K) mapEntry[V] {
 func (m *RegisterMap[K, V]) Timestamp(k K) (ts int64, ok bool) {
 	for _, e := range m.list().variants(k) {
 		if at := e.history.latest(e.stamp.at); !ok || at > ts {
-			ts, ok = at, true
+			ts = at
+			ok = true
 		}
 	}
+
 	return ts, ok
 }
 
@@ -83,9 +86,11 @@ func (m *RegisterMap[K, V]) MaxTimestamp() int64 {
 	first := true
 	for _, e := range m.list().all {
 		if at := e.history.latest(e.stamp.at); first || at > latest {
-			latest, first = at, false
+			latest = at
+			first = false
 		}
 	}
+
 	return latest
 }
 
@@ -94,12 +99,14 @@ func (m *RegisterMap[K, V]) Len() int {
 	if m == nil {
 		return 0
 	}
+
 	n := m.live
 	for k := range m.entries.varied {
 		_, shown := m.Get(k)
 		e := m.entries.plain[k]
 		n += boolInt(shown) - boolInt(e.shows())
 	}
+
 	return n
 }
 
@@ -117,14 +124,17 @@ func (m *RegisterMap[K, V]) All() iter.Seq2[K, V] {
 			v, ok := m.Get(k.v)
 			return !ok || !m.entries.leads(k) || yield(k.v, v)
 		}
+
 		if m.like().keys.Append == nil {
 			for k := range m.list().all {
 				if !show(k) {
 					return
 				}
 			}
+
 			return
 		}
+
 		for _, e := range m.entries.sorted(m.keys) {
 			if !show(e.key) {
 				return
@@ -180,6 +190,7 @@ func compareEntries[V any](codec Codec[V], a, b *mapEntry[V]) int {
 	if !a.live || !b.live {
 		return boolInt(a.live) - boolInt(b.live)
 	}
+
 	return compareValues(codec, a.value, b.value)
 }
 
@@ -198,6 +209,7 @@ func (m *RegisterMap[K, V]) Remove(ts int64, actor Actor, k K) *RegisterMap[K, V
 			delta = m.write(delta, variant, tombstone)
 		}
 	}
+
 	return delta
 }
 
@@ -206,14 +218,17 @@ func (m *RegisterMap[K, V]) write(delta *RegisterMap[K, V], k kept[K], e mapEntr
 	mustEqualItself(k.v)
 	joined := e
 	if old, ok := m.entries.get(k); ok {
-		if joined, e, ok = joinEntries(m.merging, m.values, &old, &e); !ok {
+		joined, e, ok = joinEntries(m.merging, m.values, &old, &e)
+		if !ok {
 			return delta
 		}
 	}
+
 	m.put(k, joined)
 	if delta == nil {
 		delta = m.like()
 	}
+
 	delta.put(k, e)
 	return delta
 }
@@ -223,19 +238,23 @@ func (m *RegisterMap[K, V]) Join(delta *RegisterMap[K, V]) *RegisterMap[K, V] {
 	if delta == nil || m == delta {
 		return nil
 	}
+
 	m.keys, m.values = either(m.keys, delta.keys), either(m.values, delta.values)
 	if m.merging == nil {
 		m.merging = delta.merging
 	}
+
 	var novelty *RegisterMap[K, V]
 	if n := len(delta.entries.plain); n >= manyKeys && m.IsEmpty() { // All entries will win.
 		novelty = m.like()
 		m.entries.expect(n)
 		novelty.entries.expect(n)
 	}
+
 	for k, e := range delta.entries.all {
 		novelty = m.write(novelty, k, e)
 	}
+
 	return novelty
 }
 
@@ -244,6 +263,7 @@ func (m *RegisterMap[K, V]) LessOrEqual(o *RegisterMap[K, V]) bool {
 	if m.Size() > o.Size() {
 		return false
 	}
+
 	for k, e := range m.list().all {
 		other, ok := o.entries.get(k)
 		if !ok {
@@ -253,6 +273,7 @@ func (m *RegisterMap[K, V]) LessOrEqual(o *RegisterMap[K, V]) bool {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -276,16 +297,19 @@ func (m *RegisterMap[K, V]) Parts() []*RegisterMap[K, V] {
 	if m == nil {
 		return nil
 	}
+
 	for _, k := range byBucket(m.entries, m.keys) {
 		e, _ := m.entries.get(k)
 		if m.merging == nil || !e.history.updated() {
 			parts = append(parts, m.only(k, e))
 			continue
 		}
+
 		for _, part := range m.merging.parts(m.values, e) {
 			parts = append(parts, m.only(k, part))
 		}
 	}
+
 	return parts
 }
 
@@ -296,6 +320,7 @@ func (m *RegisterMap[K, V]) Encoded(keys Codec[K], values Codec[V], like ...stri
 	if m != nil && m.merging != nil {
 		out.merging = m.merging.encoded()
 	}
+
 	for k, e := range m.list().alike(keys, like) {
 		encoded := mapEntry[string]{stamp: e.stamp, live: e.live, history: e.history}
 		if e.live {
@@ -303,6 +328,7 @@ func (m *RegisterMap[K, V]) Encoded(keys Codec[K], values Codec[V], like ...stri
 		}
 		out.put(plain(string(k.append(nil, keys))), encoded)
 	}
+
 	return out
 }
 
@@ -315,10 +341,12 @@ func (e *mapEntry[V]) append(b []byte, merging merger[V], values Codec[V]) []byt
 	if merging != nil && e.history != nil {
 		return merging.append(b, values, *e)
 	}
+
 	b = e.stamp.append(b)
 	if e.live {
 		b = e.value.field(b, 4, values)
 	}
+
 	return b
 }
 
@@ -330,11 +358,13 @@ func (m *RegisterMap[K, V]) Append(b []byte, keys Codec[K], values Codec[V]) []b
 	} else {
 		b = appendVersion(b)
 	}
+
 	for _, e := range m.list().sorted(keys) {
 		b = appendNested(b, 2, func(b []byte) []byte {
 			return e.value.append(appendBytes(b, 1, e.bytes), m.merging, values)
 		})
 	}
+
 	return b
 }
 
@@ -354,6 +384,7 @@ func likelyEntries(b []byte) (n int) {
 		}
 		b = b[size:]
 	}
+
 	return n
 }
 
@@ -363,11 +394,13 @@ func DecodeRegisterMap[K comparable, V any](b []byte, keys Codec[K], values Code
 	m.entries.expect(likelyEntries(b))
 	r := reader{message: "RegisterMap", b: b}
 	r.version()
+
 	var last []byte
 	for r.repeated(2) {
 		in := reader{message: "RegisterMap.Entry", b: r.bytes()}
 		k, raw := readKey(&in, last, keys)
 		last = raw
+
 		var e mapEntry[V]
 		for in.next() {
 			switch in.num {
@@ -376,17 +409,23 @@ func DecodeRegisterMap[K comparable, V any](b []byte, keys Codec[K], values Code
 			case 3:
 				e.stamp.actor = Actor(in.uint())
 			case 4:
-				e.live, e.value = true, readKept(&in, values)
+				e.live = true
+				e.value = readKept(&in, values)
 			}
 		}
-		if r.inner(&in); r.err != nil {
+
+		r.inner(&in)
+		if r.err != nil {
 			break
 		}
+
 		if _, ok := m.entries.get(k); ok {
 			r.fail("a key comes twice")
 		}
+
 		m.entries.count(b, k)
 		m.put(k, e)
 	}
+
 	return finished(&r, m)
 }

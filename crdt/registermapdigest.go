@@ -34,6 +34,7 @@ func (m *RegisterMap[K, V]) ids(f func(kept[K], entryID)) {
 	if m.IsEmpty() {
 		return
 	}
+
 	mustHave(m.keys)
 	mustHave(m.values)
 	var buf []byte
@@ -60,9 +61,11 @@ func (m *RegisterMap[K, V]) digest(fine bool) []byte {
 	if m.Size() > listedEntries {
 		return m.hashes().append(b, 3, m.Size(), fine)
 	}
+
 	ids := make([]entryID, 0, m.Size())
 	m.ids(func(_ kept[K], id entryID) { ids = append(ids, id) })
 	order.By(ids, func(a, b entryID) int { return cmp.Compare(a.key, b.key) })
+
 	for _, id := range ids {
 		b = appendNested(b, 2, func(b []byte) []byte {
 			b = appendFixed64(b, 1, id.key)
@@ -70,6 +73,7 @@ func (m *RegisterMap[K, V]) digest(fine bool) []byte {
 			return appendFixed64(b, 4, id.value)
 		})
 	}
+
 	return b
 }
 
@@ -86,22 +90,27 @@ func (m *RegisterMap[K, V]) Since(digest []byte) (*RegisterMap[K, V], error) {
 	if err != nil || m.IsEmpty() {
 		return nil, err
 	}
+
 	has := d.lists
 	if d.sums != nil {
 		differs := d.differ(m.hashes())
 		has = func(id entryID) bool { return !differs(id.entryHash) }
 	}
+
 	var delta *RegisterMap[K, V]
 	m.ids(func(k kept[K], id entryID) {
 		if has(id) {
 			return
 		}
+
 		if delta == nil {
 			delta = m.like()
 		}
+
 		e, _ := m.entries.get(k)
 		delta.put(k, e)
 	})
+
 	return delta, nil
 }
 
@@ -117,6 +126,7 @@ func (d *mapDigest) lists(id entryID) bool {
 	if !ok {
 		return false
 	}
+
 	c := id.stamp.compare(theirs.stamp)
 	return c < 0 && !id.updated || c == 0 && id.value == theirs.value
 }
@@ -125,6 +135,7 @@ func decodeMapDigest(b []byte) (*mapDigest, error) {
 	d := &mapDigest{}
 	r := reader{message: "RegisterMapDigest", b: b}
 	r.version()
+
 	for r.next(2) {
 		switch r.num {
 		case 2:
@@ -133,6 +144,7 @@ func decodeMapDigest(b []byte) (*mapDigest, error) {
 			if d.listed == nil {
 				d.listed = make(map[uint64]entryID)
 			}
+
 			d.listed[id.key] = id
 			r.inner(&in)
 		case 3:
@@ -143,6 +155,7 @@ func decodeMapDigest(b []byte) (*mapDigest, error) {
 			d.table = r.bloom()
 		}
 	}
+
 	return d, d.finish(&r, d.listed != nil)
 }
 
@@ -159,5 +172,6 @@ func (r *reader) entryID() (id entryID) {
 			id.value = r.fixed64()
 		}
 	}
+
 	return id
 }

@@ -37,30 +37,41 @@ type RegisterMapOp[K comparable, V any] struct {
 // in the map or earlier in op, if that is later. A key that does not equal itself, such as NaN, causes a panic.
 func (m *RegisterMap[K, V]) Prepare(op RegisterMapOp[K, V], now int64) RegisterMapOp[K, V] {
 	if m != nil {
-		op.keys, op.values, op.merging = m.keys, m.values, m.merging
+		op.keys = m.keys
+		op.values = m.values
+		op.merging = m.merging
 	}
+
 	last := make(map[K]int64, len(op.Set)+len(op.Remove))
 	next := func(k K) int64 {
 		mustEqualItself(k)
 		current, ok := last[k]
 		if !ok {
-			if current, ok = m.Timestamp(k); !ok {
+			current, ok = m.Timestamp(k)
+			if !ok {
 				current = math.MinInt64
 			}
 		}
+
 		last[k] = nextStamp(now, current)
 		return last[k]
 	}
+
 	removes := make([]RegisterMapRemove[K], len(op.Remove))
 	for i, e := range op.Remove {
 		removes[i] = RegisterMapRemove[K]{e.Key, next(e.Key)}
 	}
+
 	sets := make([]RegisterMapSet[K, V], len(op.Set))
 	for i, e := range op.Set {
 		sets[i] = RegisterMapSet[K, V]{e.Key, e.Value, next(e.Key)}
 	}
-	op.Set, op.Remove, op.prepared = sets, removes, nil
+
+	op.Set = sets
+	op.Remove = removes
+	op.prepared = nil
 	op.Update = stampUpdates(m, op.Update, func(int64) int64 { return now })
+
 	return op
 }
 
@@ -85,15 +96,18 @@ func AppendRegisterMapOp[K comparable, V any](b []byte, op RegisterMapOp[K, V], 
 			return appendNested(b, 3, func(b []byte) []byte { return values.Append(b, e.Value) })
 		})
 	}
+
 	for _, e := range op.Remove {
 		b = appendNested(b, 3, func(b []byte) []byte {
 			b = appendNested(b, 1, func(b []byte) []byte { return keys.Append(b, e.Key) })
 			return appendUint(b, 2, zigzag(e.Timestamp))
 		})
 	}
+
 	for _, u := range op.Update {
 		b = appendNested(b, 4, func(b []byte) []byte { return appendUpdate(b, u, keys) })
 	}
+
 	return b
 }
 
@@ -106,18 +120,21 @@ func DecodeRegisterMapOp[K comparable, V any](b []byte, keys Codec[K], values Co
 func decodeMapOp[K comparable, V any](b []byte, op RegisterMapOp[K, V], update updateReader[K, V]) (RegisterMapOp[K, V], error) {
 	r := reader{message: "RegisterMapOp", b: b}
 	r.version()
+
 	for r.next(2, 3, 4) {
 		if r.num == 4 && update != nil {
 			r, op = update(r, op)
 			continue
 		}
+
 		in := reader{message: "RegisterMapOp.Entry", b: r.bytes()}
 		var e RegisterMapSet[K, V]
 		var hasKey, hasValue bool
 		for in.next() {
 			switch in.num {
 			case 1:
-				e.Key, hasKey = decodeValue(&in, op.keys), true
+				e.Key = decodeValue(&in, op.keys)
+				hasKey = true
 				checkKey(&in, e.Key)
 			case 2:
 				e.Timestamp = unzigzag(in.uint())
@@ -126,12 +143,16 @@ func decodeMapOp[K comparable, V any](b []byte, op RegisterMapOp[K, V], update u
 					ahead.fields()
 					in.err = ahead.err
 				}
-				e.Value, hasValue = decodeValue(&in, op.values), true
+
+				e.Value = decodeValue(&in, op.values)
+				hasValue = true
 			}
 		}
+
 		if in.err == nil && (!hasKey || hasValue != (r.num == 2)) {
 			in.fail("a set needs key and value, a remove the key alone")
 		}
+
 		r.inner(&in)
 		switch r.num {
 		case 2:
@@ -142,5 +163,6 @@ func decodeMapOp[K comparable, V any](b []byte, op RegisterMapOp[K, V], update u
 			r.unknown()
 		}
 	}
+
 	return finished(&r, op)
 }

@@ -23,13 +23,16 @@ func stampUpdates[K comparable, V any](m *RegisterMap[K, V], updates []RegisterM
 	for i := range updates {
 		u := &updates[i]
 		if e, ok := m.list().plain[u.Key]; ok && u.Timestamp != 0 && e.stamp.at > u.Record.Timestamp {
-			if u.Record = (RecordID{Timestamp: e.stamp.at}); e.history != nil {
+			u.Record = (RecordID{Timestamp: e.stamp.at})
+			if e.history != nil {
 				u.Record.Hash = e.history.hash
 			}
 		}
+
 		held, _ := m.Timestamp(u.Key)
 		u.Timestamp = nextStamp(at(u.Timestamp), max(held, u.Record.Timestamp))
 	}
+
 	return updates
 }
 
@@ -48,6 +51,7 @@ func appendUpdate[K comparable](b []byte, u RegisterMapUpdate[K], keys Codec[K])
 	for _, f := range u.Fields {
 		b = f.append(b)
 	}
+
 	return b
 }
 
@@ -59,6 +63,7 @@ func DecodeMergingMapOp[K comparable, V any](b []byte, keys Codec[K], values Cod
 		readUpdate(&r, &op, updated)
 		return r, op
 	}
+
 	return decodeMapOp(b, RegisterMapOp[K, V]{keys: keys, values: values, merging: byField[V]{}}, update)
 }
 
@@ -73,16 +78,20 @@ func readUpdate[K comparable, V any](r *reader, op *RegisterMapOp[K, V], updated
 		u.Key = decodeValue(&in, op.keys)
 		checkKey(&in, u.Key)
 	}
+
 	u.Timestamp, u.Record, u.Fields = in.update(func(field []byte) {
 		if _, err := op.values.Decode(field); err != nil {
 			in.failWith(err, "a field")
 		}
 	})
+
 	r.inner(&in)
+
 	// Hooks and rules judge either kind of operation, so one kind must not hide behind the other.
 	if len(op.Set)+len(op.Remove) > 0 || updated[u.Key] {
 		r.fail("an operation with updates has no other writes, and each key once")
 	}
+
 	updated[u.Key] = true
 	op.Update = push(r, op.Update, u, 16)
 }
@@ -105,8 +114,10 @@ func (r *reader) update(check func(field []byte)) (at int64, of RecordID, fields
 			fields = append(fields, f)
 		}
 	}
+
 	if len(fields) == 0 {
 		r.fail("an update needs a field")
 	}
+
 	return at, of, fields
 }

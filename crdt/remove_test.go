@@ -11,11 +11,13 @@ import (
 // What is taken out in order moves nothing, from either end, and the rest stays as it was.
 func TestWithout(t *testing.T) {
 	t.Parallel()
+
 	const n = 1000
 	all := make([]int, n)
 	for i := range all {
 		all[i] = i
 	}
+
 	front := append([]int(nil), all...)
 	for i := range n - 1 {
 		next := &front[1]
@@ -23,6 +25,7 @@ func TestWithout(t *testing.T) {
 		require.Same(t, next, &front[0], "it was moved")
 		require.Equal(t, i+1, front[0])
 	}
+
 	for at := range 10 {
 		some := without(append([]int(nil), all[:10]...), at)
 		require.Equal(t, append(append([]int(nil), all[:at]...), all[at+1:10]...), some)
@@ -33,29 +36,35 @@ func TestWithout(t *testing.T) {
 func BenchmarkRemoveManyDots(b *testing.B) {
 	for _, n := range []int{2_000, 20_000, 200_000} {
 		b.Run(fmt.Sprint("counter of a map/", n), func(b *testing.B) {
-			m, by := NewORMap[string, *CounterStore](), &Minter{Actor: 1}
+			m := NewORMap[string, *CounterStore]()
+			by := &Minter{Actor: 1}
 			for range n {
 				m.Update("k", func(c *CounterStore) Change[*CounterStore] { return c.Add(by, 1) })
 			}
+
 			for b.Loop() {
 				b.StopTimer()
 				c := m.Clone()
 				b.StartTimer()
 				c.Remove("k")
 			}
+
 			b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/float64(n), "ns/dot")
 		})
+
 		b.Run(fmt.Sprint("flag of many actors/", n), func(b *testing.B) {
 			f := NewEWFlag()
 			for i := range n {
 				f.Join(NewEWFlag().Enable(&Minter{Actor: Actor(i + 1)}))
 			}
+
 			for b.Loop() {
 				b.StopTimer()
 				c := f.Clone()
 				b.StartTimer()
 				c.Disable()
 			}
+
 			b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/float64(n), "ns/dot")
 		})
 	}

@@ -83,6 +83,7 @@ func rowsOf(t tally) (total, observed CounterRow) {
 			observed.N = a.n
 		}
 	}
+
 	return total, observed
 }
 
@@ -123,10 +124,12 @@ func (c *ResetCounter) Join(delta *ResetCounter) *ResetCounter {
 	if delta.IsEmpty() || c == delta {
 		return nil
 	}
+
 	novelty := c.rows.join(delta.rows, nil)
 	if novelty == nil {
 		return nil
 	}
+
 	return &ResetCounter{rows: novelty}
 }
 
@@ -170,8 +173,10 @@ func (c *ResetCounter) Append(b []byte) []byte {
 			}
 			return b
 		})
+
 		return true
 	})
+
 	return b
 }
 
@@ -180,16 +185,19 @@ func DecodeResetCounter(b []byte) (*ResetCounter, error) {
 	c := &ResetCounter{}
 	r := reader{message: "ResetCounter", b: b}
 	r.version()
+
 	var last Actor
 	for r.repeated(2) {
 		in := reader{message: "ResetCounter.Row", b: r.bytes()}
 		last = in.actor(last)
 		before := len(c.rows)
+
 		for in.next() {
 			if in.num < 2 || in.num > 2+observedN {
 				in.unknown()
 				break
 			}
+
 			if n := in.uint(); in.err == nil {
 				c.rows = ensureRoom(&r, c.rows, func() int {
 					return varints(in.b[in.off:])/2 + r.ahead(func(row []byte) int { return varints(row)/2 - 1 })
@@ -197,11 +205,14 @@ func DecodeResetCounter(b []byte) (*ResetCounter, error) {
 				c.rows = append(c.rows, amount{number{last, uint64(in.num) - 2}, n})
 			}
 		}
+
 		if len(c.rows) == before {
 			in.fail("a row without counts")
 		}
+
 		r.inner(&in)
 	}
+
 	return finished(&r, c)
 }
 
@@ -237,9 +248,11 @@ func (c *ResetCounter) Prepare(op ResetCounterOp) ResetCounterOp {
 			if left.N == 0 {
 				row.N = 0
 			}
+
 			op.Observed = append(op.Observed, ObservedRow{a, row})
 		}
 	}
+
 	return op
 }
 
@@ -252,6 +265,7 @@ func (op ResetCounterOp) Effect(actor Actor, row *CounterRow) *ResetCounter {
 	if op.N != 0 && row.overflows(actor, rowOf(op.N)) {
 		return new(ResetCounter).Add(overflowActor, 1) // marks the draft as overflowed; see overflow.go
 	}
+
 	delta := &ResetCounter{}
 	if op.Reset {
 		for _, o := range op.Observed {
@@ -259,6 +273,7 @@ func (op ResetCounterOp) Effect(actor Actor, row *CounterRow) *ResetCounter {
 			delta.rows.raise(number{o.Actor, observedN}, o.N)
 		}
 	}
+
 	if op.N != 0 {
 		mustOwn(actor)
 		before := *row
@@ -267,6 +282,7 @@ func (op ResetCounterOp) Effect(actor Actor, row *CounterRow) *ResetCounter {
 		} else {
 			row.N = addSaturated(row.N, -uint64(op.N)) // also right for the smallest int64
 		}
+
 		if row.P > before.P {
 			delta.rows.raise(number{actor, resetP}, row.P)
 		}
@@ -274,9 +290,11 @@ func (op ResetCounterOp) Effect(actor Actor, row *CounterRow) *ResetCounter {
 			delta.rows.raise(number{actor, resetN}, row.N)
 		}
 	}
+
 	if len(delta.rows) == 0 {
 		return nil
 	}
+
 	return delta
 }
 
@@ -289,6 +307,7 @@ func (op ResetCounterOp) Append(b []byte) []byte {
 	if !op.Reset {
 		return b
 	}
+
 	for _, o := range op.Observed {
 		b = appendNested(b, 4, func(b []byte) []byte {
 			b = appendUint(b, 1, uint64(o.Actor))
@@ -296,6 +315,7 @@ func (op ResetCounterOp) Append(b []byte) []byte {
 			return appendUint(b, 3, o.N)
 		})
 	}
+
 	return b
 }
 
@@ -304,11 +324,13 @@ func DecodeResetCounterOp(b []byte) (ResetCounterOp, error) {
 	var op ResetCounterOp
 	r := reader{message: "ResetCounterOp", b: b}
 	r.version()
+
 	var last Actor
 	for r.next(4) {
 		switch r.num {
 		case 2:
-			if op.Reset = true; r.uint() != 1 {
+			op.Reset = true
+			if r.uint() != 1 {
 				r.fail("field 2 is neither false nor true")
 			}
 		case 3:
@@ -320,11 +342,15 @@ func DecodeResetCounterOp(b []byte) (ResetCounterOp, error) {
 			if row == (CounterRow{}) {
 				in.fail("a row without counts")
 			}
-			if r.inner(&in); !op.Reset {
+
+			r.inner(&in)
+			if !op.Reset {
 				r.fail("something observed and no reset")
 			}
+
 			op.Observed = push(&r, op.Observed, ObservedRow{last, row}, 4)
 		}
 	}
+
 	return finished(&r, op)
 }

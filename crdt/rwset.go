@@ -44,6 +44,7 @@ func holds[E comparable](m *Set[rwMark[E]], e E) bool {
 	if m == nil || len(m.written) == 0 {
 		return m.Contains(rwMark[E]{e, false}) && !m.Contains(rwMark[E]{e, true})
 	}
+
 	// A remove overrules only the adds of the same bytes. element returns the bytes without the remove's prefix, or "" if
 	// they are plain.
 	element := func(d Dot) string {
@@ -52,6 +53,7 @@ func holds[E comparable](m *Set[rwMark[E]], e E) bool {
 		}
 		return ""
 	}
+
 	removed := convert(m.Dots(rwMark[E]{e, true}), element)
 	return slices.ContainsFunc(m.Dots(rwMark[E]{e, false}), func(d Dot) bool { return !slices.Contains(removed, element(d)) })
 }
@@ -131,6 +133,7 @@ func (s *RWSet[E]) JoinTrace(delta *RWSet[E], entered, left func(E)) *RWSet[E] {
 			more[m] += by
 		}
 	}
+
 	novelty := s.marks().JoinTrace(delta.marks(), count(+1), count(-1))
 	var gone []E
 	done := make(map[E]struct{}, len(touched))
@@ -138,13 +141,16 @@ func (s *RWSet[E]) JoinTrace(delta *RWSet[E], entered, left func(E)) *RWSet[E] {
 		if _, ok := done[e]; ok {
 			continue
 		}
+
 		done[e] = struct{}{}
 		adds, removes := s.Dots(e)
+
 		// Before the join, e was in the set if it had an add and no remove. With kept bytes, counts cannot tell that.
 		was := len(adds) > more[rwMark[E]{e, false}] && len(removes) == more[rwMark[E]{e, true}]
 		if before != nil {
 			was = before[e]
 		}
+
 		switch now := s.Contains(e); {
 		case now && !was:
 			entered(e)
@@ -152,9 +158,11 @@ func (s *RWSet[E]) JoinTrace(delta *RWSet[E], entered, left func(E)) *RWSet[E] {
 			gone = append(gone, e)
 		}
 	}
+
 	for _, e := range gone {
 		left(e)
 	}
+
 	return (*RWSet[E])(novelty)
 }
 
@@ -164,12 +172,14 @@ func (s *RWSet[E]) containsBefore(delta *RWSet[E]) map[E]bool {
 	if delta == nil || len(s.written)+len(delta.written) == 0 {
 		return nil
 	}
+
 	before := map[E]bool{}
 	look := func(_ Dot, m rwMark[E]) { before[m.e] = s.Contains(m.e) }
 	for _, run := range delta.ctx.runs {
 		s.live.within(run, look)
 		delta.live.within(run, look)
 	}
+
 	return before
 }
 
@@ -181,6 +191,7 @@ func (s *RWSet[E]) Encoded(codec Codec[E], like ...string) *RWSet[string] {
 		add := string(texts.Append(nil, rwMark[string]{e: b}))
 		marks = append(marks, add, removedMark+add)
 	}
+
 	return (*RWSet[string])(encodedSet(s.marks(), markCodec(codec), marks, func(b []byte) rwMark[string] {
 		m, _ := texts.Decode(b) // markCodec has made or read it
 		return m
@@ -233,13 +244,16 @@ func markCodec[E comparable](codec Codec[E]) Codec[rwMark[E]] {
 				case 1:
 					m.removed = r.bool()
 				case 2:
-					m.e, found = decodeValue(&r, codec), true
+					m.e = decodeValue(&r, codec)
+					found = true
 					checkKey(&r, m.e)
 				}
 			}
+
 			if r.err == nil && !found {
 				r.fail("the element is missing")
 			}
+
 			return finished(&r, m)
 		},
 	}
@@ -287,6 +301,7 @@ func (op RWSetOp[E]) onMarks() SetOp[rwMark[E]] {
 		out.Add = append(out.Add, rwMark[E]{e, false})
 		out.Remove = append(out.Remove, rwMark[E]{e, true})
 	}
+
 	for _, e := range op.Remove {
 		mustEqualItself(e)
 		if _, ok := added[e]; !ok {
@@ -294,6 +309,7 @@ func (op RWSetOp[E]) onMarks() SetOp[rwMark[E]] {
 			out.Remove = append(out.Remove, rwMark[E]{e, false})
 		}
 	}
+
 	return out
 }
 
@@ -306,6 +322,7 @@ func (s *RWSet[E]) Prepare(op RWSetOp[E]) RWSetOp[E] {
 			return as != nil && strings.HasPrefix(as.bytes, removedMark)
 		})
 	}
+
 	return op
 }
 

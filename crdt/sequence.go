@@ -101,12 +101,14 @@ func (s *sequence[E]) place(r Run, a anchor) {
 		r.To = next.To
 		s.places.remove(after)
 	}
+
 	if a == chained(r.head()) {
 		if before := s.places.at(a.parent); before != nil {
 			before.To = r.To
 			return
 		}
 	}
+
 	s.places.insert(r, a)
 }
 
@@ -114,7 +116,8 @@ func (s *sequence[E]) place(r Run, a anchor) {
 func (s *sequence[E]) unplace(r Run) {
 	s.places.inside(r, func(part Run, in *span[anchor]) {
 		was := *in
-		if s.places.remove(part.head()); was.From < part.From {
+		s.places.remove(part.head())
+		if was.From < part.From {
 			s.places.insert(Run{r.Actor, was.From, part.From - 1}, was.v)
 		}
 		if rest := (Run{r.Actor, part.To + 1, was.To}); rest.From <= rest.To {
@@ -130,6 +133,7 @@ func (s *sequence[E]) fill(d Dot, elements []E) {
 		s.filled += len(elements)
 		return
 	}
+
 	for ; len(elements) > 0; d.Counter += chunkLength {
 		n := min(len(elements), chunkLength)
 		s.adopt(d, slices.Clone(elements[:n]))
@@ -149,15 +153,19 @@ func (s *sequence[E]) unfill(r Run) {
 		gone := elementsOf(chunk, part)
 		s.filled -= len(gone)
 		clear(gone)
-		head, tail := slices.Clip(chunk.v[:part.From-chunk.From]), chunk.v[part.To-chunk.From+1:]
+		head := slices.Clip(chunk.v[:part.From-chunk.From])
+		tail := chunk.v[part.To-chunk.From+1:]
 		if len(head)+len(tail) < len(gone) { // copy a small rest, so that the chunk's memory can be freed
-			head, tail = slices.Clone(head), slices.Clone(tail)
+			head = slices.Clone(head)
+			tail = slices.Clone(tail)
 		}
+
 		if len(head) > 0 {
 			chunk.v, chunk.To = head, part.From-1
 		} else {
 			s.live.remove(part.head())
 		}
+
 		if len(tail) > 0 {
 			s.live.insert(runOf(Dot{r.Actor, part.To + 1}, len(tail)), tail)
 		}
@@ -168,7 +176,8 @@ func (s *sequence[E]) unfill(r Run) {
 func (s *sequence[E]) kill(r Run) {
 	s.unfill(r)
 	s.dead.outside(r, func(part Run) {
-		before, next := s.dead.at(Dot{r.Actor, part.From - 1}), s.dead.at(Dot{r.Actor, part.To + 1})
+		before := s.dead.at(Dot{r.Actor, part.From - 1})
+		next := s.dead.at(Dot{r.Actor, part.To + 1})
 		switch {
 		case before != nil && next != nil:
 			to := next.To
@@ -193,7 +202,8 @@ type comparison[E element[E]] struct {
 
 // conflict notes that the delta has another anchor or element than the state, and returns whether the state's loses.
 func (n *comparison[E]) conflict(loses bool) bool {
-	n.differs, n.overrules = true, n.overrules || loses
+	n.differs = true
+	n.overrules = n.overrules || loses
 	return loses
 }
 
@@ -211,15 +221,18 @@ func (s *sequence[E]) lacks(delta *sequence[E]) comparison[E] {
 			}
 		})
 	}
+
 	for theirs := range delta.dead.all {
 		s.dead.outside(theirs.Run, n.kill)
 	}
+
 	for theirs := range delta.live.all {
 		s.live.walk(theirs.Run, func(part Run, mine *span[[]E]) {
 			if mine == nil {
 				s.dead.outside(part, func(r Run) { n.fill(r.head(), elementsOf(theirs, r)) })
 				return
 			}
+
 			offered := elementsOf(theirs, part)
 			for i, e := range elementsOf(mine, part) {
 				if order := offered[i].compare(e); order != 0 && n.conflict(order > 0) {
@@ -228,6 +241,7 @@ func (s *sequence[E]) lacks(delta *sequence[E]) comparison[E] {
 			}
 		})
 	}
+
 	return n
 }
 
@@ -237,6 +251,7 @@ func (s *sequence[E]) join(delta *sequence[E], log *changeLog[E]) *sequence[E] {
 	if n.isEmpty() {
 		return nil
 	}
+
 	s.signature = cmp.Or(delta.signature, s.signature) // only drafts have one: their join keeps it
 	switch {
 	case n.overrules && log != nil:
@@ -253,6 +268,7 @@ func (s *sequence[E]) join(delta *sequence[E], log *changeLog[E]) *sequence[E] {
 	default:
 		s.apply(n.sequence)
 	}
+
 	return n.sequence
 }
 
@@ -260,12 +276,15 @@ func (s *sequence[E]) join(delta *sequence[E], log *changeLog[E]) *sequence[E] {
 func (s *sequence[E]) overrule(novelty *sequence[E]) {
 	s.index.Store(nil)
 	s.hashes.Store(nil)
+
 	for p := range novelty.places.all {
 		s.unplace(p.Run)
 	}
+
 	for chunk := range novelty.live.all {
 		s.unfill(chunk.Run)
 	}
+
 	s.apply(novelty)
 }
 
@@ -275,9 +294,11 @@ func (s *sequence[E]) apply(novelty *sequence[E]) {
 	if novelty == nil {
 		return
 	}
+
 	if h := s.hashes.Load(); h != nil {
 		s.outdate(h, novelty)
 	}
+
 	var kind E
 	o := s.index.Load()
 	for d := range novelty.dead.all {
@@ -286,14 +307,18 @@ func (s *sequence[E]) apply(novelty *sequence[E]) {
 		}
 		s.kill(d.Run)
 	}
+
 	for chunk := range novelty.live.all {
-		if s.fill(chunk.head(), chunk.v); o != nil {
+		s.fill(chunk.head(), chunk.v)
+		if o != nil {
 			kind.show(o, &s.live, chunk.Run, chunk.v, true)
 		}
 	}
+
 	for p := range novelty.places.all {
 		s.place(p.Run, p.v)
 	}
+
 	if o != nil {
 		s.attach(o, &novelty.places)
 	}
@@ -322,10 +347,12 @@ func (s *sequence[E]) positionIndex() *positionIndex {
 		for chunk := range s.live.all {
 			kind.show(o, &s.live, chunk.Run, chunk.v, true)
 		}
+
 		kind.showMoved(o, &s.live)
 		o.buildTree()
 		s.index.CompareAndSwap(nil, o)
 	}
+
 	return s.index.Load()
 }
 
@@ -351,9 +378,11 @@ func (s *sequence[E]) clone() *sequence[E] {
 		places: s.places.clone(), live: s.live.clone(), dead: s.dead.clone(),
 		filled: s.filled, signature: s.signature,
 	}
+
 	for chunk := range out.live.all {
 		chunk.v = slices.Clone(chunk.v)
 	}
+
 	return out
 }
 

@@ -14,8 +14,10 @@ func admissionOf[L Lattice[L]](draft, state L, a Admission) Admission {
 
 func TestStrangersInsertNothingThatCannotBeDeleted(t *testing.T) {
 	t.Parallel()
+
 	signature := Signature{Seed: 1}
-	one, two := Dot{signature.Name(), 1}, Dot{signature.Name(), 2}
+	one := Dot{signature.Name(), 1}
+	two := Dot{signature.Name(), 2}
 	for name, places := range map[string][]Placement{
 		"an element without a place": {{Run: two.run()}},
 		"its own parent":             {{runOf(one, 2), one, false}},
@@ -28,10 +30,14 @@ func TestStrangersInsertNothingThatCannotBeDeleted(t *testing.T) {
 			require.Equal(t, Hopeless, a.Refused.Fault)
 		})
 	}
-	text, joined, as := NewText(), NewText(), NewPen("", 1, 0).Draft()
+
+	text := NewText()
+	joined := NewText()
+	as := NewPen("", 1, 0).Draft()
 	for _, s := range []Splice{{0, 0, "ab"}, {0, 0, "c"}, {2, 1, "de"}} {
 		joined.Join(sure(text.Splice(as, s.Pos, s.Delete, s.Insert)))
 	}
+
 	require.Nil(t, admissionOf(joined, nil, Admission{}).Refused)
 }
 
@@ -47,16 +53,20 @@ func TestABlockCannotDeleteWhatADeviceWillType(t *testing.T) {
 
 func TestSmallChangesCountTheWorkThatTheyCause(t *testing.T) {
 	t.Parallel()
+
 	const n = 500
-	text, pen := NewText(), NewPen("", 1, 0)
+	text := NewText()
+	pen := NewPen("", 1, 0)
 	for range n {
 		sure(text.Splice(pen.Draft(), 0, 0, "x"))
 	}
+
 	next, signature := pen.Take(0)
 	all := Run{next.Actor, 1, n}
 	for _, shape := range []Shape[string]{{Deleted: []Run{all}}, {Places: []Placement{{Run: all}}}} {
 		require.GreaterOrEqual(t, admissionOf(sure(TextOf(shape)).Signed(signature), text, Admission{}).Work, n)
 	}
+
 	typed := func(pos int) *Text { return sure(text.Prepare(NewPen("", 2, 0).Draft(), Splice{pos, 0, "y"})) }
 	first := admissionOf(typed(1), text, Admission{Earlier: &Context{}})
 	require.Less(t, first.Work, 10)
@@ -66,11 +76,13 @@ func TestSmallChangesCountTheWorkThatTheyCause(t *testing.T) {
 // A footprint joins such contexts. If each run moved all those behind it, this would take minutes.
 func TestAJoinOfManyRunsIsCheap(t *testing.T) {
 	t.Parallel()
+
 	const few, many = 1 << 16, 1 << 20
 	var all Context
 	for i := range uint64(few + many) {
 		all.push(Dot{1, 2*i + 1}.run())
 	}
+
 	c := (&Context{runs: all.runs[few:]}).Clone()
 	c.Join(&Context{runs: all.runs[:few]})
 	require.True(t, c.Equal(&all))

@@ -57,15 +57,21 @@ func (o *positionIndex) offsetAt(pos int) offset {
 // comes later in to. In that case the new id is inserted first.
 func (s *sequence[E]) changes(to *sequence[E]) (log changeLog[E]) {
 	o := to.positionIndex()
-	old, now, pos := s.positionIndex().ids(0, s.positionIndex().len()), o.ids(0, o.len()), 0
+	old := s.positionIndex().ids(0, s.positionIndex().len())
+	now := o.ids(0, o.len())
+	pos := 0
+
 	take := func(runs *[]Run, n int) Run {
 		first := &(*runs)[0]
 		r := runOf(first.head(), n)
-		if first.From = r.To + 1; first.From > first.To {
+		first.From = r.To + 1
+		if first.From > first.To {
 			*runs = (*runs)[1:]
 		}
+
 		return r
 	}
+
 	// comes says whether to shows d at pos or later. Before pos, the value is already that of to, so offsets come from its
 	// index.
 	comes := func(d Dot) bool { return o.shows(d) && o.offsetOf(o.leaf(d), d.Counter).pos >= pos }
@@ -75,11 +81,13 @@ func (s *sequence[E]) changes(to *sequence[E]) (log changeLog[E]) {
 		case len(old) > 0 && len(now) > 0 && old[0].head() == now[0].head():
 			n := int(min(old[0].length(), now[0].length(), chunkLength))
 			r := take(&old, n)
-			was, is = s.read(was[:0], r), to.read(is[:0], take(&now, n))
+			was = s.read(was[:0], r)
+			is = to.read(is[:0], take(&now, n))
 			if slices.CompareFunc(was, is, E.compare) != 0 {
 				log.add(s, r, o.offsetAt(pos), false)
 				log.add(to, r, o.offsetAt(pos), true)
 			}
+
 			pos += n
 		case len(old) > 0 && !comes(old[0].head()):
 			log.add(s, take(&old, 1), o.offsetAt(pos), false)
@@ -88,6 +96,7 @@ func (s *sequence[E]) changes(to *sequence[E]) (log changeLog[E]) {
 			pos++
 		}
 	}
+
 	return log
 }
 
@@ -106,9 +115,11 @@ func (s *sequence[E]) deletedBy(delta *sequence[E]) (runs []Run) {
 			})
 		})
 	}
+
 	order.StableBy(all, func(a, b span[int]) int { return a.v - b.v })
 	for _, part := range all {
 		runs = append(runs, part.Run)
 	}
+
 	return runs
 }

@@ -40,6 +40,7 @@ func TestASecondPlaceHidesNothing(t *testing.T) {
 // A friend may show a device one place of an id, and the silos another.
 func TestNothingIsAttachedToAHiddenPlace(t *testing.T) {
 	t.Parallel()
+
 	shown := placedText(Dot{5, 1}, Dot{}, "x")
 	typed := sure(shown.Prepare(NewPen("", 1, 0).Draft(), Splice{1, 0, "honest"}))
 	for _, parent := range []Dot{{5, 1}, {9, 1}} {
@@ -47,6 +48,7 @@ func TestNothingIsAttachedToAHiddenPlace(t *testing.T) {
 		refused := admissionOf(typed, state, Admission{}).Refused
 		require.True(t, refused != nil && refused.Orphan)
 		require.Nil(t, admissionOf(sure(shown.Prepare(nil, Splice{0, 1, ""})), state, Admission{}).Refused)
+
 		state.Join(shown)
 		require.Nil(t, admissionOf(typed, state, Admission{}).Refused)
 	}
@@ -55,10 +57,13 @@ func TestNothingIsAttachedToAHiddenPlace(t *testing.T) {
 // If a difference of hashes outlasted other edits, a writer could add such differences up to 0.
 func TestHashesOfSequencesDoNotAddUp(t *testing.T) {
 	t.Parallel()
-	a, b := placedText(Dot{5, 1}, Dot{}, "yes"), placedText(Dot{5, 1}, Dot{}, "no!")
+
+	a := placedText(Dot{5, 1}, Dot{}, "yes")
+	b := placedText(Dot{5, 1}, Dot{}, "no!")
 	before := a.Hash() - b.Hash()
 	b.Join(sure(a.Splice(&Minter{Actor: 1}, 0, 0, "x")))
 	require.NotEqual(t, before, a.Hash()-b.Hash())
+
 	repairTexts(a, b)
 	require.Equal(t, a.Value(), b.Value())
 }
@@ -67,7 +72,9 @@ func TestTheHashFollowsEachChange(t *testing.T) {
 	t.Parallel()
 	hashBlock := int(char(0).hashBlock())
 	for seed := range seeds.Of(t, 20) {
-		r, text, states := rand.New(rand.NewPCG(seed, 0)), NewText(), map[uint64]string{}
+		r := rand.New(rand.NewPCG(seed, 0))
+		text := NewText()
+		states := map[uint64]string{}
 		for range 60 {
 			run := runOf(Dot{1, uint64((1+r.IntN(20))*hashBlock - 1 + r.IntN(3))}, max(1, r.IntN(3)*hashBlock-1+r.IntN(3)))
 			text.Join(sure(TextOf([]Shape[string]{
@@ -75,9 +82,11 @@ func TestTheHashFollowsEachChange(t *testing.T) {
 				{Contents: []Content[string]{{ID: run.head(), Value: strings.Repeat("x", int(run.length()))}}},
 				{Deleted: []Run{run}},
 			}[r.IntN(3)])))
+
 			saved := text.Append(nil)
 			require.Equal(t, sure(DecodeText(saved)).Hash(), text.Hash())
 			require.Contains(t, []string{"", string(saved)}, states[text.Hash()])
+
 			states[text.Hash()] = string(saved)
 		}
 	}
@@ -85,19 +94,27 @@ func TestTheHashFollowsEachChange(t *testing.T) {
 
 func TestInsertedIsInTheOrderOfReading(t *testing.T) {
 	t.Parallel()
+
 	for seed := range seeds.Of(t, 100) {
-		r, m := rand.New(rand.NewPCG(seed, 0)), &Minter{Actor: 1}
-		text, l := textWith(m, "<>"), movableWith(m, "<", ">")
-		typed, added, start := NewText(), NewMovableList(stringCodec()), r.IntN(3)
+		r := rand.New(rand.NewPCG(seed, 0))
+		m := &Minter{Actor: 1}
+		text := textWith(m, "<>")
+		l := movableWith(m, "<", ">")
+		typed := NewText()
+		added := NewMovableList(stringCodec())
+		start := r.IntN(3)
 		for letter := 'a'; letter <= 'z'; letter++ {
-			pos, word := r.IntN(text.Len()-1), string([]rune{letter, letter - 'a' + 'A'})
+			pos := r.IntN(text.Len() - 1)
+			word := string([]rune{letter, letter - 'a' + 'A'})
 			remove := min(r.IntN(2), text.Len()-2-pos)
 			typed.Join(sure(text.Splice(m, start+pos, remove, word)))
 			added.Join(sure(l.Splice(m, start+pos, remove, word[:1], word[1:])))
 		}
+
 		require.Equal(t, strings.Trim(text.Value(), "<>"), typed.Inserted())
 		require.Equal(t, typed.Inserted(), strings.Join(added.Inserted(), ""))
 	}
+
 	odd := placedText(Dot{1, 1}, Dot{1, 2}, "cycle ")
 	odd.Join(sure(TextOf(Shape[string]{Contents: []Content[string]{{ID: Dot{2, 1}, Value: "adrift"}}})))
 	odd.Join(placedText(Dot{3, 1}, Dot{9, 1}, "first "))

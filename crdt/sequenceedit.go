@@ -45,6 +45,7 @@ func (s *sequence[E]) edit() editBuilder[E] {
 		places [1]span[anchor]
 		dead   [1]span[struct{}]
 	}{}
+
 	d.delta.places.first, d.delta.live.first, d.delta.dead.first = d.places[:0], d.live[:0], d.dead[:0]
 	return editBuilder[E]{state: s, delta: &d.delta}
 }
@@ -67,11 +68,13 @@ func (e *editBuilder[E]) splice(pos, remove int, insert []E) {
 	if !e.spans(pos, remove) {
 		return
 	}
+
 	o := e.state.positionIndex()
 	o.each(pos, remove, func(r Run) bool {
 		e.delta.kill(r)
 		return true
 	})
+
 	if len(insert) > 0 {
 		e.insert(o.cursor(pos, false), insert)
 	}
@@ -88,6 +91,7 @@ func (e *editBuilder[E]) insert(at Cursor, elements []E) {
 	default:
 		e.more = append(e.more, insertion[E]{a, elements})
 	}
+
 	e.count += len(elements)
 }
 
@@ -98,6 +102,7 @@ func (e *editBuilder[E]) knows(r Run) bool {
 	} else if !e.state.places.covers(r) {
 		e.fail(unknownID(r.head()))
 	}
+
 	return e.err == nil
 }
 
@@ -113,22 +118,29 @@ func (e *editBuilder[E]) finish(m *Minter) (*sequence[E], error) {
 	if e.err != nil {
 		return nil, e.err
 	}
+
 	d, signature := m.takeIDs(e.count)
-	if e.delta.signature = signature; e.count == 0 {
+	e.delta.signature = signature
+	if e.count == 0 {
 		return e.delta.orNil(), nil
 	}
+
 	if r, s := runOf(d, e.count), e.state; !r.validIDs() {
 		return nil, badEdit("writer %d has no ids left below 2^53: continue under a new name", d.Actor)
 	} else if s.places.meeting(r) != nil || s.live.meeting(r) != nil || s.dead.meeting(r) != nil {
 		return nil, &DotReused{d}
 	}
+
 	for in, more := e.first, e.more; ; in, more = more[0], more[1:] {
-		if e.delta.place(runOf(d, len(in.elements)), in.anchor); len(in.elements) <= chunkLength {
+		e.delta.place(runOf(d, len(in.elements)), in.anchor)
+		if len(in.elements) <= chunkLength {
 			e.delta.adopt(d, in.elements)
 		} else {
 			e.delta.fill(d, in.elements)
 		}
-		if d.Counter += uint64(len(in.elements)); len(more) == 0 {
+
+		d.Counter += uint64(len(in.elements))
+		if len(more) == 0 {
 			return e.delta, nil
 		}
 	}
@@ -140,6 +152,7 @@ func (s *sequence[E]) footprint() Footprint {
 	for p := range s.places.all {
 		named = append(named, p.v.parent)
 	}
+
 	for chunk := range s.live.all {
 		for _, e := range chunk.v {
 			if moved := e.moves(); !moved.IsZero() {
@@ -147,9 +160,11 @@ func (s *sequence[E]) footprint() Footprint {
 			}
 		}
 	}
+
 	f := Footprint{Signature: s.signature, Made: *s.places.ids(), Needs: contextOf(named)}
 	f.Made.Join(s.live.ids())
 	f.Needs.Join(s.dead.ids())
+
 	return f
 }
 
@@ -158,6 +173,7 @@ func (s *sequence[E]) effect(m *Minter) (*sequence[E], error) {
 	if ok, err := m.checkSigned(s.footprint()); !ok {
 		return nil, err
 	}
+
 	delta := s.clone()
 	delta.signature = Signature{}
 	return delta, nil
@@ -169,23 +185,27 @@ func (s *sequence[E]) admit(state *sequence[E], a *Admission) {
 	if a.Stamps != nil { // a sequence has no timestamps, and no provisional dots
 		return
 	}
+
 	if a.Stranger && s.unanchored(state) {
 		a.Depends = true
 		a.Refuse(Hopeless, "the change inserts something without a position: read the variable, and make the change again")
 		return
 	}
+
 	f := s.footprint()
 	for _, ids := range [...][]Run{f.Made.runs, f.Needs.runs} {
 		for _, r := range ids { // one run can cover many of the state
 			state.places.inside(r, func(Run, *span[anchor]) { a.Work++ })
 		}
 	}
+
 	// n is what the draft would add to the state. n.differs says that it gives a known id another anchor or element.
 	n := state.lacks(s)
 	if a.Earlier != nil && a.Earlier.meets(&f.Made) && !n.isEmpty() {
 		// It may contradict an earlier write. Then each reader builds the positionIndex anew.
 		a.Work += state.size() + int(min(a.Earlier.count(), 1<<20))
 	}
+
 	// This checks the signature, and that the state or earlier writes have all ids that the draft needs.
 	a.sequence(f, state.places.covers, n.differs)
 	for p := range n.places.all {
@@ -204,8 +224,10 @@ func (s *sequence[E]) unanchored(state *sequence[E]) (found bool) {
 		parent := p.v.parent
 		found = found || parent.Actor == p.Actor && parent.Counter >= p.From && s.places.at(parent) != nil
 	}
+
 	for chunk := range s.live.all {
 		s.places.outside(chunk.Run, func(r Run) { found = found || !state.places.covers(r) })
 	}
+
 	return found
 }

@@ -17,17 +17,26 @@ func forestOf(places *spans[anchor]) *forest {
 	for _, page := range places.rest {
 		runs = append(runs, page...)
 	}
-	keys, sorted, spare := make([]uint64, len(runs)), make([]int32, len(runs)), make([]int32, len(runs))
+
+	keys := make([]uint64, len(runs))
+	sorted := make([]int32, len(runs))
+	spare := make([]int32, len(runs))
+
 	for i := range runs {
-		if sorted[i], keys[i] = int32(i), 2*runs[i].v.parent.Counter; !runs[i].v.left {
+		sorted[i] = int32(i)
+		keys[i] = 2 * runs[i].v.parent.Counter
+		if !runs[i].v.left {
 			keys[i]++
 		}
 	}
+
 	radixSort(sorted, spare, keys)
 	for i := range runs {
 		keys[i] = uint64(runs[i].v.parent.Actor)
 	}
+
 	radixSort(sorted, spare, keys)
+
 	// Runs and parents both ascend now, so one pass finds where the children of each run begin. spare becomes children.
 	for i, at := 0, 0; i < len(runs); i++ {
 		for r := &runs[i].Run; at < len(runs); at++ {
@@ -35,8 +44,10 @@ func forestOf(places *spans[anchor]) *forest {
 				break
 			}
 		}
+
 		spare[i] = int32(at)
 	}
+
 	return &forest{runs, sorted, spare}
 }
 
@@ -47,14 +58,17 @@ func radixSort(indexes, spare []int32, keys []uint64) {
 		for _, key := range keys {
 			starts[key>>shift&255+1]++
 		}
+
 		for digit := range 256 {
 			starts[digit+1] += starts[digit]
 		}
+
 		for _, i := range indexes {
 			at := &starts[keys[i]>>shift&255]
 			spare[*at] = i
 			*at++
 		}
+
 		copy(indexes, spare)
 	}
 }
@@ -65,6 +79,7 @@ func ascend(indexes []int32, keys []uint64) bool {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -78,6 +93,7 @@ func (f *forest) from(d Dot) (i int) {
 			high = mid
 		}
 	}
+
 	return i
 }
 
@@ -87,6 +103,7 @@ func (f *forest) prevSibling(d Dot, a anchor) Dot {
 	if len(children) == 0 || f.runs[children[0]].v.parent != a.parent {
 		return Dot{}
 	}
+
 	// Find the first run that sorts at or after d with the anchor a. Left children sort before right ones.
 	i := sort.Search(len(children), func(i int) bool {
 		child := &f.runs[children[i]]
@@ -98,6 +115,7 @@ func (f *forest) prevSibling(d Dot, a anchor) Dot {
 	if i == 0 || f.runs[children[i-1]].v != a {
 		return Dot{}
 	}
+
 	return f.runs[children[i-1]].head()
 }
 
@@ -117,7 +135,8 @@ type branch struct {
 // that has children. The part before the cut is yielded, and the children and the rest go on the stack. The rest comes after
 // all left children. Among right children it is a sibling, and is ordered by its id.
 func (f *forest) walk(top Dot, yield func(branch)) {
-	runs, byParent := f.runs, f.byParent
+	runs := f.runs
+	byParent := f.byParent
 	for stack := []branch{{Run: top.run(), children: f.from(top)}}; len(stack) > 0; {
 		b := stack[len(stack)-1]
 		stack = stack[:len(stack)-1]
@@ -125,27 +144,36 @@ func (f *forest) walk(top Dot, yield func(branch)) {
 			yield(b)
 			continue
 		}
+
 		a, rest, left := runs[byParent[b.children]].v, b, b.left // b is cut where these children hang
 		for rest.children < len(runs) && runs[byParent[rest.children]].v == a {
 			rest.children++
 		}
-		if rest.From = a.parent.Counter + 1; a.left {
+
+		rest.From = a.parent.Counter + 1
+		if a.left {
 			rest.From, left = a.parent.Counter, left+1
 		}
+
 		rest.right = b.right.plus(rest.From - b.From)
-		if b.To = rest.From - 1; b.From <= b.To {
+		b.To = rest.From - 1
+		if b.From <= b.To {
 			yield(b)
 		}
+
 		// Push in reverse order, so that the first is visited first. goesOn says that the rest has yet to be pushed. Each
 		// child has the right depth of the rest, whose first id is the parent (for left children) or a right child of it.
 		goesOn := rest.From <= rest.To
 		for i := rest.children - 1; i >= b.children; i-- {
 			child := &runs[byParent[i]]
 			if goesOn && (a.left || child.endsBefore(rest.head())) {
-				stack, goesOn = append(stack, rest), false
+				stack = append(stack, rest)
+				goesOn = false
 			}
+
 			stack = append(stack, branch{child.Run, left, rest.right, int(byParent[i]) + 1, int(f.children[byParent[i]])})
 		}
+
 		if goesOn {
 			stack = append(stack, rest)
 		}
@@ -166,8 +194,10 @@ func (s *sequence[E]) inserted() (runs []Run) {
 			})
 		}
 	}
+
 	for chunk := range s.live.all {
 		seen.outside(chunk.Run, add)
 	}
+
 	return runs
 }

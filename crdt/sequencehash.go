@@ -59,9 +59,11 @@ func (s *sequence[E]) outdate(h *hashTree, novelty *sequence[E]) {
 	for p := range novelty.places.all {
 		h.touchEnds(p.Run)
 	}
+
 	for chunk := range novelty.live.all {
 		h.touchAll(chunk.Run)
 	}
+
 	for d := range novelty.dead.all {
 		h.touchEnds(d.Run)
 		s.live.inside(d.Run, func(r Run, _ *span[[]E]) { h.touchAll(r) })
@@ -73,18 +75,22 @@ func (s *sequence[E]) hash() uint64 {
 	if s.isEmpty() {
 		return 0
 	}
+
 	if s.hashes.Load() == nil {
 		var kind E
 		h := &hashTree{block: kind.hashBlock()}
 		s.outdate(h, s)
 		s.hashes.CompareAndSwap(nil, h)
 	}
+
 	h := s.hashes.Load()
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	if h.stale.n > 0 {
 		h.refresh(s.appendBlock)
 	}
+
 	return h.root
 }
 
@@ -97,16 +103,21 @@ func (h *hashTree) refresh(appendBlock func([]byte, Run) []byte) {
 		if h.buckets.at(number) == nil {
 			h.buckets.insert(number.run(), hashBucket{})
 		}
+
 		bucket := &h.buckets.at(number).v
-		if bucket.fresh = false; bucket.blocks.meeting(block.Run) != nil {
+		bucket.fresh = false
+		if bucket.blocks.meeting(block.Run) != nil {
 			bucket.blocks.remove(block.head())
 		}
-		if b = appendBlock(b[:0], block.Run); len(b) > 0 {
+
+		b = appendBlock(b[:0], block.Run)
+		if len(b) > 0 {
 			bucket.blocks.insert(block.Run, sum256(block.head().appendFixed(b)))
 		} else if bucket.blocks.n == 0 {
 			h.buckets.remove(number)
 		}
 	}
+
 	sums := make([]byte, 0, 32*hashBuckets)
 	for in := range h.buckets.all {
 		if bucket := &in.v; !bucket.fresh {
@@ -114,10 +125,14 @@ func (h *hashTree) refresh(appendBlock func([]byte, Run) []byte) {
 			for block := range bucket.blocks.all {
 				b = append(b, block.v[:]...)
 			}
-			bucket.sum, bucket.fresh = sum256(b), true
+
+			bucket.sum = sum256(b)
+			bucket.fresh = true
 		}
+
 		sums = append(sums, in.v.sum[:]...)
 	}
+
 	h.stale, h.root = spans[struct{}]{}, shortHash(sums)
 }
 
@@ -136,6 +151,7 @@ func (s *sequence[E]) appendBlock(b []byte, block Run) []byte {
 		}
 		return inside
 	}
+
 	wider := Run{block.Actor, max(block.From, 1) - 1, block.To} // also finds a run that ends just before the block
 	s.places.inside(wider, func(_ Run, p *span[anchor]) {
 		if record('P', p.From) {
@@ -143,14 +159,17 @@ func (s *sequence[E]) appendBlock(b []byte, block Run) []byte {
 		}
 		record('p', p.To+1)
 	})
+
 	s.dead.inside(wider, func(_ Run, d *span[struct{}]) {
 		record('D', d.From)
 		record('d', d.To+1)
 	})
+
 	s.live.inside(block, func(part Run, chunk *span[[]E]) {
 		for i, e := range elementsOf(chunk, part) {
 			b = e.appendHashed(append(b, 'E', byte(part.From-block.From)+byte(i)))
 		}
 	})
+
 	return b
 }

@@ -28,11 +28,13 @@ func (s *sequence[E]) reach(draft *sequence[E], hidden func(E) bool) (r Reach) {
 	var moved []Dot
 	see := func(elements []E) {
 		for _, e := range elements {
-			if r.Hidden = r.Hidden || hidden(e); !e.moves().IsZero() {
+			r.Hidden = r.Hidden || hidden(e)
+			if !e.moves().IsZero() {
 				moved = append(moved, e.moves())
 			}
 		}
 	}
+
 	// unfilled gets ids that the draft cuts, and that are neither live nor dead in s. That is harmless only if they are new
 	// with the draft.
 	unfilled := func(ids Run) {
@@ -43,18 +45,23 @@ func (s *sequence[E]) reach(draft *sequence[E], hidden func(E) bool) (r Reach) {
 		s.live.inside(ids, func(part Run, chunk *span[[]E]) { see(elementsOf(chunk, part)) })
 		s.live.outside(ids, func(part Run) { s.dead.outside(part, unfilled) })
 	}
+
 	r.Inserts = draft.size() > 0
 	for p := range draft.places.all {
 		draft.dead.outside(p.Run, func(part Run) { r.Hollow = r.Hollow || !draft.live.covers(part) })
 	}
+
 	for chunk := range draft.live.all {
 		see(chunk.v)
 	}
+
 	for d := range draft.dead.all {
 		cut(d.Run)
 	}
+
 	for _, id := range moved { // ids that cut appends meanwhile are not visited: a move of a move does nothing
 		cut(id.run())
 	}
+
 	return r
 }

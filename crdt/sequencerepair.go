@@ -35,60 +35,77 @@ func (s *sequence[E]) since(digest []byte) (*sequence[E], error) {
 			hash = r.fixed64()
 		}
 	}
+
 	if r.num != 5 {
 		r.fail("the hash is missing")
 	}
+
 	if err := r.finish(); err != nil {
 		return nil, err
 	}
+
 	out := &sequence[E]{}
 	for _, lacking := range s.places.ids().minus(&placed).runs {
 		s.places.inside(lacking, func(part Run, in *span[anchor]) { out.place(part, anchorAt(in, part.head())) })
 	}
+
 	for _, lacking := range s.dead.ids().minus(&dead).runs {
 		out.kill(lacking)
 	}
+
 	for _, lacking := range s.live.ids().minus(&known).runs {
 		out.copyElements(s, lacking)
 	}
+
 	if out.isEmpty() && hash != s.hash() {
 		if mine := s.digest(); slices.Equal(mine[:len(mine)-8], digest[:len(digest)-8]) { // all but the hashes
 			out.apply(s)
 		}
 	}
+
 	return out.orNil(), nil
 }
 
 // divide implements divisible: first places, then elements, then deletions. A run without elements counts like one element.
 func (s *sequence[E]) divide(n func() int) iter.Seq[*sequence[E]] {
 	return func(yield func(*sequence[E]) bool) {
-		piece, room := &sequence[E]{}, max(1, n())
+		piece := &sequence[E]{}
+		room := max(1, n())
 		took := func(some int) bool {
-			if room -= some; room > 0 {
+			room -= some
+			if room > 0 {
 				return true
 			}
+
 			ok := yield(piece)
 			piece, room = &sequence[E]{}, max(1, n())
 			return ok
 		}
+
 		for p := range s.places.all {
-			if piece.place(p.Run, p.v); !took(1) {
+			piece.place(p.Run, p.v)
+			if !took(1) {
 				return
 			}
 		}
+
 		for chunk := range s.live.all {
 			for from, some := 0, 0; from < len(chunk.v); from += some {
 				some = min(room, len(chunk.v)-from)
-				if piece.fill(Dot{chunk.Actor, chunk.From + uint64(from)}, chunk.v[from:from+some]); !took(some) {
+				piece.fill(Dot{chunk.Actor, chunk.From + uint64(from)}, chunk.v[from:from+some])
+				if !took(some) {
 					return
 				}
 			}
 		}
+
 		for d := range s.dead.all {
-			if piece.kill(d.Run); !took(1) {
+			piece.kill(d.Run)
+			if !took(1) {
 				return
 			}
 		}
+
 		if !piece.isEmpty() {
 			yield(piece)
 		}
@@ -106,6 +123,7 @@ func (s *sequence[E]) parts(coarse int) iter.Seq[*sequence[E]] {
 	if addSaturated(addSaturated(s.places.ids().count(), s.dead.ids().count()), uint64(s.filled)) > most {
 		return s.divide(func() int { return coarse })
 	}
+
 	var all []*sequence[E]
 	each := func(r Run, put func(part *sequence[E], d Dot)) {
 		for d := r.head(); d.Counter <= r.To; d.Counter++ {
@@ -113,14 +131,18 @@ func (s *sequence[E]) parts(coarse int) iter.Seq[*sequence[E]] {
 			put(all[len(all)-1], d)
 		}
 	}
+
 	for p := range s.places.all {
 		each(p.Run, func(part *sequence[E], d Dot) { part.place(d.run(), anchorAt(p, d)) })
 	}
+
 	for chunk := range s.live.all {
 		each(chunk.Run, func(part *sequence[E], d Dot) { part.copyElements(s, d.run()) })
 	}
+
 	for dead := range s.dead.all {
 		each(dead.Run, func(part *sequence[E], d Dot) { part.kill(d.run()) })
 	}
+
 	return slices.Values(all)
 }

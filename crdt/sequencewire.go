@@ -46,6 +46,7 @@ func (s *sequence[E]) appendHead(b []byte) []byte {
 		signer = s.signature.Name()
 		b = appendWords(b, signatureField, []uint64{s.signature.Owner, s.signature.Seed})
 	}
+
 	if s.places.n > 0 {
 		b = appendPlaces(b, &s.places, signer)
 	}
@@ -55,15 +56,18 @@ func (s *sequence[E]) appendHead(b []byte) []byte {
 	if s.filled > 0 && !s.regular() {
 		b = appendIDs(b, filledField, s.live.ids())
 	}
+
 	return b
 }
 
 // regular says whether the live ids are just those that are placed and not deleted.
 func (s *sequence[E]) regular() bool {
-	covered, n := true, uint64(0)
+	covered := true
+	n := uint64(0)
 	for p := range s.places.all {
 		s.dead.outside(p.Run, func(r Run) { covered, n = covered && s.live.covers(r), n+r.length() })
 	}
+
 	return covered && n == uint64(s.filled)
 }
 
@@ -83,6 +87,7 @@ func appendPlaces(b []byte, places *spans[anchor], signer Actor) []byte {
 			}
 		}
 	}
+
 	slices.Sort(writers)
 	writers = slices.Compact(writers)
 	b = appendNested(b, writersField, func(b []byte) []byte {
@@ -92,16 +97,23 @@ func appendPlaces(b []byte, places *spans[anchor], signer Actor) []byte {
 			}
 			b = appendPacked(b, w)
 		}
+
 		return b
 	})
+
 	return appendNested(b, placesField, func(b []byte) []byte {
-		at, last := 0, uint64(0)
+		at := 0
+		last := uint64(0)
 		for p := range places.all {
 			for ; Actor(writers[at]) != p.Actor; at++ {
-				b, last = append(b, 0), 0
+				b = append(b, 0)
+				last = 0
 			}
-			b, last = appendPacked(b, p.From-last), p.To
-			length, parent := (p.To-p.From)<<flagBits|uint64(boolInt(p.v.left)), p.v.parent
+
+			b = appendPacked(b, p.From-last)
+			last = p.To
+			length := (p.To-p.From)<<flagBits | uint64(boolInt(p.v.left))
+			parent := p.v.parent
 			switch parent.Actor {
 			case p.Actor:
 				b = appendPacked(appendPacked(b, length), zigzag(int64(p.From-parent.Counter)))
@@ -112,6 +124,7 @@ func appendPlaces(b []byte, places *spans[anchor], signer Actor) []byte {
 				b = appendPacked(appendPacked(appendPacked(b, length|foreignFlag), uint64(i+1)), parent.Counter)
 			}
 		}
+
 		return b
 	})
 }
@@ -169,6 +182,7 @@ func (r *sequenceReader[E]) ids() Context {
 		r.fail("a counter is not below 2^53")
 		return Context{}
 	}
+
 	return c
 }
 
@@ -182,6 +196,7 @@ func (r *sequenceReader[E]) writers() []listedWriter {
 	if !r.s.signature.IsZero() {
 		signer = r.s.signature.Name()
 	}
+
 	in := reader{message: "Sequence.writers", b: r.bytes()}
 	writers := meter.Grow(r.b, []listedWriter(nil), varints(in.b))
 	for in.err == nil && in.off < len(in.b) {
@@ -192,11 +207,15 @@ func (r *sequenceReader[E]) writers() []listedWriter {
 		case signer:
 			in.fail("the signer should be written as 0")
 		}
+
 		if w <= last {
 			in.fail("writer %d after %d", w, last)
 		}
-		writers, last = append(writers, listedWriter{Actor: w}), w
+
+		writers = append(writers, listedWriter{Actor: w})
+		last = w
 	}
+
 	r.inner(&in)
 	return writers
 }
@@ -210,17 +229,22 @@ func (r *sequenceReader[E]) places(writers []listedWriter) {
 			in.fail("there is no writer number %d", i)
 			return 0
 		}
+
 		writers[i].used = true
 		return writers[i].Actor
 	}
+
 	var at, last uint64
 	for more := true; more && in.err == nil; more = in.off < len(in.b) {
 		step := in.varint()
 		for ; step == 0 && in.err == nil; step = in.varint() {
-			at, last = at+1, 0
+			at = at + 1
+			last = 0
 		}
+
 		from, length := last+min(step, maxCounter+1), in.varint() // nothing overflows
-		run, a := Run{writer(at), from, from + length>>flagBits}, anchor{left: length&leftFlag != 0}
+		run := Run{writer(at), from, from + length>>flagBits}
+		a := anchor{left: length&leftFlag != 0}
 		if parent := in.varint(); length&foreignFlag == 0 {
 			a.parent = Dot{run.Actor, from - uint64(unzigzag(parent))}
 		} else if parent == at+1 {
@@ -228,6 +252,7 @@ func (r *sequenceReader[E]) places(writers []listedWriter) {
 		} else if parent != 0 {
 			a.parent = Dot{writer(parent - 1), in.varint()}
 		}
+
 		switch {
 		case !run.validIDs() || !a.valid():
 			in.fail("a run or its parent is out of range")
@@ -237,17 +262,21 @@ func (r *sequenceReader[E]) places(writers []listedWriter) {
 			countSpan(r.b, &r.s.places)
 			r.s.places.push(run, a)
 		}
+
 		last = run.To
 	}
+
 	if slices.ContainsFunc(writers, func(w listedWriter) bool { return !w.used }) {
 		in.fail("a writer is not used")
 	}
+
 	r.inner(&in)
 }
 
 // undeleted yields the maximal runs of ids that are placed and not deleted.
 func (r *sequenceReader[E]) undeleted(yield func(Run)) {
-	placed, deleted := Run{From: 1}, r.deleted.runs
+	placed := Run{From: 1}
+	deleted := r.deleted.runs
 	flush := func() {
 		for placed.From <= placed.To {
 			switch {
@@ -264,6 +293,7 @@ func (r *sequenceReader[E]) undeleted(yield func(Run)) {
 			}
 		}
 	}
+
 	for p := range r.s.places.all {
 		if p.Actor != placed.Actor || p.From != placed.To+1 {
 			flush()
@@ -271,6 +301,7 @@ func (r *sequenceReader[E]) undeleted(yield func(Run)) {
 		}
 		placed.To = p.To
 	}
+
 	flush()
 }
 
@@ -282,27 +313,33 @@ func (r *sequenceReader[E]) elements(n int, next func(chunk []E)) {
 		if run.length() > uint64(n) {
 			r.fail("fewer elements than ids")
 		}
+
 		for r.err == nil && run.From <= run.To {
 			countSpan(r.b, &r.s.live)
 			if len(room) == 0 {
 				room = meter.Grow(r.b, []E(nil), min(n, chunkLength))[:min(n, chunkLength)]
 			}
+
 			some := int(min(run.length(), uint64(len(room))))
 			next(room[:some])
 			r.s.live.push(runOf(run.head(), some), room[:some:some])
-			room, run.From = room[some:], run.From+uint64(some)
+			room = room[some:]
+			run.From = run.From + uint64(some)
 			n, r.s.filled = n-some, r.s.filled+some
 		}
 	}
+
 	for _, run := range r.filled.runs {
 		if r.s.dead.meeting(run) != nil {
 			r.fail("a deleted id has an element")
 		}
 		fill(run)
 	}
+
 	if r.filled.IsEmpty() && n > 0 {
 		r.undeleted(fill)
 	}
+
 	if n > 0 {
 		r.fail("more elements than ids")
 	} else if !r.filled.IsEmpty() && r.s.regular() {

@@ -44,7 +44,9 @@ func (s *Set[E]) Len() int {
 	if s == nil {
 		return 0
 	}
+
 	var zero E
+
 	// The store has hidden elements as the zero E. That does not count, unless the set really contains it.
 	return s.live.len() - boolInt(s.mayHide(zero) && s.live.contains(zero) && !s.Contains(zero))
 }
@@ -74,6 +76,7 @@ func (s *Set[E]) All() iter.Seq[E] {
 		if s == nil {
 			return
 		}
+
 		if len(s.written) > 0 { // some dots may be hidden, which AllDots skips
 			seen := make(map[E]struct{})
 			for _, e := range s.AllDots() {
@@ -82,8 +85,10 @@ func (s *Set[E]) All() iter.Seq[E] {
 				}
 				seen[e] = struct{}{}
 			}
+
 			return
 		}
+
 		if x := s.live.byElement(); x != nil {
 			multi := x.multi // the sorted dots of elements that have several
 			s.live.each(func(d Dot, e E) bool {
@@ -92,10 +97,13 @@ func (s *Set[E]) All() iter.Seq[E] {
 						return true
 					}
 				}
+
 				return yield(e)
 			})
+
 			return
 		}
+
 		for i, p := range s.live.flat() {
 			if s.live.first(i) && !yield(p.e) {
 				return
@@ -162,10 +170,12 @@ func (s *Set[E]) newAddDelta() *addDelta[E] {
 	if s.live.size() < manyElements {
 		return &addDelta[E]{}
 	}
+
 	x := s.live.big()
 	if len(x.deltas) == 0 {
 		x.deltas = make([]addDelta[E], deltasAtOnce)
 	}
+
 	d := &x.deltas[0]
 	x.deltas = x.deltas[1:]
 	return d
@@ -178,6 +188,7 @@ func (s *Set[E]) addOne(m *Minter, e E) *Set[E] {
 	if !s.ctx.Add(d) {
 		panic(&DotReused{Dot: d})
 	}
+
 	box := s.newAddDelta()
 	box.run[0] = Run{d.Actor, d.Counter, d.Counter}
 	delta := &box.set
@@ -190,10 +201,12 @@ func (s *Set[E]) addOne(m *Minter, e E) *Set[E] {
 			return delta
 		}
 	}
+
 	for _, old := range s.appendPlainDots(nil, e) {
 		s.live.remove(old)
 		delta.ctx.Add(old)
 	}
+
 	s.live.insert(d, e)
 	return delta
 }
@@ -211,10 +224,12 @@ func (s *Set[E]) Clear() *Set[E] {
 	if s.live.size() == 0 {
 		return nil
 	}
+
 	delta := &Set[E]{}
 	for d := range s.allKept {
 		delta.ctx.push(Run{d.Actor, d.Counter, d.Counter})
 	}
+
 	s.live.reset()
 	s.written = nil
 	return delta
@@ -236,12 +251,14 @@ func (s *Set[E]) Equal(o *Set[E]) bool {
 	if s.live.size() != o.live.size() || s.live.sum() != o.live.sum() || !s.ctx.Equal(&o.ctx) {
 		return false
 	}
+
 	for d, k := range s.allKept {
 		// The same dot must have the same element and the same kept bytes. Two NaNs count as the same.
 		if other, ok := o.live.get(d); !ok || other != k.v && (equalsItself(other) || equalsItself(k.v)) || !k.as.equal(o.written[d]) {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -254,6 +271,7 @@ func (s *Set[E]) LessOrEqual(o *Set[E]) bool {
 	if o == nil || !s.ctx.LessOrEqual(&o.ctx) {
 		return false
 	}
+
 	for _, run := range s.ctx.runs {
 		ok := true
 		o.live.within(run, func(d Dot, other E) {
@@ -262,10 +280,12 @@ func (s *Set[E]) LessOrEqual(o *Set[E]) bool {
 				ok = live && !s.fuller(o, d, e, other)
 			}
 		})
+
 		if !ok {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -288,15 +308,18 @@ func (s *Set[E]) Parts() []*Set[E] {
 			d := Dot{r.Actor, c}
 			p := &Set[E]{}
 			p.ctx.Add(d)
+
 			if e, ok := s.live.get(d); ok {
 				p.live.insert(d, e)
 			}
+
 			parts = append(parts, p.inherit(s))
 			if c == r.To {
 				break
 			}
 		}
 	}
+
 	return parts
 }
 
@@ -313,8 +336,10 @@ func unique[E comparable](es []E) []E {
 				return uniqueByMap(es)
 			}
 		}
+
 		return es
 	}
+
 	return uniqueByMap(es)
 }
 
@@ -327,5 +352,6 @@ func uniqueByMap[E comparable](es []E) []E {
 			out = append(out, e)
 		}
 	}
+
 	return out
 }

@@ -38,38 +38,49 @@ func requireSound[E comparable](t require.TestingT, s *Set[E]) {
 		got, ok := s.live.get(d)
 		require.True(t, ok)
 		require.Equal(t, e, got)
+
 		byElement[e] = append(byElement[e], d)
-		n, sum, last = n+1, sum+d.hash(), d
+		n = n + 1
+		sum = sum + d.hash()
+		last = d
 	}
+
 	require.Equal(t, s.live.size(), n)
 	require.Equal(t, s.live.sum(), sum)
 	require.Equal(t, s.Len(), len(byElement))
+
 	for e, dots := range byElement {
 		require.Equal(t, dots, s.Dots(e))
 		require.True(t, s.Contains(e))
 	}
+
 	var all []E
 	for e := range s.All() {
 		all = append(all, e)
 	}
+
 	require.Len(t, all, len(byElement), "All yields each element once")
 	if !s.live.indexed() {
 		return
 	}
+
 	require.Empty(t, s.live.flat())
 	big := s.live.big()
 	require.Equal(t, len(byElement), big.elements.n)
+
 	requireSoundIndex(t, &big.elements, big)
 	for e, dots := range byElement {
 		at := big.slotOf(e)
 		require.Equal(t, dots[0], big.dot(at.location()), "its location is that of the first dot")
 		require.Equal(t, len(dots) > 1, at.location().several())
+
 		if at.location().several() {
 			require.Equal(t, dots, big.multi[e])
 		} else {
 			require.NotContains(t, big.multi, e)
 		}
 	}
+
 	require.Len(t, big.blocks, 1+requireSoundRows(t, big)+len(big.free))
 	for _, number := range big.free {
 		require.Nil(t, big.blocks[number])
@@ -88,6 +99,7 @@ func requireSoundRows[E comparable](t require.TestingT, x *indexed[E]) (blocks i
 			blocks++
 		}
 	}
+
 	return blocks
 }
 
@@ -101,6 +113,7 @@ func requireSoundIndex(t require.TestingT, p *elementIndex, all hasher) {
 		if seen[tab] {
 			continue
 		}
+
 		seen[tab] = true
 		deepest += boolInt(share == 1)
 		used := 0
@@ -108,15 +121,19 @@ func requireSoundIndex(t require.TestingT, p *elementIndex, all hasher) {
 			if s == 0 {
 				continue
 			}
+
 			used++
 			h := all.hashAt(s.location())
 			require.Same(t, tab, p.table(h))
+
 			_, found := p.find(h, s.location()&^severalDots)
 			require.Equal(t, i, found)
 		}
+
 		require.Equal(t, tab.n, used)
 		n += used
 	}
+
 	require.Equal(t, p.n, n)
 	require.Equal(t, p.deepest, deepest)
 	require.True(t, deepest > 0 || len(p.dir) == 0, "the directory looks at no bit in vain")
@@ -125,19 +142,24 @@ func requireSoundIndex(t require.TestingT, p *elementIndex, all hasher) {
 // What changes have cost is counted on when a set is emptied, and a set tells how long its encoding is.
 func TestStepsAndSizeOfClearedSets(t *testing.T) {
 	t.Parallel()
-	s, m := NewSet[uint64](), &Minter{Actor: 1}
+
+	s := NewSet[uint64]()
+	m := &Minter{Actor: 1}
 	for e := range uint64(300) {
 		s.Add(m, e)
 	}
+
 	require.Equal(t, len(s.Append(nil, uintCodec())), s.EncodedSize(uintCodec()))
 	before := s.Steps()
 	require.Positive(t, before)
 	require.Equal(t, 1, s.Clear().Context().NumRuns(), "all of them")
 	require.GreaterOrEqual(t, s.Steps(), before)
 	require.Zero(t, s.Len())
+
 	requireSound(t, s)
 	s.Add(m, 1)
 	require.Greater(t, s.Steps(), before)
+
 	requireSound(t, s)
 	require.Nil(t, NewSet[uint64]().Clear())
 }
@@ -162,22 +184,27 @@ func TestLargeSets(t *testing.T) {
 						delete(mirrors[i], d)
 					})
 				require.True(t, novelty.LessOrEqual(d))
+
 				if novelty != nil {
 					requireSound(t, novelty)
 				}
+
 				before.Join(novelty)
 				require.True(t, before.Equal(sets[i]))
 			}
+
 			switch r.IntN(4) {
 			case 0, 1:
 				es := make([]uint64, r.IntN(300))
 				for k := range es {
 					es[k] = r.Uint64N(900)
 				}
+
 				op := sets[i].Prepare(SetOp[uint64]{Add: es, Remove: es[:len(es)/3]})
 				if r.IntN(2) == 0 {
 					op.Add = nil
 				}
+
 				op = sets[i].Prepare(op)
 				d := op.Effect(ms[i])
 				deltas = append(deltas, d)
@@ -193,14 +220,17 @@ func TestLargeSets(t *testing.T) {
 				join(answer)
 				require.True(t, other.LessOrEqual(sets[i]))
 			}
+
 			requireSound(t, sets[i])
 			require.Equal(t, mirrors[i], maps.Collect(sets[i].AllDots()), "seed %d", seed)
 			got, err := DecodeSet(sets[i].Append(nil, uintCodec()), uintCodec())
 			require.NoError(t, err)
 			require.True(t, got.Equal(sets[i]))
 			require.Equal(t, sets[i].Hash(), got.Hash())
+
 			requireSound(t, got)
 		}
+
 		cleared := sets[0].Clone()
 		d := cleared.Clear()
 		sets[0].Join(d)
@@ -212,7 +242,9 @@ func TestLargeSets(t *testing.T) {
 func TestAddsOneByOneEqualTheirDeltas(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
-		s, follower, m := NewSet[uint64](), NewSet[uint64](), &Minter{Actor: 1}
+		s := NewSet[uint64]()
+		follower := NewSet[uint64]()
+		m := &Minter{Actor: 1}
 		back := &Minter{Actor: 2}
 		for range rapid.IntRange(1, 80).Draw(t, "steps") {
 			e := rapid.Uint64Range(0, 40).Draw(t, "e")
@@ -226,6 +258,7 @@ func TestAddsOneByOneEqualTheirDeltas(t *testing.T) {
 			default:
 				d = s.Add(m, e)
 			}
+
 			follower.Join(d)
 			requireSound(t, s)
 			require.True(t, s.Equal(follower))
@@ -235,7 +268,8 @@ func TestAddsOneByOneEqualTheirDeltas(t *testing.T) {
 
 func TestSetOp(t *testing.T) {
 	t.Parallel()
-	s, m := NewSet[string](), &Minter{Actor: 4}
+	s := NewSet[string]()
+	m := &Minter{Actor: 4}
 	s.Add(m, "a", "b", "c")
 
 	op := s.Prepare(SetOp[string]{Add: []string{"b", "n", "n"}, Remove: []string{"a", "b", "nobody"}})
@@ -294,6 +328,7 @@ func TestNilIsEmpty(t *testing.T) {
 
 func TestRegisterOpsTravel(t *testing.T) {
 	t.Parallel()
+
 	codec := stringCodec()
 	r := NewRegister(codec)
 	op := r.Prepare(RegisterOp[string]{Value: "v"}, -3)
@@ -309,19 +344,23 @@ func TestRegisterOpsTravel(t *testing.T) {
 		Set:    []RegisterMapSet[string, string]{{Key: "a", Value: "z"}, {Key: "a", Value: "b"}},
 		Remove: []RegisterMapRemove[string]{{Key: "a"}, {Key: "c"}},
 	}, 5)
+
 	enc := AppendRegisterMapOp(nil, mop, codec, codec)
 	mgot, err := DecodeRegisterMapOp(enc, codec, codec)
 	require.NoError(t, err)
 	require.Equal(t, enc, AppendRegisterMapOp(nil, mgot, codec, codec))
+
 	m.Join(mgot.Effect(1))
 	v, ok := m.Get("a")
 	require.True(t, ok)
 	require.Equal(t, "b", v, "removes first, then the last set")
+
 	ts, ok := m.Timestamp("a")
 	require.True(t, ok)
 	require.EqualValues(t, 13, ts)
 	require.Equal(t, 1, m.Len())
 	require.Nil(t, RegisterMapOp[string, string]{}.Effect(1))
+
 	unprepared := RegisterMapOp[string, string]{Set: []RegisterMapSet[string, string]{{Key: "k", Value: "z"}, {Key: "k", Value: "a"}}}
 	v, _ = unprepared.Effect(1).Get("k")
 	require.Equal(t, "a", v)

@@ -30,6 +30,7 @@ func (s *Set[E]) Digest() []byte {
 	if s.IsEmpty() {
 		return b
 	}
+
 	b = appendNested(b, 2, s.ctx.Append)
 	blocks := s.live.bitmaps()
 	var prev liveBlock
@@ -41,6 +42,7 @@ func (s *Set[E]) Digest() []byte {
 			if actorStep == 0 {
 				no -= prev.no + 1
 			}
+
 			b = appendPacked(b, actorStep)
 			b = appendPacked(b, no)
 			state := blk.digest()
@@ -48,6 +50,7 @@ func (s *Set[E]) Digest() []byte {
 			b = append(b, state...)
 			prev = liveBlock{actor: blk.actor, no: blk.no}
 		}
+
 		return b
 	})
 }
@@ -67,15 +70,19 @@ func (m *liveBitmap) digest() []byte {
 			pos++
 			continue
 		}
+
 		from := pos
 		for pos < blockSize && m.live.has(uint8(pos)) {
 			pos++
 		}
+
 		if len(runs) == 2*exactRuns {
 			return m.hash()
 		}
+
 		runs = append(runs, byte(from), byte(pos-1))
 	}
+
 	return runs
 }
 
@@ -83,9 +90,11 @@ func (m *liveBitmap) hash() []byte {
 	var b [16 + blockSize/8]byte
 	binary.LittleEndian.PutUint64(b[0:], uint64(m.actor))
 	binary.LittleEndian.PutUint64(b[8:], m.no)
+
 	for i, w := range m.live {
 		binary.LittleEndian.PutUint64(b[16+8*i:], w)
 	}
+
 	return binary.LittleEndian.AppendUint64(nil, xxh3.Hash(b[:]))
 }
 
@@ -99,8 +108,10 @@ func (s *store[E]) bitmaps() []liveBitmap {
 			out = append(out, liveBitmap{actor: p.dot.Actor, no: no})
 			n++
 		}
+
 		out[n-1].live.set(uint8(p.dot.Counter))
 	}
+
 	if s.indexed() {
 		for _, r := range s.big().rows {
 			for _, b := range r.blocks {
@@ -108,6 +119,7 @@ func (s *store[E]) bitmaps() []liveBitmap {
 			}
 		}
 	}
+
 	return out
 }
 
@@ -119,6 +131,7 @@ func (s *store[E]) bitmap(actor Actor, no uint64) (m bitmap) {
 		}
 		return m
 	}
+
 	s.within(blockRun(actor, no), func(d Dot, _ E) { m.set(uint8(d.Counter)) })
 	return m
 }
@@ -143,6 +156,7 @@ func decodeSetDigest(b []byte) (setDigest, error) {
 	var d setDigest
 	r := reader{message: "SetDigest", b: b}
 	r.version()
+
 	for r.next() {
 		switch r.num {
 		case 2:
@@ -153,6 +167,7 @@ func decodeSetDigest(b []byte) (setDigest, error) {
 			r.inner(&in)
 		}
 	}
+
 	return d, r.finish()
 }
 
@@ -168,19 +183,23 @@ func (r *reader) blocks() []liveBlock {
 		if r.err == nil && (blk.actor == 0 || blk.no > 1<<(64-blockBits)-1) {
 			r.fail("no such block: %d of replica %d", blk.no, blk.actor)
 		}
+
 		size := r.varint()
 		if r.err == nil && (size == 0 || size > 8 || size%2 != 0 || size > uint64(len(r.b)-r.off)) {
 			r.fail("a block's state of %d bytes", size)
 		}
+
 		if r.err != nil {
 			return nil
 		}
+
 		blk.state = r.b[r.off : r.off+int(size)]
 		r.off += int(size)
 		out = ensureRoom(r, out, func() int { return (len(r.b) - r.off) / 5 }) // a block takes five bytes at least
 		out = append(out, blk)
 		prev = blk
 	}
+
 	return out
 }
 
@@ -198,6 +217,7 @@ func (s *Set[E]) Since(digest []byte) (*Set[E], error) {
 	case dead != nil:
 		delta.ctx.Join(&dead.ctx)
 	}
+
 	return delta, err
 }
 
@@ -208,18 +228,24 @@ func (s *Set[E]) sinceApart(digest []byte) (unseen, dead *Set[E], err error) {
 	if err != nil || s.IsEmpty() {
 		return nil, nil, err
 	}
-	unseen, dead = &Set[E]{ctx: s.ctx.minus(&other.ctx)}, &Set[E]{}
+
+	unseen = &Set[E]{ctx: s.ctx.minus(&other.ctx)}
+	dead = &Set[E]{}
+
 	for _, run := range unseen.ctx.runs {
 		s.live.within(run, func(d Dot, e E) { unseen.live.insert(d, e) })
 	}
+
 	for _, blk := range other.blocks {
 		// Dots that are live there and dead here can only be in blocks with live dots there.
 		both := s.ctx.bitmap(blk.actor, blk.no)
 		theirs := other.ctx.bitmap(blk.actor, blk.no)
 		both.and(&theirs)
+
 		if both == (bitmap{}) {
 			continue
 		}
+
 		mine := s.live.bitmap(blk.actor, blk.no)
 		kill := blk.lacks(both, mine)
 		kill.each(func(pos uint8) bool {
@@ -228,6 +254,7 @@ func (s *Set[E]) sinceApart(digest []byte) (unseen, dead *Set[E], err error) {
 			return true
 		})
 	}
+
 	return orNil(unseen.inherit(s)), orNil(dead), nil
 }
 
@@ -238,6 +265,7 @@ func (blk *liveBlock) lacks(both, mine bitmap) bitmap {
 	mine.and(&both)
 	dead := both
 	dead.andNot(&mine)
+
 	if len(blk.state) < 8 { // runs, not a hash
 		var theirs bitmap
 		for i := 0; i < len(blk.state); i += 2 {
@@ -245,13 +273,16 @@ func (blk *liveBlock) lacks(both, mine bitmap) bitmap {
 				theirs.setRange(blk.state[i], blk.state[i+1])
 			}
 		}
+
 		dead.and(&theirs)
 		return dead
 	}
+
 	same := liveBitmap{blk.actor, blk.no, mine}
 	if slices.Equal(same.hash(), blk.state) {
 		return bitmap{}
 	}
+
 	return dead
 }
 

@@ -92,8 +92,11 @@ func (p *elementIndex) table(hash uint64) *table { return p.dir[hash>>p.shift] }
 // put adds an entry.
 func (p *elementIndex) put(hash uint64, at location, all hasher) {
 	if len(p.dir) == 0 {
-		p.dir, p.shift, p.deepest = []*table{newTable(tableLeast, 0, 0)}, 64, 1
+		p.dir = []*table{newTable(tableLeast, 0, 0)}
+		p.shift = 64
+		p.deepest = 1
 	}
+
 	t := p.table(hash)
 	for t.full() {
 		// A small table grows. So does one whose split would double a directory that is already larger than the number of
@@ -102,9 +105,11 @@ func (p *elementIndex) put(hash uint64, at location, all hasher) {
 			t.double()
 			continue
 		}
+
 		p.split(t, hash, all)
 		t = p.table(hash)
 	}
+
 	t.put(slot(t.tag(hash))<<locationBits | slot(at))
 	p.n++
 }
@@ -115,6 +120,7 @@ func (p *elementIndex) putAt(t *table, free int, hash uint64, at location, all h
 		p.put(hash, at, all)
 		return
 	}
+
 	t.slots[free] = slot(t.tag(hash))<<locationBits | slot(at)
 	t.n++
 	p.n++
@@ -130,6 +136,7 @@ func (p *elementIndex) find(hash uint64, at location) (t *table, i int) {
 			panic("crdt: an element of a set is not where it was put: elements must not change what they are equal to")
 		}
 	}
+
 	return t, i
 }
 
@@ -138,12 +145,14 @@ func (p *elementIndex) remove(hash uint64, at location, all hasher) {
 	t, i := p.find(hash, at)
 	t.remove(i)
 	p.n--
+
 	for t.sparse() {
 		merged := p.merge(t, hash, all)
 		if merged == nil {
 			t.shrink()
 			return
 		}
+
 		t = merged
 	}
 }
@@ -154,24 +163,29 @@ func (p *elementIndex) merge(t *table, hash uint64, all hasher) *table {
 	if t.depth == 0 {
 		return nil
 	}
+
 	buddy := p.table(hash ^ 1<<(64-t.depth))
 	if buddy.depth != t.depth || t.n+buddy.n > tableMost/4 {
 		return nil
 	}
+
 	if t.depth == 64-p.shift {
 		p.deepest -= 2
 	}
+
 	merged := newTable(slotsFor(t.n+buddy.n), t.depth-1, t.depth-1)
 	for _, s := range slices.Concat(t.slots, buddy.slots) {
 		if s != 0 { // the tags of the two need not begin at the same bit
 			merged.put(slot(merged.tag(all.hashAt(s.location())))<<locationBits | slot(s.location()))
 		}
 	}
+
 	times := 1 << (64 - p.shift - merged.depth)
 	from := int(hash>>p.shift) &^ (times - 1)
 	for i := range times {
 		p.dir[from+i] = merged
 	}
+
 	p.fold()
 	return merged
 }
@@ -183,6 +197,7 @@ func (p *elementIndex) fold() {
 		for i := 0; i < len(p.dir); i += 2 {
 			half = append(half, p.dir[i])
 		}
+
 		p.dir = half
 		p.shift++
 		for _, t := range half {
@@ -198,14 +213,17 @@ func (p *elementIndex) split(t *table, hash uint64, all hasher) {
 		for _, t := range p.dir {
 			dir = append(dir, t, t)
 		}
+
 		p.dir = dir
 		p.shift--
 		p.deepest = 0
 	}
+
 	high := t.split(all)
 	if high.depth == 64-p.shift {
 		p.deepest += 2
 	}
+
 	half := 1 << (64 - p.shift - t.depth) // as often as each of the two stands in the directory
 	from := int(hash>>p.shift)&^(2*half-1) + half
 	for i := range half {
@@ -223,6 +241,7 @@ func (p *elementIndex) clone() elementIndex {
 		}
 		out.dir[i] = &table{slices.Clone(t.slots), t.n, t.depth, t.base}
 	}
+
 	return out
 }
 
@@ -236,6 +255,7 @@ func (t *table) put(s slot) {
 	for t.slots[i] != 0 {
 		i = (i + 1) & mask
 	}
+
 	t.slots[i] = s
 	t.n++
 }
@@ -245,6 +265,7 @@ func (t *table) split(all hasher) (high *table) {
 	if t.depth-t.base == nextBits-spare {
 		t.rebase(all)
 	}
+
 	bit := slot(1) << (63 - (t.depth - t.base))
 	var room [tableMost]slot
 	old := append(room[:0], t.slots...)
@@ -261,6 +282,7 @@ func (t *table) split(all hasher) (high *table) {
 			high.put(s)
 		}
 	}
+
 	return high
 }
 
@@ -291,6 +313,7 @@ func (t *table) resize(slots int) {
 			next.put(s)
 		}
 	}
+
 	*t = *next
 }
 
@@ -303,6 +326,7 @@ func (t *table) remove(i int) {
 			i = next
 		}
 	}
+
 	t.slots[i] = 0
 	t.n--
 }

@@ -27,21 +27,25 @@ type liveRow[E comparable] struct {
 func (r *liveRow[E]) find(no uint64, steps *int64) int {
 	n := len(r.blocks)
 	*steps++
+
 	switch {
 	case n == 0 || r.blocks[n-1].no < no:
 		return n
 	case r.blocks[n-1].no == no:
 		return n - 1
 	}
+
 	low, high := 0, n-1
 	if first := r.blocks[0].no; no <= first {
 		high = 0
 	} else if no-first < uint64(high) {
 		high = int(no - first) // where it stands when no block before it is missing, or else before that
 	}
+
 	if r.blocks[high].no == no {
 		return high
 	}
+
 	for low < high {
 		*steps++
 		if mid := int(uint(low+high) >> 1); r.blocks[mid].no < no {
@@ -50,6 +54,7 @@ func (r *liveRow[E]) find(no uint64, steps *int64) int {
 			high = mid
 		}
 	}
+
 	return low
 }
 
@@ -92,6 +97,7 @@ func (x *indexed[E]) row(a Actor, steps *int64) (int, bool) {
 	if n > 0 && x.rows[n-1].actor == a {
 		return n - 1, true
 	}
+
 	low, high := 0, n
 	for low < high {
 		*steps++
@@ -101,6 +107,7 @@ func (x *indexed[E]) row(a Actor, steps *int64) (int, bool) {
 			high = mid
 		}
 	}
+
 	return low, low < n && x.rows[low].actor == a
 }
 
@@ -108,10 +115,12 @@ func (x *indexed[E]) row(a Actor, steps *int64) (int, bool) {
 func (x *indexed[E]) block(a Actor, no uint64, steps *int64) *block[E] {
 	if i, ok := x.row(a, steps); ok {
 		r := x.rows[i]
-		if i = r.find(no, steps); i < len(r.blocks) && r.blocks[i].no == no {
+		i = r.find(no, steps)
+		if i < len(r.blocks) && r.blocks[i].no == no {
 			return r.blocks[i]
 		}
 	}
+
 	return nil
 }
 
@@ -129,6 +138,7 @@ func (x *indexed[E]) lookup(hash uint64, e E) (found *slot, t *table, free int) 
 	if len(x.elements.dir) == 0 {
 		return nil, nil, 0
 	}
+
 	t = x.elements.table(hash)
 	tag := t.tag(hash)
 	slots := t.slots
@@ -167,18 +177,22 @@ func (x *indexed[E]) insert(d Dot, e E) { x.enter(d, e, x.insertDot(x.blockFor(d
 // insertAll adds live dots that are not there, which are sorted: those of a block at once.
 func (x *indexed[E]) insertAll(ps []pair[E]) {
 	for len(ps) > 0 {
-		b, n := x.blockFor(ps[0].dot), 1
+		b := x.blockFor(ps[0].dot)
+		n := 1
 		for n < len(ps) && ps[n].dot.Actor == b.actor && ps[n].dot.Counter>>blockBits == b.no {
 			n++
 		}
+
 		x.insertDots(b, ps[:n])
 		if n > 1 && x.n > cachedDots {
 			x.prefetch(ps[:n])
 		}
+
 		for i := range ps[:n] {
 			p := &ps[i]
 			x.enter(p.dot, p.e, locationOf(b.number, uint8(p.dot.Counter)))
 		}
+
 		ps = ps[n:]
 	}
 }
@@ -191,16 +205,19 @@ func (x *indexed[E]) prefetch(ps []pair[E]) {
 	if len(x.elements.dir) == 0 {
 		return
 	}
+
 	var homes [blockSize]*slot
 	for i := range ps {
 		hash := x.hash(ps[i].dot, ps[i].e)
 		t := x.elements.table(hash)
 		homes[i] = &t.slots[t.home(hash)]
 	}
+
 	var sum slot
 	for _, s := range homes[:len(ps)] {
 		sum += *s
 	}
+
 	runtime.KeepAlive(sum)
 }
 
@@ -213,6 +230,7 @@ func (x *indexed[E]) enter(d Dot, e E, p location) {
 		x.elements.putAt(t, free, hash, p, x)
 		return
 	}
+
 	x.enterAnother(at, d, e, p)
 }
 
@@ -225,12 +243,15 @@ func (x *indexed[E]) enterAnother(at *slot, d Dot, e E, p location) {
 		}
 		x.multi[e] = []Dot{x.dot(first)}
 	}
+
 	dots := x.multi[e]
 	i, _ := slices.BinarySearchFunc(dots, d, Dot.Compare)
 	x.multi[e] = slices.Insert(dots, i, d)
+
 	if i > 0 {
 		p = first
 	}
+
 	at.set(p | severalDots)
 }
 
@@ -250,6 +271,7 @@ func (x *indexed[E]) replace(d Dot, e E) (old Dot, ok bool) {
 		x.removeDot(old)
 		at.set(x.insertDot(x.blockFor(d), d, e))
 	}
+
 	return old, true
 }
 
@@ -270,14 +292,18 @@ func (x *indexed[E]) insertDots(b *block[E], ps []pair[E]) {
 		}
 		return
 	}
-	es, sum := b.es, x.sum
+
+	es := b.es
+	sum := x.sum
 	for i := range ps {
 		p := &ps[i]
 		b.live.set(uint8(p.dot.Counter))
 		es = append(es, p.e)
 		sum += p.dot.hash()
 	}
-	b.es, x.sum = es, sum
+
+	b.es = es
+	x.sum = sum
 	x.n += len(ps)
 }
 
@@ -287,6 +313,7 @@ func (x *indexed[E]) blockFor(d Dot) *block[E] {
 	if !ok {
 		x.rows = slices.Insert(x.rows, i, &liveRow[E]{actor: d.Actor})
 	}
+
 	r := x.rows[i]
 	no := d.Counter >> blockBits
 	i = r.find(no, &x.steps)
@@ -297,6 +324,7 @@ func (x *indexed[E]) blockFor(d Dot) *block[E] {
 		}
 		r.blocks = slices.Insert(r.blocks, i, b)
 	}
+
 	return r.blocks[i]
 }
 
@@ -309,6 +337,7 @@ func (x *indexed[E]) newBlock(a Actor, no uint64) *block[E] {
 	} else {
 		x.blocks = append(x.blocks, b)
 	}
+
 	return b
 }
 
@@ -319,6 +348,7 @@ func (x *indexed[E]) remove(d Dot) {
 	if !ok {
 		return
 	}
+
 	hash := x.hash(d, e)
 	x.steps++
 	dots, ok := x.multi[e]
@@ -326,10 +356,12 @@ func (x *indexed[E]) remove(d Dot) {
 		x.elements.remove(hash, at, x)
 		return
 	}
+
 	i, _ := slices.BinarySearchFunc(dots, d, Dot.Compare)
 	if i > 0 {
 		at = x.locationOf(dots[0])
 	}
+
 	t, slot := x.elements.find(hash, at)
 	s := &t.slots[slot]
 	dots = without(dots, i)
@@ -338,6 +370,7 @@ func (x *indexed[E]) remove(d Dot) {
 		s.set(x.locationOf(dots[0]) | severalDots)
 		return
 	}
+
 	delete(x.multi, e)
 	s.set(x.locationOf(dots[0]))
 }
@@ -349,6 +382,7 @@ func (x *indexed[E]) removeDot(d Dot) (e E, at location, ok bool) {
 	if b == nil {
 		return e, 0, false
 	}
+
 	x.n--
 	x.sum -= d.hash()
 	pos := uint8(d.Counter)
@@ -358,6 +392,7 @@ func (x *indexed[E]) removeDot(d Dot) (e E, at location, ok bool) {
 		b.remove(pos)
 		return e, at, true
 	}
+
 	x.blocks[b.number] = nil
 	x.free = append(x.free, b.number)
 	i, _ := x.row(d.Actor, &x.steps)
@@ -366,6 +401,7 @@ func (x *indexed[E]) removeDot(d Dot) (e E, at location, ok bool) {
 		x.rows = without(x.rows, i)
 		return e, at, true
 	}
+
 	i = r.find(b.no, &x.steps)
 	r.blocks = without(r.blocks, i)
 	return e, at, true
@@ -404,6 +440,7 @@ func (x *indexed[E]) within(run Run, steps *int64, f func(Dot, E)) {
 	if !ok {
 		return
 	}
+
 	r := x.rows[i]
 	for i = r.find(run.From>>blockBits, steps); i < len(r.blocks) && r.blocks[i].no <= run.To>>blockBits; i++ {
 		b := r.blocks[i]
@@ -414,10 +451,12 @@ func (x *indexed[E]) within(run Run, steps *int64, f func(Dot, E)) {
 		if b.no == run.To>>blockBits {
 			most = uint8(run.To)
 		}
+
 		*steps++
 		var inside bitmap
 		inside.setRange(least, most)
 		inside.and(&b.live)
+
 		at := b.live.rank(least)
 		inside.each(func(pos uint8) bool {
 			*steps++
@@ -441,6 +480,7 @@ func (x *indexed[E]) clone() *indexed[E] {
 			out.multi[e] = slices.Clone(dots)
 		}
 	}
+
 	out.blocks = make([]*block[E], len(x.blocks))
 	out.rows = make([]*liveRow[E], len(x.rows))
 	for i, r := range x.rows {
@@ -450,7 +490,9 @@ func (x *indexed[E]) clone() *indexed[E] {
 			c.es = slices.Clone(b.es)
 			blocks[j], out.blocks[c.number] = &c, &c
 		}
+
 		out.rows[i] = &liveRow[E]{r.actor, blocks}
 	}
+
 	return &out
 }

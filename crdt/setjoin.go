@@ -25,9 +25,11 @@ func (s *Set[E]) JoinTrace(delta *Set[E], born, died func(E, Dot)) (novelty *Set
 	if delta.IsEmpty() || delta == s {
 		return nil
 	}
+
 	if s.encode == nil {
 		s.encode = delta.encode
 	}
+
 	var steps int64
 	var killed, births []pair[E]
 	fresh := &delta.ctx
@@ -39,15 +41,18 @@ func (s *Set[E]) JoinTrace(delta *Set[E], born, died func(E, Dot)) (novelty *Set
 		steps = int64(len(fresh.runs)) * searchSteps(&s.ctx)
 		births = delta.live.pairs()
 	}
+
 	if len(killed) == 0 && fresh.IsEmpty() {
 		return nil
 	}
 
 	s.ctx.Join(fresh)
 	s.live.indexIfLarge()
+
 	for _, p := range killed {
 		s.live.remove(p.dot)
 	}
+
 	s.live.insertAll(births)
 	s.live.worked(steps)
 	novelty = newNovelty(births, fresh).inherit(delta)
@@ -58,6 +63,7 @@ func (s *Set[E]) JoinTrace(delta *Set[E], born, died func(E, Dot)) (novelty *Set
 		}
 		novelty.ctx.Join(&dead)
 	}
+
 	if len(s.written)+len(delta.written) > 0 {
 		killed = s.noteAll(killed, s, nil)
 		births = s.noteAll(births, delta, delta.written)
@@ -68,11 +74,13 @@ func (s *Set[E]) JoinTrace(delta *Set[E], born, died func(E, Dot)) (novelty *Set
 			born(p.e, p.dot)
 		}
 	}
+
 	if died != nil {
 		for _, p := range killed {
 			died(p.e, p.dot)
 		}
 	}
+
 	return novelty
 }
 
@@ -101,16 +109,19 @@ func (s *Set[E]) changedBy(delta *Set[E], fresh *Context, steps *int64) (killed,
 			}
 		})
 	}
+
 	// What is live in the delta was live here, is dead here and stays dead, or is fresh.
 	births = make([]pair[E], 0, min(uint64(delta.live.size()), fresh.count()))
 	for _, run := range fresh.runs {
 		*steps += searchSteps(&s.ctx)
 		delta.live.within(run, func(d Dot, e E) { births = append(births, pair[E]{d, e}) })
 	}
+
 	if len(mended) > 0 {
 		births = append(births, mended...)
 		order.By(births, func(a, b pair[E]) int { return a.dot.Compare(b.dot) })
 	}
+
 	return killed, births
 }
 
@@ -122,10 +133,12 @@ func newNovelty[E comparable](births []pair[E], ctx *Context) *Set[E] {
 		n.set.live.setFlat(births)
 		return &n.set
 	}
+
 	n := &struct {
 		addDelta[E]
 		more more[E]
 	}{more: more[E]{flat: births}}
+
 	n.set.ctx.runs = append(n.run[:0], ctx.runs...)
 	n.set.live.more = &n.more
 	return &n.set

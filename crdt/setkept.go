@@ -29,7 +29,8 @@ func (s *Set[E]) note(d Dot, as *written) {
 	case as != nil:
 		s.written[d] = as
 	case len(s.written) > 0:
-		if delete(s.written, d); len(s.written) == 0 {
+		delete(s.written, d)
+		if len(s.written) == 0 {
 			s.written = nil
 		}
 	}
@@ -37,12 +38,14 @@ func (s *Set[E]) note(d Dot, as *written) {
 
 // inherit gives a set the bytes of the dots that it has taken from another one. It returns s.
 func (s *Set[E]) inherit(from *Set[E]) *Set[E] {
-	if s.encode = from.encode; len(from.written) > 0 {
+	s.encode = from.encode
+	if len(from.written) > 0 {
 		s.live.each(func(d Dot, _ E) bool {
 			s.note(d, from.written[d])
 			return true
 		})
 	}
+
 	return s
 }
 
@@ -55,18 +58,22 @@ func (s *Set[E]) mayHide(e E) bool {
 // appendDots appends the live dots of all elements that this build reads as e.
 func (s *Set[E]) appendDots(dots []Dot, e E) []Dot {
 	n := len(dots)
-	if dots = s.live.appendDots(dots, e); !s.mayHide(e) {
+	dots = s.live.appendDots(dots, e)
+	if !s.mayHide(e) {
 		return dots
 	}
+
 	return dots[:n+len(slices.DeleteFunc(dots[n:], func(d Dot) bool { return s.written[d].hides() }))]
 }
 
 // appendPlainDots appends the live dots whose elements have the bytes of e. An add replaces only these.
 func (s *Set[E]) appendPlainDots(dots []Dot, e E) []Dot {
 	n := len(dots)
-	if dots = s.live.appendDots(dots, e); len(s.written) == 0 {
+	dots = s.live.appendDots(dots, e)
+	if len(s.written) == 0 {
 		return dots
 	}
+
 	return dots[:n+len(slices.DeleteFunc(dots[n:], func(d Dot) bool { return s.written[d] != nil }))]
 }
 
@@ -78,6 +85,7 @@ func (s *Set[E]) fuller(o *Set[E], d Dot, e, other E) bool {
 	if e == other && mine.as.equal(theirs.as) {
 		return false
 	}
+
 	codec := either(Codec[E]{Append: s.encode}, Codec[E]{Append: o.encode})
 	return codec.Append != nil && compareFullness(mine.append(nil, codec), theirs.append(nil, codec)) > 0
 }
@@ -95,15 +103,18 @@ func encodedSet[E, T comparable](s *Set[E], codec Codec[E], like []string, as fu
 	if s.Size() == 0 {
 		return out
 	}
+
 	var dots []Dot
 	if len(like) == 0 {
 		dots = s.liveDots()
 	}
+
 	for _, b := range like {
 		if k, err := keep(codec, []byte(b)); err == nil {
 			dots = s.live.appendDots(dots, k.v)
 		}
 	}
+
 	out.ctx = contextOf(dots)
 	var buffer []byte
 	for _, run := range out.ctx.runs {
@@ -112,6 +123,7 @@ func encodedSet[E, T comparable](s *Set[E], codec Codec[E], like []string, as fu
 			out.live.insert(d, as(buffer))
 		})
 	}
+
 	out.live.indexIfLarge()
 	return out
 }

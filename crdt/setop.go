@@ -31,12 +31,15 @@ func (s *Set[E]) Prepare(op SetOp[E]) SetOp[E] {
 	if s == nil || s.live.size() == 0 {
 		return op
 	}
+
 	for _, e := range op.Add {
 		op.Observed = s.appendPlainDots(op.Observed, e)
 	}
+
 	for _, e := range op.Remove {
 		op.Observed = s.appendDots(op.Observed, e)
 	}
+
 	c := contextOf(op.Observed) // sorts the dots, and drops repetitions
 	op.Observed = op.Observed[:0]
 	for r := range c.Runs() {
@@ -47,6 +50,7 @@ func (s *Set[E]) Prepare(op SetOp[E]) SetOp[E] {
 			}
 		}
 	}
+
 	return op
 }
 
@@ -59,10 +63,12 @@ func (op SetOp[E]) Effect(m *Minter) *Set[E] {
 	if op.IsZero() {
 		return nil
 	}
+
 	delta := &Set[E]{ctx: contextOf(append([]Dot(nil), op.Observed...))}
 	if n := m.naming(); n != nil { // a device's change: translate the dots that it has observed
 		delta.ctx = n.context(&delta.ctx, m)
 	}
+
 	add := unique(op.Add)
 	if len(add) == 0 {
 		if delta.ctx.IsEmpty() {
@@ -70,9 +76,11 @@ func (op SetOp[E]) Effect(m *Minter) *Set[E] {
 		}
 		return delta
 	}
+
 	if len(add) > 1 && !m.withdraws() {
 		delta.live.more = &more[E]{flat: make([]pair[E], 0, len(add))}
 	}
+
 	var fresh Context
 	for _, e := range add {
 		d := m.Mint()
@@ -81,6 +89,7 @@ func (op SetOp[E]) Effect(m *Minter) *Set[E] {
 			delta.live.insert(d, e)
 		}
 	}
+
 	delta.ctx.Join(&fresh)
 	return delta
 }
@@ -89,9 +98,11 @@ func (op SetOp[E]) Effect(m *Minter) *Set[E] {
 // is a fast path, and allocates nothing. For any other bytes, and for the change of a device, ok is false and m is unchanged.
 func AppendSetAdd[E comparable](b, op []byte, m *Minter, codec Codec[E]) (delta []byte, ok bool) {
 	r := reader{message: "SetOp", b: op}
-	if r.version(); !r.next() || r.num != 2 || m.naming() != nil {
+	r.version()
+	if !r.next() || r.num != 2 || m.naming() != nil {
 		return b, false
 	}
+
 	raw := r.bytes()
 	if r.err != nil || r.off != len(op) {
 		return b, false
@@ -99,6 +110,7 @@ func AppendSetAdd[E comparable](b, op []byte, m *Minter, codec Codec[E]) (delta 
 	if acceptable(codec, raw) != nil {
 		return b, false
 	}
+
 	d := m.Mint()
 	ctx := Context{runs: []Run{{d.Actor, d.Counter, d.Counter}}}
 	return appendNested(appendNested(appendVersion(b), 2, ctx.Append), 3, func(b []byte) []byte {
@@ -113,12 +125,15 @@ func AppendSetOp[E comparable](b []byte, op SetOp[E], codec Codec[E]) []byte {
 	for _, e := range op.Add {
 		b = appendNested(b, 2, func(b []byte) []byte { return codec.Append(b, e) })
 	}
+
 	for _, e := range op.Remove {
 		b = appendNested(b, 3, func(b []byte) []byte { return codec.Append(b, e) })
 	}
+
 	if len(op.Observed) > 0 {
 		b = appendDots(b, 4, op.Observed)
 	}
+
 	return b
 }
 
@@ -127,6 +142,7 @@ func DecodeSetOp[E comparable](b []byte, codec Codec[E]) (SetOp[E], error) {
 	var op SetOp[E]
 	r := reader{message: "SetOp", b: b}
 	r.version()
+
 	for r.next(2, 3, 4) {
 		switch r.num {
 		case 2, 3:
@@ -142,6 +158,7 @@ func DecodeSetOp[E comparable](b []byte, codec Codec[E]) (SetOp[E], error) {
 			op.Observed = r.dots(op.Observed)
 		}
 	}
+
 	return finished(&r, op)
 }
 
@@ -155,6 +172,7 @@ func (r *reader) contextIn(room []Run) Context {
 	} else if r.err == nil && c.IsEmpty() {
 		r.fail("field %d is empty and should be left out", r.num)
 	}
+
 	return c
 }
 
@@ -169,8 +187,10 @@ func appendDots(b []byte, num protowire.Number, dots []Dot) []byte {
 		for n < len(dots) && dots[n].Actor == dots[0].Actor {
 			n++
 		}
+
 		of := dots[:n]
 		dots = dots[n:]
+
 		b = appendNested(b, num, func(b []byte) []byte {
 			b = appendUint(b, 1, uint64(of[0].Actor))
 			return appendNested(b, 2, func(b []byte) []byte {
@@ -179,10 +199,12 @@ func appendDots(b []byte, num protowire.Number, dots []Dot) []byte {
 					b = appendPacked(b, d.Counter-last-1)
 					last = d.Counter
 				}
+
 				return b
 			})
 		})
 	}
+
 	return b
 }
 
@@ -192,21 +214,25 @@ func (r *reader) dots(dots []Dot) []Dot {
 	if n := len(dots); n > 0 {
 		last = dots[n-1].Actor
 	}
+
 	in := reader{message: "Dots", b: r.bytes()}
 	a := in.actor(last)
 	packed := in.packed(2, "Dots.counters")
 	if len(packed.b) == 0 {
 		in.fail("no dots")
 	}
+
 	var c uint64
 	for packed.err == nil && packed.off < len(packed.b) {
-		if c = packed.sum(packed.sum(c, packed.varint()), 1); packed.err == nil {
+		c = packed.sum(packed.sum(c, packed.varint()), 1)
+		if packed.err == nil {
 			dots = ensureRoom(r, dots, func() int {
 				return varints(packed.b[packed.off:]) + r.ahead(func(row []byte) int { return varints(row) - rowHead })
 			})
 			dots = append(dots, Dot{a, c})
 		}
 	}
+
 	in.inner(&packed)
 	r.inner(&in)
 	return dots
@@ -224,6 +250,7 @@ func DecodeMinter(b []byte) (Minter, error) {
 	var m Minter
 	r := reader{message: "Minter", b: b}
 	r.version()
+
 	for r.next() {
 		switch r.num {
 		case 2:
@@ -232,5 +259,6 @@ func DecodeMinter(b []byte) (Minter, error) {
 			m.Next = r.uint()
 		}
 	}
+
 	return finished(&r, m)
 }

@@ -40,8 +40,11 @@ func TestDeltasAndNoveltiesChangeAlone(t *testing.T) {
 						into.Add(&Minter{Actor: Actor(9 + len(all)), Next: e}, 1000+e) // nobody has seen its dots
 					}
 				}
-				all, said = append(all, into.Join(s), into), append(said, said[at], into.Append(nil, uintCodec()))
+
+				all = append(all, into.Join(s), into)
+				said = append(said, said[at], into.Append(nil, uintCodec()))
 			}
+
 			said[at] = s.Append(nil, uintCodec())
 			for i, s := range all {
 				require.Equal(t, said[i], s.Append(nil, uintCodec()), "set %d of %d after a change of %d", i, len(all), at)
@@ -54,14 +57,18 @@ func TestDeltasAndNoveltiesChangeAlone(t *testing.T) {
 // What a delta has room for behind its elements is the delta's alone.
 func TestDeltaAndNoveltyGrowAlone(t *testing.T) {
 	t.Parallel()
+
 	m := &Minter{Actor: 1}
 	delta := SetOp[uint64]{Add: []uint64{1, 2, 3}}.Effect(m)
 	delta.Add(m, 4)
 	require.Greater(t, cap(delta.live.flat()), len(delta.live.flat()), "there is room")
-	one, two := NewSet[uint64]().Join(delta), NewSet[uint64]().Join(delta)
+
+	one := NewSet[uint64]().Join(delta)
+	two := NewSet[uint64]().Join(delta)
 	delta.Add(m, 5)
 	one.Add(m, 6)
 	two.Add(m, 7)
+
 	for e, s := range map[uint64]*Set[uint64]{5: delta, 6: one, 7: two} {
 		requireSound(t, s)
 		require.ElementsMatch(t, []uint64{1, 2, 3, 4, e}, slices.Collect(s.All()))

@@ -57,6 +57,7 @@ func (m *bitmap) setRange(lo, hi uint8) {
 		if i == int(hi>>6) {
 			w &= ^uint64(0) >> (63 - hi&63)
 		}
+
 		m[i] |= w
 	}
 }
@@ -70,6 +71,7 @@ func (m *bitmap) each(f func(pos uint8) bool) bool {
 			}
 		}
 	}
+
 	return true
 }
 
@@ -132,6 +134,7 @@ func (s *store[E]) byElement() *indexed[E] {
 	if s.more.big != nil || len(s.more.flat) <= flatMax {
 		return s.more.big
 	}
+
 	return s.more.index()
 }
 
@@ -143,6 +146,7 @@ func (m *more[E]) index() *indexed[E] {
 		x.steps = 0
 		m.beside.CompareAndSwap(nil, x)
 	}
+
 	return m.beside.Load()
 }
 
@@ -162,7 +166,8 @@ func (s *store[E]) flat() []pair[E] {
 func (s *store[E]) setFlat(flat []pair[E]) {
 	switch {
 	case s.more != nil:
-		if s.more.flat = flat; s.more.beside.Load() != nil {
+		s.more.flat = flat
+		if s.more.beside.Load() != nil {
 			s.more.beside.Store(nil)
 		}
 	case len(flat) == 0:
@@ -187,9 +192,11 @@ func (s *store[E]) sum() (sum uint64) {
 	if s.indexed() {
 		return s.big().sum
 	}
+
 	for _, p := range s.flat() {
 		sum += p.dot.hash()
 	}
+
 	return sum
 }
 
@@ -216,9 +223,11 @@ func (s *store[E]) get(d Dot) (e E, ok bool) {
 		}
 		return e, false
 	}
+
 	if i, ok := s.searchFlat(d); ok {
 		return s.flat()[i].e, true
 	}
+
 	return e, false
 }
 
@@ -234,6 +243,7 @@ func (s *store[E]) buildIndex() {
 		*s = store[E]{more: &more[E]{big: s.more.index()}}
 		return
 	}
+
 	old := *s
 	s.clearIndexed()
 	s.big().insertAll(old.flat())
@@ -245,6 +255,7 @@ func (s *store[E]) reset() {
 		*s = store[E]{}
 		return
 	}
+
 	steps := s.big().steps
 	s.clearIndexed()
 	s.big().steps = steps
@@ -259,6 +270,7 @@ func (s *store[E]) insert(d Dot, e E) {
 		s.big().insert(d, e)
 		return
 	}
+
 	flat := s.flat()
 	if s.more == nil && len(flat) == 0 {
 		s.one[0] = pair[E]{d, e}
@@ -274,10 +286,12 @@ func (s *store[E]) insertAll(ps []pair[E]) {
 	if !s.indexed() && s.size()+len(ps) > flatMax {
 		s.buildIndex()
 	}
+
 	if s.indexed() {
 		s.big().insertAll(ps)
 		return
 	}
+
 	for _, p := range ps {
 		s.insert(p.dot, p.e)
 	}
@@ -289,11 +303,13 @@ func (s *store[E]) pairs() []pair[E] {
 	if !s.indexed() {
 		return slices.Clip(s.flat())
 	}
+
 	ps := make([]pair[E], 0, s.size())
 	s.each(func(d Dot, e E) bool {
 		ps = append(ps, pair[E]{d, e})
 		return true
 	})
+
 	return ps
 }
 
@@ -318,11 +334,13 @@ func (s *store[E]) appendDots(dots []Dot, e E) []Dot {
 	if x := s.byElement(); x != nil {
 		return x.appendDots(dots, e)
 	}
+
 	for _, p := range s.flat() {
 		if p.e == e {
 			dots = append(dots, p.dot)
 		}
 	}
+
 	return dots
 }
 
@@ -331,10 +349,12 @@ func (s *store[E]) len() int {
 	if x := s.byElement(); x != nil {
 		return x.elements.n
 	}
+
 	n := 0
 	for i := range s.flat() {
 		n += boolInt(s.first(i))
 	}
+
 	return n
 }
 
@@ -349,6 +369,7 @@ func (s *store[E]) each(f func(Dot, E) bool) {
 		s.big().each(f)
 		return
 	}
+
 	for _, p := range s.flat() {
 		if !f(p.dot, p.e) {
 			return
@@ -366,6 +387,7 @@ func (s *store[E]) walk(run Run, steps *int64, f func(Dot, E)) {
 		s.big().within(run, steps, f)
 		return
 	}
+
 	i, _ := s.searchFlat(Dot{run.Actor, run.From})
 	for _, p := range s.flat()[i:] {
 		if p.dot.Actor != run.Actor || p.dot.Counter > run.To {
@@ -380,8 +402,10 @@ func (s *store[E]) clone() store[E] {
 	if s.indexed() {
 		return store[E]{more: &more[E]{big: s.big().clone()}}
 	}
+
 	var out store[E]
 	out.setFlat(slices.Clone(s.flat()))
 	out.indexIfLarge()
+
 	return out
 }

@@ -16,6 +16,7 @@ func (s *Set[E]) Append(b []byte, codec Codec[E]) []byte {
 	if s.IsEmpty() {
 		return b
 	}
+
 	b = appendNested(b, 2, s.ctx.Append)
 	if !s.live.indexed() {
 		for flat := s.live.flat(); len(flat) > 0; {
@@ -23,11 +24,14 @@ func (s *Set[E]) Append(b []byte, codec Codec[E]) []byte {
 			for n < len(flat) && flat[n].dot.Actor == flat[0].dot.Actor {
 				n++
 			}
+
 			b = s.appendFlatRow(b, flat[:n], codec)
 			flat = flat[n:]
 		}
+
 		return b
 	}
+
 	for _, row := range s.live.big().rows {
 		b = s.appendRow(b, row.actor, codec, func(f func(uint64, E)) {
 			for _, blk := range row.blocks {
@@ -40,6 +44,7 @@ func (s *Set[E]) Append(b []byte, codec Codec[E]) []byte {
 			}
 		})
 	}
+
 	return b
 }
 
@@ -56,11 +61,14 @@ func (s *Set[E]) appendFlatRow(b []byte, row []pair[E], codec Codec[E]) []byte {
 				b = appendPacked(b, row[i].dot.Counter-last-1)
 				last = row[i].dot.Counter
 			}
+
 			return b
 		})
+
 		for i := range row {
 			b = s.element(row[i].dot, row[i].e).field(b, 3, codec)
 		}
+
 		return b
 	})
 }
@@ -74,8 +82,10 @@ func (s *Set[E]) appendRow(b []byte, a Actor, codec Codec[E], each func(func(uin
 				b = appendPacked(b, c-last-1)
 				last = c
 			})
+
 			return b
 		})
+
 		each(func(c uint64, e E) { b = s.element(Dot{a, c}, e).field(b, 3, codec) })
 		return b
 	})
@@ -89,6 +99,7 @@ func DecodeSet[E comparable](b []byte, codec Codec[E]) (*Set[E], error) {
 	if err := d.decode(b, codec); err != nil {
 		return nil, err
 	}
+
 	return &d.set, nil
 }
 
@@ -98,30 +109,37 @@ func DecodeSets[E comparable](all [][]byte, codec Codec[E]) (*Set[E], error) {
 	if len(all) == 1 {
 		return DecodeSet(all[0], codec)
 	}
+
 	sum := &struct {
 		addDelta[E]
 		more more[E]
 		next addDelta[E]
 	}{more: more[E]{flat: make([]pair[E], 0, len(all))}}
+
 	s, next := &sum.set, &sum.next.set
 	s.ctx.runs, s.live.more, s.encode = sum.run[:0], &sum.more, codec.Append
+
 	for _, b := range all {
 		if err := sum.next.decode(b, codec); err != nil {
 			return nil, err
 		}
+
 		// If all dots of next come after those of s, it can remove nothing from s, and is just appended.
 		if s.live.indexed() || next.live.indexed() || !s.ctx.precedes(&next.ctx) {
 			s.Join(next)
 			continue
 		}
+
 		for _, r := range next.ctx.runs {
 			s.ctx.push(r)
 		}
+
 		s.live.setFlat(append(s.live.flat(), next.live.flat()...))
 		for d, as := range next.written {
 			s.note(d, as)
 		}
 	}
+
 	return s, nil
 }
 
@@ -131,6 +149,7 @@ func (d *addDelta[E]) decode(b []byte, codec Codec[E]) error {
 	s := &d.set
 	r := reader{message: "Set", b: b}
 	r.version()
+
 	var last Actor
 	for r.next(3) {
 		switch r.num {
@@ -142,6 +161,7 @@ func (d *addDelta[E]) decode(b []byte, codec Codec[E]) error {
 			r.inner(&row)
 		}
 	}
+
 	return r.finish()
 }
 
@@ -160,6 +180,7 @@ func decodeSetRow[E comparable](s *Set[E], set, r *reader, last Actor, codec Cod
 	if len(packed.b) == 0 {
 		r.fail("no live dots")
 	}
+
 	counters := packed // They are checked first, and read again with their elements.
 	var c uint64
 	for packed.err == nil && packed.off < len(packed.b) {
@@ -168,31 +189,39 @@ func decodeSetRow[E comparable](s *Set[E], set, r *reader, last Actor, codec Cod
 			packed.fail("live dot %v is not in the context", d)
 		}
 	}
-	if r.inner(&packed); last == 0 && r.err == nil { // the first row. A dot takes 3 bytes at least: counter, tag and length
+
+	r.inner(&packed)
+	if last == 0 && r.err == nil { // the first row. A dot takes 3 bytes at least: counter, tag and length
 		if n := min(varints(packed.b), len(r.b)/3) + set.ahead(dotsIn); n > 1 {
 			s.live.more = &more[E]{flat: meter.Grow(r.b, []pair[E](nil), n)}
 		}
 	}
+
 	for c = 0; r.repeated(3); {
 		raw := r.bytes()
 		if r.err != nil {
 			break
 		}
+
 		if counters.off == len(counters.b) {
 			r.fail("more elements than dots")
 			break
 		}
+
 		k, err := keep(codec, raw)
 		if err != nil {
 			r.failWith(err, "element")
 			break
 		}
+
 		c += counters.varint() + 1
 		s.live.insert(Dot{a, c}, k.v)
 		s.note(Dot{a, c}, k.as)
 	}
+
 	if r.err == nil && counters.off != len(counters.b) {
 		r.fail("fewer elements than dots")
 	}
+
 	return a
 }

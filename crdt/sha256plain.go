@@ -16,16 +16,25 @@ func plainSum256(b []byte) (sum [32]byte) {
 	tail = binary.BigEndian.AppendUint64(tail[:(len(tail)+8+63)&^63-8], uint64(len(b))*8)
 	sumBlocks(&state, b[:whole])
 	sumBlocks(&state, tail)
+
 	for i, word := range state {
 		binary.BigEndian.PutUint32(sum[4*i:], word)
 	}
+
 	return sum
 }
 
 func sumBlocks(state *[8]uint32, blocks []byte) {
 	var w [64]uint32
 	for ; len(blocks) > 0; blocks = blocks[64:] {
-		a, b, c, d, e, f, g, h := state[0], state[1], state[2], state[3], state[4], state[5], state[6], state[7]
+		a := state[0]
+		b := state[1]
+		c := state[2]
+		d := state[3]
+		e := state[4]
+		f := state[5]
+		g := state[6]
+		h := state[7]
 		for i := range w {
 			if i < 16 {
 				w[i] = binary.BigEndian.Uint32(blocks[4*i:])
@@ -34,10 +43,12 @@ func sumBlocks(state *[8]uint32, blocks []byte) {
 				w[i] = w[i-16] + (bits.RotateLeft32(x, -7) ^ bits.RotateLeft32(x, -18) ^ x>>3) +
 					w[i-7] + (bits.RotateLeft32(y, -17) ^ bits.RotateLeft32(y, -19) ^ y>>10)
 			}
+
 			t := h + (bits.RotateLeft32(e, -6) ^ bits.RotateLeft32(e, -11) ^ bits.RotateLeft32(e, -25)) + (e&f ^ g&^e) + cubeRoots[i] + w[i]
 			u := (bits.RotateLeft32(a, -2) ^ bits.RotateLeft32(a, -13) ^ bits.RotateLeft32(a, -22)) + (a&b ^ a&c ^ b&c)
 			a, b, c, d, e, f, g, h = t+u, a, b, c, d+t, e, f, g
 		}
+
 		for i, word := range [...]uint32{a, b, c, d, e, f, g, h} {
 			state[i] += word
 		}

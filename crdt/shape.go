@@ -52,6 +52,7 @@ func (l *List[T]) Shape() Shape[T] {
 		}
 		shape.Contents = append(shape.Contents, content)
 	}
+
 	return shape
 }
 
@@ -63,6 +64,7 @@ func TextOf(shape Shape[string]) (*Text, error) {
 		}
 		return charsOf(c.Value)
 	})
+
 	return textOf(s), err
 }
 
@@ -73,6 +75,7 @@ func ListOf[T any](shape Shape[T], codec Codec[T]) (*List[T], error) {
 			return nil, cannotMove()
 		}
 	}
+
 	l, err := MovableListOf(shape, codec)
 	return l.list(), err
 }
@@ -88,8 +91,10 @@ func MovableListOf[T any](shape Shape[T], codec Codec[T]) (*MovableList[T], erro
 		case !c.Moved.run().validIDs():
 			return nil, badShape("move", c.ID)
 		}
+
 		return []listItem{{element: c.Moved}}, nil
 	})
+
 	return movableOf(l.with(itemsOf(s))), err
 }
 
@@ -106,6 +111,7 @@ func sequenceOf[V any, E element[E]](shape Shape[V], elementsOf func(Content[V])
 		}
 		s.place(p.Run, a)
 	}
+
 	for _, c := range shape.Contents {
 		elements, err := elementsOf(c)
 		if err != nil {
@@ -114,13 +120,16 @@ func sequenceOf[V any, E element[E]](shape Shape[V], elementsOf func(Content[V])
 		if r := runOf(c.ID, len(elements)); !r.validIDs() || s.live.meeting(r) != nil {
 			return nil, badShape("content", c.ID)
 		}
+
 		s.fill(c.ID, elements)
 	}
+
 	for _, r := range shape.Deleted {
 		if !r.validIDs() {
 			return nil, badShape("deletion", r.head())
 		}
 		s.kill(r)
 	}
+
 	return s, nil
 }

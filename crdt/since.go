@@ -10,5 +10,6 @@ func sinceEncoded[L Lattice[L]](l L, digest []byte, decode func([]byte) (L, erro
 		var none L
 		return none, renamed(err, strings.TrimSuffix(message, "Digest"), message)
 	}
+
 	return other.Join(l), nil
 }

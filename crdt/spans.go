@@ -51,12 +51,15 @@ func (s *spans[V]) seek(d Dot) (page []span[V], p, i int) {
 		if mid > 1 {
 			before = s.rest[mid-2]
 		}
+
 		if r := &before[len(before)-1].Run; r.Actor < d.Actor || r.Actor == d.Actor && r.To < d.Counter {
-			page, p = s.rest[mid-1], mid
+			page = s.rest[mid-1]
+			p = mid
 		} else {
 			high = mid - 1
 		}
 	}
+
 	for high, mid := len(page), len(page)-1; i < high; mid = (i + high) >> 1 {
 		if r := &page[mid].Run; r.Actor < d.Actor || r.Actor == d.Actor && r.To < d.Counter {
 			i = mid + 1
@@ -64,6 +67,7 @@ func (s *spans[V]) seek(d Dot) (page []span[V], p, i int) {
 			high = mid
 		}
 	}
+
 	return page, p, i
 }
 
@@ -83,6 +87,7 @@ func (s *spans[V]) at(d Dot) *span[V] {
 	if page, _, i := s.seek(d); i < len(page) && page[i].Actor == d.Actor && page[i].From <= d.Counter {
 		return &page[i]
 	}
+
 	return nil
 }
 
@@ -90,11 +95,13 @@ func (s *spans[V]) at(d Dot) *span[V] {
 func (s *spans[V]) before(d Dot) *span[V] {
 	_, p, i := s.seek(d)
 	if i == 0 {
-		if p--; p < 0 {
+		p--
+		if p < 0 {
 			return nil
 		}
 		i = len(*s.page(p))
 	}
+
 	return &(*s.page(p))[i-1]
 }
 
@@ -110,11 +117,13 @@ func (s *spans[V]) push(r Run, v V) {
 	if len(s.rest) > 0 {
 		page = &s.rest[len(s.rest)-1]
 	}
+
 	if len(*page) < spansPerPage {
 		*page = append(*page, span[V]{v, r})
 	} else {
 		s.rest = append(s.rest, append(make([]span[V], 0, spansPerPage), span[V]{v, r}))
 	}
+
 	s.n++
 }
 
@@ -125,14 +134,18 @@ func (s *spans[V]) insert(r Run, v V) {
 		s.push(r, v)
 		return
 	}
+
 	if len(page) == spansPerPage {
 		const stay = spansPerPage / 2
 		s.rest = slices.Insert(s.rest, p, append(make([]span[V], 0, spansPerPage), page[stay:]...))
 		*s.page(p) = slices.Delete(page, stay, len(page))
+
 		if i >= stay {
-			p, i = p+1, i-stay
+			p = p + 1
+			i = i - stay
 		}
 	}
+
 	page = append(*s.page(p), span[V]{})
 	copy(page[i+1:], page[i:])
 	page[i] = span[V]{v, r}
@@ -145,12 +158,17 @@ func (s *spans[V]) remove(d Dot) {
 	_, p, i := s.seek(d)
 	page := s.page(p)
 	*page = slices.Delete(*page, i, i+1)
-	if s.n--; len(*page) > 0 || len(s.rest) == 0 {
+	s.n--
+
+	if len(*page) > 0 || len(s.rest) == 0 {
 		return
 	}
+
 	if p == 0 {
-		s.first, p = s.rest[0], 1
+		s.first = s.rest[0]
+		p = 1
 	}
+
 	s.rest = slices.Delete(s.rest, p-1, p)
 }
 
@@ -162,6 +180,7 @@ func (s *spans[V]) all(yield func(*span[V]) bool) {
 				return
 			}
 		}
+
 		if p == len(s.rest) {
 			return
 		}
@@ -171,14 +190,17 @@ func (s *spans[V]) all(yield func(*span[V]) bool) {
 // walk divides r into parts that lie in one span or in none, and calls f with each in order. f may change the list.
 func (s *spans[V]) walk(r Run, f func(part Run, in *span[V])) {
 	for r.From <= r.To {
-		part, in := r, s.meeting(r)
+		part := r
+		in := s.meeting(r)
 		switch {
 		case in == nil:
 		case in.From > r.From:
-			part.To, in = in.From-1, nil
+			part.To = in.From - 1
+			in = nil
 		default:
 			part.To = min(r.To, in.To)
 		}
+
 		f(part, in)
 		r.From = part.To + 1
 	}
@@ -191,6 +213,7 @@ func (s *spans[V]) inside(r Run, f func(part Run, in *span[V])) {
 		if in == nil {
 			return
 		}
+
 		part := Run{r.Actor, max(r.From, in.From), min(r.To, in.To)}
 		f(part, in)
 		r.From = part.To + 1
@@ -212,6 +235,7 @@ func (s *spans[V]) covers(r Run) bool {
 			return true
 		}
 	}
+
 	return false
 }
 

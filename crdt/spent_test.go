@@ -11,8 +11,10 @@ import (
 
 func TestSpentSumsDecrementsAndSaturates(t *testing.T) {
 	t.Parallel()
+
 	require.Zero(t, (*crdt.BoundedCounter)(nil).Spent())
-	c, other := crdt.NewBoundedCounter(), crdt.NewBoundedCounter()
+	c := crdt.NewBoundedCounter()
+	other := crdt.NewBoundedCounter()
 	for _, step := range []struct {
 		actor crdt.Actor
 		op    crdt.BoundedCounterOp

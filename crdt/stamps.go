@@ -18,7 +18,8 @@ type Stamps struct {
 // note counts a write with the timestamp at, which replaces one with the timestamp held. s may be nil.
 func (s *Stamps) note(at, held int64) {
 	if s != nil {
-		s.Writes, s.Newest = s.Writes+1, max(s.Newest, at, held)
+		s.Writes = s.Writes + 1
+		s.Newest = max(s.Newest, at, held)
 	}
 }
 
@@ -27,16 +28,21 @@ func (s *Stamps) rename(observed *Context) (changed bool) {
 	if len(s.Renamed) == 0 {
 		return false
 	}
+
 	var renamed Context
 	for r := range observed.Runs() {
 		change := (r.From - 1) / BlockDots * BlockDots
 		if name, ok := s.Renamed[change]; ok && r.Actor == BlockActor {
-			r, changed = Run{BlockActor, r.From - change + name, r.To - change + name}, true
+			r = Run{BlockActor, r.From - change + name, r.To - change + name}
+			changed = true
 		}
+
 		renamed.AddRun(r)
 	}
+
 	if changed {
 		*observed = renamed
 	}
+
 	return changed
 }

@@ -29,8 +29,10 @@ func (w *stampsWrapper) Effect(m *Minter, own *stampsWrapper) (*stampsWrapper, e
 // visitsStamps checks a composition that wrap makes of one register.
 func visitsStamps[L Lattice[L]](t *testing.T, wrap func(*Register[string]) L) {
 	written := func(at int64, by Actor) *Register[string] { return NewRegister(StringCodec[string]()).Set(at, by, "v") }
-	register, held := written(100, draftActor), wrap(written(50, 1))
-	draft, s := wrap(register), &Stamps{At: 200}
+	register := written(100, draftActor)
+	held := wrap(written(50, 1))
+	draft := wrap(register)
+	s := &Stamps{At: 200}
 	Admit(draft, held, &Admission{Handed: true, Stamps: s})
 	require.Equal(t, Stamps{At: 200, Writes: 1, Newest: 100}, *s)
 	require.EqualValues(t, 100, register.Timestamp(), "the state has a write")
@@ -45,6 +47,7 @@ func visitsStamps[L Lattice[L]](t *testing.T, wrap func(*Register[string]) L) {
 
 func TestStampsReachTheRegistersOfCompositions(t *testing.T) {
 	t.Parallel()
+
 	type register = *Register[string]
 	visitsStamps(t, func(r register) *stampsWrapper { return &stampsWrapper{name: r} })
 	visitsStamps(t, func(r register) *Pair[register, register] { return &Pair[register, register]{b: r} })

@@ -57,6 +57,7 @@ func (t *tally) raise(k number, n uint64) (by uint64) {
 	case n <= (*t)[i].n:
 		return 0
 	}
+
 	by = n - (*t)[i].n
 	(*t)[i].n = n
 	return by
@@ -70,11 +71,13 @@ func (t *tally) join(delta tally, grew func(k number, by uint64)) (novelty tally
 		if by == 0 {
 			continue
 		}
+
 		novelty = append(novelty, a)
 		if grew != nil {
 			grew(a.number, by)
 		}
 	}
+
 	return novelty
 }
 
@@ -84,6 +87,7 @@ func (t tally) lessOrEqual(o tally) bool {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -102,6 +106,7 @@ func (t tally) of(a Actor) tally {
 	for to < len(t) && t[to].of == a {
 		to++
 	}
+
 	return t[from:to]
 }
 
@@ -112,9 +117,11 @@ func (t tally) actors(f func(Actor, tally) bool) {
 		for n < len(t) && t[n].of == t[0].of {
 			n++
 		}
+
 		if !f(t[0].of, t[:n:n]) {
 			return
 		}
+
 		t = t[n:]
 	}
 }
@@ -126,6 +133,7 @@ func (t tally) numActors() (n int) {
 			n++
 		}
 	}
+
 	return n
 }
 
@@ -148,5 +156,6 @@ func (w uint128) minus(o uint128) uint64 {
 	case hi != 0:
 		return math.MaxUint64
 	}
+
 	return lo
 }

@@ -85,6 +85,7 @@ func wideBits(chars []char) (wide uint64) {
 			wide |= 1 << uint(i)
 		}
 	}
+
 	return wide
 }
 
@@ -97,6 +98,7 @@ func charsOf(text string) ([]char, error) {
 	case !utf8.ValidString(text):
 		return nil, badEdit("the text is not valid UTF-8: fix it with strings.ToValidUTF8")
 	}
+
 	return []char(text), nil
 }
 
@@ -108,18 +110,23 @@ func appendChars(b []byte, chars []char) []byte {
 			b = utf8.AppendRune(b, rune(c))
 		}
 	}
+
 	return b
 }
 
 // readChars fills a chunk from the start of a text, and returns how many bytes that took.
 func readChars(chunk []char, text []byte) (at int) {
 	for i := range chunk {
-		c, size := rune(text[at]), 1
+		c := rune(text[at])
+		size := 1
 		if c >= utf8.RuneSelf {
 			c, size = utf8.DecodeRune(text[at:])
 		}
-		chunk[i], at = char(c), at+size
+
+		chunk[i] = char(c)
+		at = at + size
 	}
+
 	return at
 }
 
@@ -166,7 +173,8 @@ func (t *Text) Value() string { return t.Slice(0, t.Len()) }
 
 // Slice returns the n characters from pos on, as far as there are any.
 func (t *Text) Slice(pos, n int) string {
-	s, b := charsIn(t), make([]byte, 0, max(0, min(n, t.Len())))
+	s := charsIn(t)
+	b := make([]byte, 0, max(0, min(n, t.Len())))
 	chunk := &span[[]char]{}
 	s.positionIndex().each(pos, n, func(r Run) bool {
 		for ; r.From <= r.To; r.From = chunk.To + 1 {
@@ -175,8 +183,10 @@ func (t *Text) Slice(pos, n int) string {
 			}
 			b = appendChars(b, elementsOf(chunk, Run{r.Actor, r.From, min(r.To, chunk.To)}))
 		}
+
 		return true
 	})
+
 	return string(b)
 }
 
@@ -194,9 +204,11 @@ func (t *Text) FromUTF16(units int) (pos int, err error) {
 		leaf, d := o.find(units, true)
 		at = o.offsetOf(leaf, d.Counter)
 	}
+
 	if at.units != units {
 		return 0, badEdit("no character begins at unit %d of %d in UTF-16: use a position between characters", units, t.LenUTF16())
 	}
+
 	return at.pos, nil
 }
 
@@ -213,15 +225,20 @@ func (t *Text) Splice(m *Minter, pos, remove int, insert string) (*Text, error) 
 // Prepare returns the delta of splices, and does not change t. All positions refer to t as it is. The splices must ascend, and
 // must not overlap. The errors are those of Splice.
 func (t *Text) Prepare(m *Minter, splices ...Splice) (*Text, error) {
-	e, end := charsIn(t).edit(), 0
+	e := charsIn(t).edit()
+	end := 0
 	for _, s := range splices {
 		chars, err := charsOf(s.Insert)
 		e.fail(err)
-		if e.splice(s.Pos, s.Delete, chars); s.Pos < end {
+		e.splice(s.Pos, s.Delete, chars)
+
+		if s.Pos < end {
 			e.fail(badEdit("a splice at %d follows one that ends at %d: sort them, and merge those that overlap", s.Pos, end))
 		}
+
 		end = s.Pos + s.Delete
 	}
+
 	delta, err := e.finish(m)
 	return textOf(delta), err
 }
@@ -233,10 +250,12 @@ func (t *Text) PrepareEdits(m *Minter, edits ...TextEdit) (*Text, error) {
 		chars, err := charsOf(edit.Insert)
 		e.fail(err)
 		e.insert(edit.At, chars)
+
 		for _, r := range edit.Delete {
 			e.delete(r)
 		}
 	}
+
 	delta, err := e.finish(m)
 	return textOf(delta), err
 }
@@ -273,11 +292,14 @@ func (t *Text) JoinTrace(delta *Text, each func(TextChange)) (novelty *Text) {
 	if each == nil {
 		return textOf(ownChars(t).join(charsIn(delta), nil))
 	}
+
 	var log changeLog[char]
 	novelty = textOf(ownChars(t).join(charsIn(delta), &log))
+
 	for _, c := range log {
 		each(textChange(c))
 	}
+
 	return novelty
 }
 
@@ -292,16 +314,19 @@ func textChange(c loggedChange[char]) TextChange {
 		out.Insert, out.ID = string(c.elements), c.id
 		return out
 	}
+
 	out.Removed = string(c.elements)
 	for _, gone := range c.elements {
 		out.Delete, out.DeleteUTF16 = out.Delete+1, out.DeleteUTF16+1+boolInt(gone >= firstWide)
 	}
+
 	return out
 }
 
 // Append appends the canonical encoding, message Sequence of crdt.proto.
 func (t *Text) Append(b []byte) []byte {
-	if b = charsIn(t).appendHead(b); charsIn(t).filled == 0 {
+	b = charsIn(t).appendHead(b)
+	if charsIn(t).filled == 0 {
 		return b
 	}
 	return appendNested(b, textField, t.appendLive)
@@ -314,10 +339,14 @@ func DecodeText(b []byte) (*Text, error) {
 	for r.next() {
 		if r.num != textField {
 			r.head()
-		} else if text = r.bytes(); len(text) == 0 || !utf8.Valid(text) {
-			r.fail("the text is empty, or not valid UTF-8")
+		} else {
+			text = r.bytes()
+			if len(text) == 0 || !utf8.Valid(text) {
+				r.fail("the text is empty, or not valid UTF-8")
+			}
 		}
 	}
+
 	at := 0
 	r.elements(utf8.RuneCount(text), func(chunk []char) { at += readChars(chunk, text[at:]) })
 	return finished(&r.reader, textOf(r.s))

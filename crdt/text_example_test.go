@@ -23,7 +23,8 @@ func ExampleText() {
 }
 
 func ExampleHistory() {
-	column, ann := crdt.NewMovableList(crdt.StringCodec[string]()), &crdt.Minter{Actor: 1}
+	column := crdt.NewMovableList(crdt.StringCodec[string]())
+	ann := &crdt.Minter{Actor: 1}
 	_, _ = column.Splice(ann, 0, 0, "pick", "press", "bottle")
 
 	var history crdt.History[*crdt.MovableList[string]]

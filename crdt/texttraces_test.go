@@ -33,6 +33,7 @@ func readRecording(t testing.TB, file string) (r recording) {
 	f, err := os.Open(file)
 	require.NoError(t, err)
 	defer f.Close()
+
 	unpacked, err := gzip.NewReader(f)
 	require.NoError(t, err)
 	require.NoError(t, json.NewDecoder(unpacked).Decode(&r))
@@ -44,12 +45,14 @@ func patched(text *Text, m *Minter, p [3]any) *Text {
 }
 
 func (r recording) replay() *Text {
-	text, m := NewText(), NewPen("", 1, 0).Draft()
+	text := NewText()
+	m := NewPen("", 1, 0).Draft()
 	for _, txn := range r.Txns {
 		for _, p := range txn.Patches {
 			patched(text, m, p)
 		}
 	}
+
 	return text
 }
 
@@ -61,6 +64,7 @@ func TestSequentialTracesGiveTheirTexts(t *testing.T) {
 		saved := text.Append(nil)
 		loaded := sure(DecodeText(saved))
 		require.True(t, text.Value() == r.EndContent && loaded.Value() == r.EndContent && loaded.Equal(text), file)
+
 		t.Logf("%s: %d bytes of text, %d saved, %d in the digest", filepath.Base(file), len(r.EndContent), len(saved), len(text.Digest()))
 	}
 }
@@ -69,7 +73,9 @@ func TestConcurrentTracesGiveTheirTexts(t *testing.T) {
 	t.Parallel()
 	for _, file := range recordings(t, "concurrent") {
 		r := readRecording(t, file)
-		texts, deltas, has := make([]Text, r.NumAgents), make([]Text, len(r.Txns)), map[[2]int]bool{}
+		texts := make([]Text, r.NumAgents)
+		deltas := make([]Text, len(r.Txns))
+		has := map[[2]int]bool{}
 		minters := make([]Minter, r.NumAgents)
 		for i, txn := range r.Txns {
 			// The newest come first, so most have to wait for their parents.
@@ -79,11 +85,13 @@ func TestConcurrentTracesGiveTheirTexts(t *testing.T) {
 					has[key], lacking = true, append(lacking, r.Txns[lacking[0]].Parents...)
 				}
 			}
+
 			minters[txn.Agent].Actor = Actor(txn.Agent + 1)
 			for _, p := range txn.Patches {
 				deltas[i].Join(patched(&texts[txn.Agent], &minters[txn.Agent], p))
 			}
 		}
+
 		for i := range texts {
 			for j := range texts {
 				texts[i].Join(&texts[j])
@@ -101,6 +109,7 @@ func BenchmarkTextTraces(b *testing.B) {
 				r.replay()
 			}
 		})
+
 		b.Run(filepath.Base(file)+"/load", func(b *testing.B) {
 			saved := r.replay().Append(nil)
 			for b.Loop() {

@@ -76,11 +76,13 @@ func (g *TwoPhaseGraph[V]) RemoveVertex(v V) (*TwoPhaseGraph[V], error) {
 	if !g.HasVertex(v) {
 		return nil, &MissingVertex[V]{v}
 	}
+
 	for item := range g.items.entries.all {
 		if e := item.v; (e.from == v || e.to == v) && g.HasEdge(e.from, e.to) && e.edge {
 			return nil, &VertexInUse[V]{v, Edge[V]{e.from, e.to}}
 		}
 	}
+
 	return g.raise(vertex(v), true), nil
 }
 
@@ -92,9 +94,11 @@ func (g *TwoPhaseGraph[V]) AddEdge(from, to V) (*TwoPhaseGraph[V], error) {
 			return nil, &MissingVertex[V]{v}
 		}
 	}
+
 	if g.items.isRemoved(edgeOf(from, to)) {
 		return nil, &RemovedForGood[Edge[V]]{Edge[V]{from, to}}
 	}
+
 	return g.raise(edgeOf(from, to), false), nil
 }
 

@@ -17,10 +17,12 @@ func seedTwoPhase(t require.TestingT) *TwoPhaseGraph[string] {
 		_, err := g.AddVertex(v)
 		require.NoError(t, err)
 	}
+
 	for _, e := range []Edge[string]{{"a", "b"}, {"b", "b"}} {
 		_, err := g.AddEdge(e.From, e.To)
 		require.NoError(t, err)
 	}
+
 	_, err := g.RemoveEdge("b", "b")
 	require.NoError(t, err)
 	return g
@@ -34,18 +36,31 @@ func refused[E error](t *testing.T, _ any, err error) {
 
 func TestTwoPhaseGraphRefuses(t *testing.T) {
 	t.Parallel()
+
 	g := seedTwoPhase(t)
 	before := g.Clone()
 	d, err := g.AddVertex("a")
 	require.NoError(t, err)
 	require.Nil(t, d)
-	call := func(d *TwoPhaseGraph[string], err error) (any, error) { require.Nil(t, d); return d, err }
+
+	call := func(d *TwoPhaseGraph[string], err error) (any, error) {
+		require.Nil(t, d)
+		return d, err
+	}
+
 	for _, f := range []func() error{
-		func() error { _, err := call(g.RemoveVertex("x")); return err },
-		func() error { _, err := call(g.AddEdge("a", "x")); return err },
+		func() error {
+			_, err := call(g.RemoveVertex("x"))
+			return err
+		},
+		func() error {
+			_, err := call(g.AddEdge("a", "x"))
+			return err
+		},
 	} {
 		refused[*MissingVertex[string]](t, nil, f())
 	}
+
 	_, err = call(g.RemoveVertex("b"))
 	refused[*VertexInUse[string]](t, nil, err)
 	_, err = call(g.AddEdge("b", "b"))
@@ -53,6 +68,7 @@ func TestTwoPhaseGraphRefuses(t *testing.T) {
 	_, err = call(g.RemoveEdge("b", "b"))
 	refused[*MissingEdge[string]](t, nil, err)
 	require.True(t, before.Equal(g))
+
 	_, err = g.RemoveVertex("")
 	require.NoError(t, err)
 	_, err = call(g.AddVertex(""))
@@ -65,11 +81,13 @@ func TestTwoPhaseGraphRefuses(t *testing.T) {
 // An edge that was added while its end was removed is hidden, whichever delta comes first.
 func TestTwoPhaseEdgesVanishWithTheirEnds(t *testing.T) {
 	t.Parallel()
+
 	a := NewTwoPhaseGraph(stringCodec())
 	for _, v := range []string{"u", "v"} {
 		_, err := a.AddVertex(v)
 		require.NoError(t, err)
 	}
+
 	b := a.Clone()
 	edge, err := a.AddEdge("u", "v")
 	require.NoError(t, err)
@@ -79,6 +97,7 @@ func TestTwoPhaseEdgesVanishWithTheirEnds(t *testing.T) {
 	b.Join(edge)
 	require.True(t, a.Equal(b))
 	require.False(t, a.HasEdge("u", "v"))
+
 	late := NewTwoPhaseGraph(stringCodec())
 	late.Join(gone)
 	_, err = late.AddVertex("v")
@@ -87,17 +106,20 @@ func TestTwoPhaseEdgesVanishWithTheirEnds(t *testing.T) {
 
 func TestTwoPhaseGraphRepairsByBuckets(t *testing.T) {
 	t.Parallel()
+
 	a := NewTwoPhaseGraph(stringCodec())
 	for i := range 1000 {
 		_, err := a.AddVertex(fmt.Sprint(i))
 		require.NoError(t, err)
 	}
+
 	b := a.Clone()
 	_, err := a.RemoveVertex("7")
 	require.NoError(t, err)
 	answer, err := a.Since(b.Digest())
 	require.NoError(t, err)
 	require.Less(t, answer.Size(), 100)
+
 	b.Join(answer)
 	require.True(t, a.Equal(b))
 	require.False(t, b.HasVertex("7"))
@@ -113,6 +135,7 @@ func TestTwoPhaseGraphGolden(t *testing.T) {
 func FuzzDecodeTwoPhaseGraph(f *testing.F) {
 	f.Add(seedTwoPhase(f).Append(nil, stringCodec()))
 	f.Add(seedTwoPhase(f).Digest())
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		seed := seedTwoPhase(t)
 		if g, err := DecodeTwoPhaseGraph(b, stringCodec()); check(t, err) {
@@ -120,6 +143,7 @@ func FuzzDecodeTwoPhaseGraph(f *testing.F) {
 			seed.Join(g)
 			require.True(t, g.LessOrEqual(seed))
 		}
+
 		if d, err := seed.Since(b); check(t, err) {
 			require.True(t, d.LessOrEqual(seed))
 		}

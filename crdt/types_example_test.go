@@ -37,7 +37,8 @@ func ExampleLexCounter() {
 }
 
 func ExampleRegister() {
-	a, b := crdt.NewRegister(crdttest.Strings()), crdt.NewRegister(crdttest.Strings())
+	a := crdt.NewRegister(crdttest.Strings())
+	b := crdt.NewRegister(crdttest.Strings())
 	first := a.Set(100, 1, "draft")
 	second := b.Set(101, 2, "final")
 	a.Join(second)
@@ -61,7 +62,8 @@ func ExampleHLC() {
 
 // Writes at the same time stay side by side until somebody who has seen both writes again.
 func ExampleMVRegister() {
-	a, b := crdt.NewMVRegister(crdttest.Strings()), crdt.NewMVRegister(crdttest.Strings())
+	a := crdt.NewMVRegister(crdttest.Strings())
+	b := crdt.NewMVRegister(crdttest.Strings())
 	ma, mb := &crdt.Minter{Actor: 1}, &crdt.Minter{Actor: 2}
 	left, right := a.Set(ma, "tea"), b.Set(mb, "coffee")
 	a.Join(right)
@@ -87,11 +89,13 @@ func ExampleIVar() {
 }
 
 func ExampleMaxRegister() {
-	highest, lowest := crdt.NewMaxRegister(crdttest.Uints()), crdt.NewMinRegister(crdttest.Uints())
+	highest := crdt.NewMaxRegister(crdttest.Uints())
+	lowest := crdt.NewMinRegister(crdttest.Uints())
 	for _, bid := range []uint64{30, 70, 50} {
 		highest.Set(bid)
 		lowest.Set(bid)
 	}
+
 	fmt.Println(highest, lowest)
 	// Output: MaxRegister(70) MinRegister(30)
 }
@@ -99,10 +103,12 @@ func ExampleMaxRegister() {
 // A feature is switched on here and off there, at the same time: which shall win is the type's choice.
 func ExampleEWFlag() {
 	m, n := &crdt.Minter{Actor: 1}, &crdt.Minter{Actor: 2}
-	ew, dw := crdt.NewEWFlag(), crdt.NewDWFlag()
+	ew := crdt.NewEWFlag()
+	dw := crdt.NewDWFlag()
 	ew.Enable(m)
 	dw.Enable(m)
-	ewThere, dwThere := ew.Clone(), dw.Clone()
+	ewThere := ew.Clone()
+	dwThere := dw.Clone()
 
 	ew.Disable()
 	ew.Join(ewThere.Enable(n))
@@ -147,7 +153,8 @@ func ExampleGSet() {
 
 // Tickets: used once, void for ever, whatever arrives late.
 func ExampleTwoPhaseSet() {
-	a, b := crdt.NewTwoPhaseSet(crdttest.Strings()), crdt.NewTwoPhaseSet(crdttest.Strings())
+	a := crdt.NewTwoPhaseSet(crdttest.Strings())
+	b := crdt.NewTwoPhaseSet(crdttest.Strings())
 	sold := a.Add("row 7")
 	used := a.Remove("row 7")
 	b.Join(used)
@@ -158,7 +165,8 @@ func ExampleTwoPhaseSet() {
 
 // A cart: counters under keys. Removing a key takes back what was seen of it, and nothing else.
 func ExampleORMap() {
-	a, b := crdt.NewORMap[string, *crdt.CounterStore](), crdt.NewORMap[string, *crdt.CounterStore]()
+	a := crdt.NewORMap[string, *crdt.CounterStore]()
+	b := crdt.NewORMap[string, *crdt.CounterStore]()
 	m, n := &crdt.Minter{Actor: 1}, &crdt.Minter{Actor: 2}
 	add := func(m *crdt.Minter, k int64) func(*crdt.CounterStore) crdt.Change[*crdt.CounterStore] {
 		return func(c *crdt.CounterStore) crdt.Change[*crdt.CounterStore] { return c.Add(m, k) }
@@ -175,7 +183,8 @@ func ExampleORMap() {
 // A map in a map: the closures nest, and so do the codecs.
 func ExampleMapStore() {
 	type inner = *crdt.MapStore[string, *crdt.CounterStore]
-	stock, m := crdt.NewORMap[string, inner](), &crdt.Minter{Actor: 1}
+	stock := crdt.NewORMap[string, inner]()
+	m := &crdt.Minter{Actor: 1}
 	delta := stock.Update("red", func(v inner) crdt.Change[inner] {
 		return v.Update("2019", func(n *crdt.CounterStore) crdt.Change[*crdt.CounterStore] { return n.Add(m, 6) })
 	})
@@ -223,11 +232,14 @@ func ExampleRegisterMap() {
 
 // Edges vanish with their ends, and come back with them.
 func ExampleGraph() {
-	g, m := crdt.NewGraph[string](), &crdt.Minter{Actor: 1}
+	g := crdt.NewGraph[string]()
+	m := &crdt.Minter{Actor: 1}
 	g.AddVertex(m, "Ada", "Bob")
+
 	if _, err := g.AddEdge(m, "Ada", "Bob"); err != nil {
 		fmt.Println(err)
 	}
+
 	_, err := g.AddEdge(m, "Ada", "Cleo")
 	fmt.Println(err)
 	g.RemoveVertex("Bob")
@@ -242,6 +254,7 @@ func ExampleTwoPhaseGraph() {
 	for _, v := range []string{"draft", "review", "print"} {
 		_, _ = g.AddVertex(v)
 	}
+
 	_, _ = g.AddEdge("draft", "review")
 	_, err := g.RemoveVertex("review")
 	fmt.Println(err)
@@ -265,9 +278,11 @@ func ExamplePartialOrder() {
 	there, _ := b.Add("red", crdt.At("good"), crdt.At("wine")) // at the same time
 	a.Join(there)
 	b.Join(here)
+
 	for word := range a.All() {
 		fmt.Print(word, " ")
 	}
+
 	fmt.Println(a.Equal(b))
 	// Output: very good red wine true
 }

@@ -72,27 +72,36 @@ func (r *reader) next(repeated ...protowire.Number) bool {
 	if r.num != 0 && r.off == r.value {
 		r.unknown()
 	}
+
 	if r.err != nil || r.off == len(r.b) {
 		return false
 	}
+
 	tag := r.varint()
 	if r.err != nil {
 		return false
 	}
+
 	num, typ := protowire.DecodeTag(tag)
 	if num < 1 {
 		r.fail("%d is no field number", tag>>3)
 		return false
 	}
+
 	if num < r.num {
 		r.fail("field %d after field %d", num, r.num)
 		return false
 	}
+
 	if num == r.num && !slices.Contains(repeated, num) {
 		r.fail("field %d comes twice", num)
 		return false
 	}
-	r.num, r.typ, r.value = num, typ, r.off
+
+	r.num = num
+	r.typ = typ
+	r.value = r.off
+
 	return true
 }
 
@@ -119,19 +128,23 @@ func (r *reader) varint() uint64 {
 	if r.err != nil {
 		return 0
 	}
+
 	if r.off < len(r.b) && r.b[r.off] < 0x80 {
 		r.off++
 		return uint64(r.b[r.off-1])
 	}
+
 	v, n := protowire.ConsumeVarint(r.b[r.off:])
 	if n < 0 {
 		r.fail("bad varint")
 		return 0
 	}
+
 	if r.b[r.off+n-1] == 0 {
 		r.fail("varint is longer than it need be")
 		return 0
 	}
+
 	r.off += n
 	return v
 }
@@ -142,10 +155,12 @@ func (r *reader) uint() uint64 {
 		r.fail("field %d has wire type %d, want varint", r.num, r.typ)
 		return 0
 	}
+
 	v := r.varint()
 	if v == 0 {
 		r.fail("field %d is zero and should be left out", r.num)
 	}
+
 	return v
 }
 
@@ -154,14 +169,17 @@ func (r *reader) bytes() []byte {
 	if r.err == nil && r.typ != protowire.BytesType {
 		r.fail("field %d has wire type %d, want bytes", r.num, r.typ)
 	}
+
 	n := r.varint()
 	if r.err != nil {
 		return nil
 	}
+
 	if n > uint64(len(r.b)-r.off) {
 		r.fail("field %d is cut short", r.num)
 		return nil
 	}
+
 	v := r.b[r.off : r.off+int(n)]
 	r.off += int(n)
 	return v
@@ -172,14 +190,17 @@ func (r *reader) fixed64() uint64 {
 	if r.err == nil && r.typ != protowire.Fixed64Type {
 		r.fail("field %d has wire type %d, want fixed64", r.num, r.typ)
 	}
+
 	if r.err != nil {
 		return 0
 	}
+
 	v, n := protowire.ConsumeFixed64(r.b[r.off:])
 	if n < 0 {
 		r.fail("field %d is cut short", r.num)
 		return 0
 	}
+
 	r.off += n
 	return v
 }
@@ -191,6 +212,7 @@ func (r *reader) ahead(count func(content []byte) int) (n int) {
 			n += max(0, count(content))
 		}
 	}
+
 	return n
 }
 
@@ -207,6 +229,7 @@ func ensureRoom[T any](r *reader, list []T, rest func() int) []T {
 	case len(list) < shortList:
 		return meter.Grow(r.b, list, 1)
 	}
+
 	return meter.Grow(r.b, list, 1+rest())
 }
 
@@ -239,6 +262,7 @@ func (r *reader) version() {
 	if !r.required(1, "the version") {
 		return
 	}
+
 	if v := r.uint(); r.err == nil && v != encodingVersion {
 		r.fail("version %d, this release reads version %d", v, encodingVersion)
 	}
@@ -265,9 +289,11 @@ func finished[T any](r *reader, v T) (T, error) {
 func decodeNumber(message string, b []byte) (n uint64, _ error) {
 	r := reader{message: message, b: b}
 	r.version()
+
 	for r.optional(2) {
 		n = r.uint()
 	}
+
 	return finished(&r, n)
 }
 
@@ -298,5 +324,6 @@ func appendNested(b []byte, num protowire.Number, f func([]byte) []byte) []byte 
 	b = append(b, room[:size]...)
 	copy(b[start+size:], b[start:start+n])
 	protowire.AppendVarint(b[:start], uint64(n))
+
 	return b
 }

@@ -11,13 +11,42 @@ import (
 // state would hold what no history makes.
 func TestOnlyCanonicalBytesDecode(t *testing.T) {
 	t.Parallel()
-	set := func(b []byte) error { _, err := DecodeSet(b, uintCodec()); return err }
-	context := func(b []byte) error { _, err := DecodeContext(b); return err }
-	counter := func(b []byte) error { _, err := DecodeCounter(b); return err }
-	register := func(b []byte) error { _, err := DecodeRegister(b, stringCodec()); return err }
-	regmap := func(b []byte) error { _, err := DecodeRegisterMap(b, stringCodec(), stringCodec()); return err }
-	setOp := func(b []byte) error { _, err := DecodeSetOp(b, uintCodec()); return err }
-	digest := func(b []byte) error { _, err := NewSet[uint64]().Since(b); return err }
+
+	set := func(b []byte) error {
+		_, err := DecodeSet(b, uintCodec())
+		return err
+	}
+
+	context := func(b []byte) error {
+		_, err := DecodeContext(b)
+		return err
+	}
+
+	counter := func(b []byte) error {
+		_, err := DecodeCounter(b)
+		return err
+	}
+
+	register := func(b []byte) error {
+		_, err := DecodeRegister(b, stringCodec())
+		return err
+	}
+
+	regmap := func(b []byte) error {
+		_, err := DecodeRegisterMap(b, stringCodec(), stringCodec())
+		return err
+	}
+
+	setOp := func(b []byte) error {
+		_, err := DecodeSetOp(b, uintCodec())
+		return err
+	}
+
+	digest := func(b []byte) error {
+		_, err := NewSet[uint64]().Since(b)
+		return err
+	}
+
 	mapDigest := func(b []byte) error {
 		_, err := NewRegisterMap(stringCodec(), stringCodec()).Since(b)
 		return err
@@ -75,11 +104,13 @@ func TestOnlyCanonicalBytesDecode(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
+
 			err := c.decode([]byte(c.bytes))
 			if c.reason == "" {
 				require.NoError(t, err)
 				return
 			}
+
 			var e *DecodeError
 			require.True(t, errors.As(err, &e), "%v", err)
 			require.ErrorContains(t, err, c.reason)
@@ -91,13 +122,17 @@ func TestOnlyCanonicalBytesDecode(t *testing.T) {
 // lags behind gets the new dots and nothing else.
 func TestScatteredDigestsAnswerLagExactly(t *testing.T) {
 	t.Parallel()
-	a, m := NewSet[uint64](), &Minter{Actor: 1}
+
+	a := NewSet[uint64]()
+	m := &Minter{Actor: 1}
 	for e := range uint64(200) {
 		a.Add(m, e)
 	}
+
 	for e := uint64(0); e < 200; e += 2 {
 		a.Remove(e)
 	}
+
 	b := a.Clone()
 	delta := a.Add(m, 1000, 1001)
 	answer, err := a.Since(b.Digest())
@@ -108,31 +143,97 @@ func TestScatteredDigestsAnswerLagExactly(t *testing.T) {
 	answer, err = a.Since(b.Digest())
 	require.NoError(t, err)
 	require.Equal(t, 2, answer.Size(), "no element goes twice: %v", answer)
+
 	b.Join(answer)
 	require.True(t, a.Equal(b))
 }
 
 func TestOnlyCanonicalBytesOfRegistersDecode(t *testing.T) {
 	t.Parallel()
+
 	const v = "\x08\x01"
 	const ctx = v + "\x12\x08\x0a\x06\x08\x01\x12\x02\x00\x04" // 1:1-5
 	str := stringCodec()
-	gset := func(b []byte) error { _, err := DecodeGSet(b, str); return err }
-	two := func(b []byte) error { _, err := DecodeTwoPhaseSet(b, str); return err }
-	hashes := func(b []byte) error { _, err := NewGSet(str).Since(b); return err }
-	rw := func(b []byte) error { _, err := DecodeRWSet(b, str); return err }
-	mv := func(b []byte) error { _, err := DecodeMVRegister(b, uintCodec()); return err }
-	ew := func(b []byte) error { _, err := DecodeEWFlag(b); return err }
-	dw := func(b []byte) error { _, err := DecodeDWFlag(b); return err }
-	causal := func(b []byte) error { _, err := NewEWFlag().Since(b); return err }
-	ivar := func(b []byte) error { _, err := DecodeIVar(b, str); return err }
-	ivarDigest := func(b []byte) error { _, err := NewIVar(str).Since(b); return err }
-	gflag := func(b []byte) error { _, err := DecodeGFlag(b); return err }
-	most := func(b []byte) error { _, err := DecodeMaxRegister(b, uintCodec()); return err }
-	rwOp := func(b []byte) error { _, err := DecodeRWSetOp(b, str); return err }
-	mvOp := func(b []byte) error { _, err := DecodeMVRegisterOp(b, str); return err }
-	flagOp := func(b []byte) error { _, err := DecodeFlagOp(b); return err }
-	hlc := func(b []byte) error { _, err := DecodeHLC(b); return err }
+	gset := func(b []byte) error {
+		_, err := DecodeGSet(b, str)
+		return err
+	}
+
+	two := func(b []byte) error {
+		_, err := DecodeTwoPhaseSet(b, str)
+		return err
+	}
+
+	hashes := func(b []byte) error {
+		_, err := NewGSet(str).Since(b)
+		return err
+	}
+
+	rw := func(b []byte) error {
+		_, err := DecodeRWSet(b, str)
+		return err
+	}
+
+	mv := func(b []byte) error {
+		_, err := DecodeMVRegister(b, uintCodec())
+		return err
+	}
+
+	ew := func(b []byte) error {
+		_, err := DecodeEWFlag(b)
+		return err
+	}
+
+	dw := func(b []byte) error {
+		_, err := DecodeDWFlag(b)
+		return err
+	}
+
+	causal := func(b []byte) error {
+		_, err := NewEWFlag().Since(b)
+		return err
+	}
+
+	ivar := func(b []byte) error {
+		_, err := DecodeIVar(b, str)
+		return err
+	}
+
+	ivarDigest := func(b []byte) error {
+		_, err := NewIVar(str).Since(b)
+		return err
+	}
+
+	gflag := func(b []byte) error {
+		_, err := DecodeGFlag(b)
+		return err
+	}
+
+	most := func(b []byte) error {
+		_, err := DecodeMaxRegister(b, uintCodec())
+		return err
+	}
+
+	rwOp := func(b []byte) error {
+		_, err := DecodeRWSetOp(b, str)
+		return err
+	}
+
+	mvOp := func(b []byte) error {
+		_, err := DecodeMVRegisterOp(b, str)
+		return err
+	}
+
+	flagOp := func(b []byte) error {
+		_, err := DecodeFlagOp(b)
+		return err
+	}
+
+	hlc := func(b []byte) error {
+		_, err := DecodeHLC(b)
+		return err
+	}
+
 	for _, c := range []struct {
 		name   string
 		decode func([]byte) error
@@ -186,16 +287,19 @@ func TestOnlyCanonicalBytesOfRegistersDecode(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
+
 			err := c.decode([]byte(c.bytes))
 			if c.reason == "" {
 				require.NoError(t, err)
 				return
 			}
+
 			var e *DecodeError
 			require.True(t, errors.As(err, &e), "%v", err)
 			require.ErrorContains(t, err, c.reason)
 		})
 	}
+
 	_, err := DecodeRWSet([]byte(ctx+"\x1a\x05\x08\x01\x12\x01\x04"), str)
 	require.ErrorContains(t, err, "decode RWSet at", "errors name the type that was decoded")
 	require.ErrorContains(t, err, "decode RWSet.Row at")

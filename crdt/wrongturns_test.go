@@ -28,13 +28,18 @@ func sortedOf(s *Set[string]) []string {
 // The context's gap: a vector joined by maximum takes the late delta for seen and drops it.
 func TestDeltasOutOfOrderLoseNothing(t *testing.T) {
 	t.Parallel()
-	a, m := NewSet[string](), &Minter{Actor: 1}
-	d1, d2, d3 := a.Add(m, "x"), a.Add(m, "y"), a.Add(m, "z")
+
+	a := NewSet[string]()
+	m := &Minter{Actor: 1}
+	d1 := a.Add(m, "x")
+	d2 := a.Add(m, "y")
+	d3 := a.Add(m, "z")
 	b := NewSet[string]()
 	require.NotNil(t, b.Join(d3))
 	require.NotNil(t, b.Join(d1))
 	require.Equal(t, []string{"x", "z"}, sortedOf(b))
 	require.Equal(t, "{1:1,3}", b.Context().String(), "the gap is kept")
+
 	c := NewSet[string]() // a full merge does not spread the gap as seen either
 	c.Join(b)
 	require.NotNil(t, c.Join(d2))
@@ -45,10 +50,13 @@ func TestDeltasOutOfOrderLoseNothing(t *testing.T) {
 // receiver has alive and the message leaves out.
 func TestDeltasNameOnlyTheirDots(t *testing.T) {
 	t.Parallel()
-	a, m := NewSet[string](), &Minter{Actor: 1}
+
+	a := NewSet[string]()
+	m := &Minter{Actor: 1}
 	a.Add(m, "x", "y")
 	add := a.Add(m, "z")
 	require.Equal(t, "{1:3}", add.Context().String())
+
 	again := a.Add(m, "z")
 	require.Equal(t, "{1:3-4}", again.Context().String(), "the new dot and the one replaced")
 	remove := a.Remove("x")
@@ -61,6 +69,7 @@ func TestDeltasNameOnlyTheirDots(t *testing.T) {
 	answer, err := a.Since(b.Digest())
 	require.NoError(t, err)
 	require.Equal(t, "{1:5}", answer.Context().String())
+
 	novelty := b.Join(answer)
 	require.Equal(t, "{1:5}", novelty.Context().String())
 	require.Equal(t, []string{"y", "z", "w"}, sortedOf(b))
@@ -102,6 +111,7 @@ func TestRemovedOnBothSidesByHalvesIsGone(t *testing.T) {
 // Dots come from the durable counter: a context may have lost its own last dots.
 func TestDotsComeFromTheMinter(t *testing.T) {
 	t.Parallel()
+
 	m := &Minter{Actor: 1}
 	a := NewSet[string]()
 	old := a.Add(m, "x")
@@ -110,6 +120,7 @@ func TestDotsComeFromTheMinter(t *testing.T) {
 	restored := NewSet[string]() // the state was lost, the counter was not
 	kept, err := DecodeMinter(m.Append(nil))
 	require.NoError(t, err)
+
 	d := restored.Add(&kept, "y")
 	require.Equal(t, []Dot{{1, 2}}, d.Dots("y"))
 	other.Join(d)
@@ -127,26 +138,33 @@ func TestDotsComeFromTheMinter(t *testing.T) {
 // Equal stamps with different values: the bytes decide, everywhere alike.
 func TestEqualStampsAreDecidedByValue(t *testing.T) {
 	t.Parallel()
+
 	codec := stringCodec()
 	a, b := NewRegister(codec), NewRegister(codec)
 	da, db := a.Set(7, 1, "a"), b.Set(7, 1, "b")
 	require.NotNil(t, a.Join(db))
 	require.Nil(t, b.Join(da))
 	require.True(t, a.Equal(b))
+
 	v, ok := a.Get()
 	require.True(t, ok)
 	require.Equal(t, "b", v)
 
-	m, n := NewRegisterMap(codec, codec), NewRegisterMap(codec, codec)
-	dm, dn, gone := m.Set(7, 1, "k", "a"), n.Set(7, 1, "k", "b"), NewRegisterMap(codec, codec).Remove(7, 1, "k")
+	m := NewRegisterMap(codec, codec)
+	n := NewRegisterMap(codec, codec)
+	dm := m.Set(7, 1, "k", "a")
+	dn := n.Set(7, 1, "k", "b")
+	gone := NewRegisterMap(codec, codec).Remove(7, 1, "k")
 	m.Join(dn)
 	n.Join(dm)
 	require.True(t, m.Equal(n))
+
 	for _, replica := range []*RegisterMap[string, string]{m, n} {
 		v, ok = replica.Get("k")
 		require.True(t, ok)
 		require.Equal(t, "b", v)
 	}
+
 	require.Nil(t, m.Join(gone), "a value wins over a tombstone of the same stamp")
 	require.Nil(t, m.Remove(6, 9, "k"))
 	require.NotNil(t, m.Remove(7, 2, "k"))
@@ -159,12 +177,14 @@ func TestEqualStampsAreDecidedByValue(t *testing.T) {
 // A prepared write wins over what it replaces even when the clock is behind.
 func TestPreparedWritesGoForward(t *testing.T) {
 	t.Parallel()
+
 	r := NewRegister(stringCodec())
 	r.Set(100, 1, "from a fast clock")
 	op := r.Prepare(RegisterOp[string]{Value: "later"}, 50)
 	require.EqualValues(t, 101, op.Timestamp)
 	require.NotNil(t, r.Join(op.Effect(1)))
 	require.EqualValues(t, 500, r.Prepare(op, 500).Timestamp)
+
 	r.Set(math.MaxInt64, 1, "x")
 	require.EqualValues(t, math.MaxInt64, r.Prepare(op, 1).Timestamp)
 	require.EqualValues(t, -5, (*Register[string])(nil).Prepare(op, -5).Timestamp)
@@ -179,14 +199,17 @@ func TestDigestsSeeRemoves(t *testing.T) {
 		for i := range n {
 			b.Join(a.Add(m, i))
 		}
+
 		for i := 0; i < n; i += 2 {
 			a.Remove(i)
 		}
+
 		require.True(t, a.Context().Equal(b.Context()))
 		answer, err := a.Since(b.Digest())
 		require.NoError(t, err)
 		require.NotNil(t, answer, "%d elements", n)
 		require.Zero(t, answer.Size(), "removes carry no elements")
+
 		b.Join(answer)
 		require.True(t, a.Equal(b))
 		answer, err = a.Since(b.Digest())
@@ -199,6 +222,7 @@ func TestDigestsSeeRemoves(t *testing.T) {
 // increments made in between would be lost by the maximum, or the block's.
 func TestBlocksRecordCounterOperations(t *testing.T) {
 	t.Parallel()
+
 	row := CounterRow{}
 	state := NewCounter()
 	first := CounterOp{N: 5} // prepared, not applied yet
@@ -206,10 +230,12 @@ func TestBlocksRecordCounterOperations(t *testing.T) {
 	state.Join(CounterOp{N: -1}.Effect(1, &row))
 	recorded, err := DecodeCounterOp(first.Append(nil))
 	require.NoError(t, err)
+
 	state.Join(recorded.Effect(1, &row))
 	require.EqualValues(t, 6, state.Value())
 	require.Equal(t, CounterRow{P: 7, N: 1}, row)
 	require.Equal(t, row, state.Row(1))
+
 	got, err := DecodeCounterRow(row.Append(nil))
 	require.NoError(t, err)
 	require.Equal(t, row, got)
@@ -217,10 +243,12 @@ func TestBlocksRecordCounterOperations(t *testing.T) {
 	c := NewCounter()
 	require.Nil(t, c.Add(1, 0))
 	require.Nil(t, CounterOp{}.Effect(1, &CounterRow{}))
+
 	c.Add(1, math.MinInt64)
 	require.EqualValues(t, math.MinInt64, c.Value())
 	c.Add(1, math.MaxInt64)
 	require.EqualValues(t, -1, c.Value())
+
 	full := CounterRow{P: math.MaxUint64 - 1}
 	CounterOp{N: 5}.Effect(2, &full)
 	require.EqualValues(t, uint64(math.MaxUint64), full.P, "stops, does not wrap around")
@@ -264,9 +292,14 @@ func TestWhatWasRemovedStaysRemoved(t *testing.T) {
 // removes included, however much that was.
 func TestOneAnswerStandsInForAllThatWasMissed(t *testing.T) {
 	t.Parallel()
+
 	m := &Minter{Actor: 1}
-	set, keyed, up := NewSet[int](), NewORMap[int, *CounterStore](), NewResetCounter()
-	away, awayKeyed, awayUp := NewSet[int](), NewORMap[int, *CounterStore](), NewResetCounter()
+	set := NewSet[int]()
+	keyed := NewORMap[int, *CounterStore]()
+	up := NewResetCounter()
+	away := NewSet[int]()
+	awayKeyed := NewORMap[int, *CounterStore]()
+	awayUp := NewResetCounter()
 	for i := range 3000 {
 		before := set.Add(m, i%700)
 		counted := keyed.Update(i%50, count(m, 1))
@@ -276,12 +309,14 @@ func TestOneAnswerStandsInForAllThatWasMissed(t *testing.T) {
 			awayKeyed.Join(counted)
 			awayUp.Join(upped)
 		}
+
 		if i%3 == 0 {
 			set.Remove(i % 500)
 			keyed.Remove(i % 40)
 			up.Reset()
 		}
 	}
+
 	repairedBy(t, set, away)
 	repairedBy(t, keyed, awayKeyed)
 	repairedBy(t, up, awayUp)
@@ -289,9 +324,11 @@ func TestOneAnswerStandsInForAllThatWasMissed(t *testing.T) {
 
 func repairedBy[L Lattice[L]](t *testing.T, of, away L) {
 	t.Helper()
+
 	answer, err := of.Since(away.Digest())
 	require.NoError(t, err)
 	require.False(t, answer.IsEmpty())
+
 	away.Join(answer)
 	require.True(t, away.Equal(of))
 	answer, err = of.Since(away.Digest())
@@ -303,6 +340,7 @@ func repairedBy[L Lattice[L]](t *testing.T, of, away L) {
 // again, by itself, in a group or in an answer.
 func TestWhatIsNewIsToldOnce(t *testing.T) {
 	t.Parallel()
+
 	m := &Minter{Actor: 1}
 	a, b := NewSet[string](), NewSet[string]()
 	deltas := []*Set[string]{a.Add(m, "x"), a.Add(m, "y"), a.Remove("x"), a.Add(m, "y")}
@@ -317,8 +355,10 @@ func TestWhatIsNewIsToldOnce(t *testing.T) {
 			group.Join(d)
 			require.Nil(t, hear(group))
 		}
+
 		require.Nil(t, hear(a))
 	}
+
 	require.Equal(t, map[string]int{"+x": 1, "+y": 2, "-x": 1, "-y": 1}, told)
 
 	on := NewGFlag()

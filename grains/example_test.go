@@ -53,6 +53,7 @@ func ExampleInterceptor() {
 		}
 		return next(ctx)
 	}
+
 	s, err := silo.Start(ctx, silo.Config{
 		Grains: bank.Grains(), Incoming: []grains.Interceptor{grains.Only[bank.Account](closed)}, Logger: slog.New(slog.DiscardHandler),
 	})
@@ -61,6 +62,7 @@ func ExampleInterceptor() {
 		return
 	}
 	defer s.Stop(ctx)
+
 	_, err = bank.GetAccount(s, "estate").Transfer(ctx, "bob", 5, "rent")
 	fmt.Println(errors.Is(err, bank.ErrNoMoney), err)
 	// Output:
@@ -85,10 +87,13 @@ func Example_stream() {
 			fmt.Println(err)
 			return
 		}
-		if sum += tally.N; tally.N == 100 {
+
+		sum += tally.N
+		if tally.N == 100 {
 			break // which ends the method, long before its million
 		}
 	}
+
 	fmt.Println(sum)
 	// Output: 5050
 }
@@ -100,6 +105,7 @@ func ExampleValue() {
 		fmt.Println(c.Grain, c.Method, "for", tenant.Of(ctx))
 		return next(ctx)
 	}
+
 	ctx := context.Background()
 	s, err := silo.Start(ctx, silo.Config{
 		Grains: bank.Grains(), Incoming: []grains.Interceptor{who}, Logger: slog.New(slog.DiscardHandler),

@@ -75,9 +75,11 @@ func Arguments[A any](ctx context.Context) (args A, err error) {
 	default:
 		err = ErrNoArguments
 	}
+
 	if err != nil {
 		return args, err
 	}
+
 	if carrier, ok := decoded.(wire.Carrier); ok {
 		encoded, codec := carrier.Carried(asked.Kind)
 		if codec, ok := codec.(wire.Codec[A]); ok {
@@ -88,7 +90,9 @@ func Arguments[A any](ctx context.Context) (args A, err error) {
 	} else if decoded == nil || fill(reflect.ValueOf(&args).Elem(), reflect.ValueOf(decoded)) { // nil is a reference
 		return args, nil
 	}
-	return args, fmt.Errorf("grains.Arguments: the arguments of this call are no %v. Name the type of the one argument, or a struct of all", reflect.TypeOf((*A)(nil)).Elem())
+
+	return args, fmt.Errorf("grains.Arguments: the arguments of this call are no %v. Name the type of the one argument, or a struct of all",
+		reflect.TypeOf((*A)(nil)).Elem())
 }
 
 // fill copies the struct in which several arguments travel, if the types fit.
@@ -96,13 +100,16 @@ func fill(to, from reflect.Value) bool {
 	if from.Kind() != reflect.Struct {
 		return false
 	}
+
 	if from.NumField() == 1 && from.Field(0).Type() == to.Type() && from.Field(0).CanInterface() {
 		to.Set(from.Field(0))
 		return true
 	}
+
 	if to.Kind() != reflect.Struct || to.NumField() != from.NumField() {
 		return false
 	}
+
 	for i := range to.NumField() {
 		field, value := to.Field(i), from.Field(i)
 		if field.Type() != value.Type() || !field.CanSet() || !value.CanInterface() {
@@ -110,5 +117,6 @@ func fill(to, from reflect.Value) bool {
 		}
 		field.Set(value)
 	}
+
 	return true
 }

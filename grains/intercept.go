@@ -108,6 +108,7 @@ func Only[G interface{ GrainID() ID }](i Interceptor) Interceptor {
 	if t.Kind() != reflect.Interface || t.Name() == "" {
 		panic("grains: Only[" + t.String() + "]: name a grain interface, such as Only[wine.User]")
 	}
+
 	kind := kindOf(t)
 	return func(ctx context.Context, c CallInfo, next func(context.Context) error) error {
 		if c.Interface != kind && (c.Interface != "" || c.Grain.Kind() != kind) {
@@ -123,10 +124,12 @@ func kindOf(t reflect.Type) string {
 	if t.String() != main {
 		return t.String()
 	}
+
 	if prefix == "main" { // of this program; a test names it by its path
 		if info, ok := debug.ReadBuildInfo(); ok {
 			prefix = info.Path
 		}
 	}
+
 	return path.Base(prefix) + "." + t.Name()
 }

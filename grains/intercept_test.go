@@ -43,6 +43,7 @@ func (j *journal) noting(name string) grains.Interceptor {
 		if c.Incoming {
 			side = "in"
 		}
+
 		by := ""
 		if !c.Caller.IsZero() {
 			by = " by " + c.Caller.Key()
@@ -50,20 +51,24 @@ func (j *journal) noting(name string) grains.Interceptor {
 		if c.InBlock {
 			by += " in a block"
 		}
+
 		j.note("%s %s %s.%s%s", name, side, c.Grain.Key(), c.Method, by)
 		err := next(ctx)
 		j.note("%s %s %s.%s: %v", name, side, c.Grain.Key(), c.Method, err)
+
 		return err
 	}
 }
 
 func TestInterceptorsAreAroundEveryCall(t *testing.T) {
 	t.Parallel()
+
 	j := &journal{}
 	both := []grains.Interceptor{j.noting("1"), j.noting("2")}
 	c := graintest.StartWith(t, graintest.Config{Grains: bank.Grains(), Incoming: both, Outgoing: both[:1]})
 	_, err := bank.GetAccount(c, "alice").Deposit(t.Context(), 10)
 	require.NoError(t, err)
+
 	deposit := []string{
 		"1 out alice.Deposit",
 		"1 in alice.Deposit",
@@ -73,6 +78,7 @@ func TestInterceptorsAreAroundEveryCall(t *testing.T) {
 		"1 out alice.Deposit: <nil>",
 	}
 	require.Equal(t, deposit, j.take(), "from a client")
+
 	_, err = bank.GetAccount(c.Silo(0), "alice").Deposit(t.Context(), 10)
 	require.NoError(t, err)
 	require.Equal(t, deposit, j.take(), "on the silo")
@@ -89,6 +95,7 @@ func TestInterceptorsAreAroundEveryCall(t *testing.T) {
 // A call is one to outgoing interceptors wherever it runs, and one to incoming ones of the silo that runs it.
 func TestInterceptorsBetweenSilos(t *testing.T) {
 	t.Parallel()
+
 	j := &journal{}
 	c := graintest.StartWith(t, graintest.Config{
 		Silos: 2, Grains: bank.Grains(), Incoming: []grains.Interceptor{j.noting("i")}, Outgoing: []grains.Interceptor{j.noting("o")},
@@ -103,6 +110,7 @@ func TestInterceptorsBetweenSilos(t *testing.T) {
 // What an incoming interceptor returns is the method's error, with its identity.
 func TestInterceptorsRefuseAndReplace(t *testing.T) {
 	t.Parallel()
+
 	type tenant struct{}
 	errCheck := errors.New("the audit is closed")
 	incoming := func(ctx context.Context, c grains.CallInfo, next func(context.Context) error) error {
@@ -121,14 +129,17 @@ func TestInterceptorsRefuseAndReplace(t *testing.T) {
 			}
 			return nil
 		}
+
 		return next(context.WithValue(ctx, tenant{}, "acme"))
 	}
+
 	c := graintest.StartWith(t, graintest.Config{Silos: 2, Grains: bank.Grains(), Incoming: []grains.Interceptor{incoming}})
 	for _, from := range []grains.Caller{c, c.Silo(0), c.Silo(1)} {
 		call := func(key bank.AccountID) error {
 			_, err := bank.GetAccount(from, key).Transfer(t.Context(), "x", 5, "tea")
 			return err
 		}
+
 		var refused *bank.Refused
 		require.ErrorAs(t, call("refused"), &refused)
 		require.EqualValues(t, 7, refused.Amount)
@@ -137,6 +148,7 @@ func TestInterceptorsRefuseAndReplace(t *testing.T) {
 		require.ErrorIs(t, call("replaced"), bank.ErrNoMoney)
 		require.ErrorContains(t, call("replaced"), "entry 12: ")
 		require.NotErrorIs(t, call("unexecuted"), grains.ErrNotExecuted, "that of another call says nothing of this one")
+
 		balance, err := bank.GetAccount(from, "plain").Balance(t.Context())
 		require.NoError(t, err, "the turn goes on in a context of the interceptor's")
 		require.Zero(t, balance)
@@ -146,6 +158,7 @@ func TestInterceptorsRefuseAndReplace(t *testing.T) {
 // An outgoing interceptor may keep a call from being made, or make it again.
 func TestOutgoingInterceptorsDecide(t *testing.T) {
 	t.Parallel()
+
 	errMine := errors.New("not today")
 	outgoing := func(ctx context.Context, c grains.CallInfo, next func(context.Context) error) error {
 		if c.Grain.Key() == "refused" {
@@ -154,11 +167,14 @@ func TestOutgoingInterceptorsDecide(t *testing.T) {
 		if err := next(ctx); err != nil || c.Grain.Key() != "twice" {
 			return err
 		}
+
 		return next(ctx)
 	}
+
 	c := graintest.StartWith(t, graintest.Config{Grains: bank.Grains(), Outgoing: []grains.Interceptor{outgoing}})
 	_, err := bank.GetAccount(c, "refused").Balance(t.Context())
 	require.Same(t, errMine, err)
+
 	balance, err := bank.GetAccount(c, "twice").Deposit(t.Context(), 4)
 	require.NoError(t, err)
 	require.EqualValues(t, 8, balance)
@@ -166,11 +182,13 @@ func TestOutgoingInterceptorsDecide(t *testing.T) {
 
 func TestOnlyOneKind(t *testing.T) {
 	t.Parallel()
+
 	var seen []string
 	i := grains.Only[bank.Account](func(ctx context.Context, c grains.CallInfo, next func(context.Context) error) error {
 		seen = append(seen, c.Method)
 		return next(ctx)
 	})
+
 	next := func(context.Context) error { return nil }
 	require.NoError(t, i(t.Context(), grains.CallInfo{Grain: wire.NewID("bank.Account", "a"), Method: "Balance"}, next))
 	require.NoError(t, i(t.Context(), grains.CallInfo{Method: "other"}, next))

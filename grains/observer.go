@@ -84,10 +84,12 @@ func (o *Observers[R]) Add(ref R, keep time.Duration) {
 	if keep > 0 {
 		s.Until = time.Now().Add(keep)
 	}
+
 	if i := o.find(ref); i >= 0 {
 		o.All[i] = s
 		return
 	}
+
 	o.All = append(o.All, s)
 }
 
@@ -108,9 +110,11 @@ func (o *Observers[R]) find(ref R) int {
 // Notify calls tell with each observer. tell calls a method of the observer, which does not wait. Notify drops the observers
 // that are gone or have not renewed, and returns how many. It ignores other errors of tell: the observer misses this call.
 func (o *Observers[R]) Notify(tell func(R) error) (dropped int) {
-	before, now := len(o.All), time.Now()
+	before := len(o.All)
+	now := time.Now()
 	o.All = slices.DeleteFunc(o.All, func(s Subscription[R]) bool {
 		return !s.Until.IsZero() && now.After(s.Until) || errors.Is(tell(s.Ref), ErrObserverGone)
 	})
+
 	return before - len(o.All)
 }

@@ -21,6 +21,7 @@ func TestAValueNeedsAName(t *testing.T) {
 // What is no interceptor is refused before any call.
 func TestInterceptorsThatAreNone(t *testing.T) {
 	t.Parallel()
+
 	none := []grains.Interceptor{func(ctx context.Context, _ grains.CallInfo, next func(context.Context) error) error { return next(ctx) }, nil}
 	for field, c := range map[string]silo.Config{"Incoming": {Incoming: none}, "Outgoing": {Outgoing: none}} {
 		_, err := silo.Start(t.Context(), c)
@@ -29,6 +30,7 @@ func TestInterceptorsThatAreNone(t *testing.T) {
 		require.Equal(t, field, wrong.Field)
 		require.ErrorContains(t, err, "index 1")
 	}
+
 	_, err := cluster.Connect(t.Context(), cluster.Config{Silos: "127.0.0.1:1", Outgoing: none})
 	var wrong *cluster.ConfigError
 	require.ErrorAs(t, err, &wrong)

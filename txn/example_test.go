@@ -21,7 +21,8 @@ func ExampleAtomic() {
 	}
 	defer s.Stop(ctx)
 
-	alice, bob := bank.GetAccount(s, "alice"), bank.GetAccount(s, "bob")
+	alice := bank.GetAccount(s, "alice")
+	bob := bank.GetAccount(s, "bob")
 	transfer := func(amount int64) error {
 		return txn.Atomic(ctx, s, func(ctx context.Context) error { // this ctx from here on
 			if err := bank.Sent.At(s, "alice").Add(ctx, 1); err != nil {
@@ -55,13 +56,16 @@ func ExampleIDOf() {
 		}
 		return txn.Outcome(ctx, s, id)
 	}
+
 	again := func(ctx context.Context, s *silo.Silo, err error) error {
 		if id, ok := txn.IDOf(err); ok {
 			_, err = bank.GetAccount(s, "alice").Transfer(txn.Retry(ctx, id), "bob", 70, "rent")
 		}
 		return err
 	}
-	_, _ = ask, again
+
+	_ = ask
+	_ = again
 	id, ok := txn.IDOf(fmt.Errorf("paying the rent: %w", &txn.InDoubt{ID: txn.ID{Client: 4, Seq: 2}}))
 	fmt.Println(id, ok)
 	// Output: 4.2 true

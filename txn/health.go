@@ -23,10 +23,12 @@ func (m startMethod) ExamineRuns(ctx context.Context, e wire.Engine, f *wire.Fin
 	if err != nil {
 		return err
 	}
+
 	stuck, first, err := p.countRuns(ctx, e, Stuck, 1)
 	if err != nil {
 		return err
 	}
+
 	f.Figure("martinelli_saga_runs_unfinished", "Unfinished runs of the saga in the cluster. One silo tells them.", float64(unfinished), "saga", p.name)
 	f.Figure("martinelli_saga_runs_stuck", "Runs of the saga in the cluster that are stuck. One silo tells them.", float64(stuck), "saga", p.name)
 	if stuck > 0 {
@@ -36,6 +38,7 @@ func (m startMethod) ExamineRuns(ctx context.Context, e wire.Engine, f *wire.Fin
 			Cause: fmt.Sprintf("run %s, at %s: %s", first.ID, nameOf(first.Step), cmp.Or(first.Problem, first.Error)),
 		})
 	}
+
 	return nil
 }
 
@@ -54,10 +57,12 @@ func (p *sagaProgram) countRuns(ctx context.Context, e wire.Engine, which Select
 	if _, err := e.Follow(wire.WithQuery(ctx, q), p.view()); err != nil || len(q.Entries) == 0 {
 		return q.Total, first, err
 	}
+
 	entry, err := entries.Decode(q.Entries[0])
 	if err == nil {
 		first, err = decodeSagaRecord([]byte(entry.Value.Summary))
 	}
+
 	first.ID = entry.Value.ID
 	return q.Total, first, err
 }

@@ -49,6 +49,7 @@ func PlannedValue[T any](ctx context.Context, c grains.Caller, plan Plan, f func
 		var none T
 		return none, err
 	}
+
 	return value, nil
 }
 
@@ -56,11 +57,13 @@ func (p Plan) run(ctx context.Context, c grains.Caller, block wire.Closure) erro
 	if len(p) > MaxPlan {
 		return fmt.Errorf("a plan names %d calls, and the limit is %d. Split the block, or use Atomic: %w", len(p), MaxPlan, grains.ErrTooLarge)
 	}
+
 	block.Plan = make([]wire.ID, 0, len(p))
 	for _, ref := range p {
 		if ref != nil {
 			block.Plan = append(block.Plan, ref.GrainID())
 		}
 	}
+
 	return runTransaction(ctx, c, block)
 }

@@ -47,6 +47,7 @@ func ReadAtomic[T any](ctx context.Context, c grains.Caller, f func(context.Cont
 		var none T
 		return none, err
 	}
+
 	return value, nil
 }
 

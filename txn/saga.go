@@ -263,6 +263,7 @@ func Await[T, V any](signal SignalOf[V], do func(ctx context.Context, c grains.C
 	if do == nil {
 		return s
 	}
+
 	s.receive = func(declared any) (dataAction, bool) {
 		codec, ok := declared.(wire.Codec[V])
 		return func(ctx context.Context, c grains.Caller, data any, payload []byte) error {
@@ -273,6 +274,7 @@ func Await[T, V any](signal SignalOf[V], do func(ctx context.Context, c grains.C
 			return do(ctx, c, data.(*T), value)
 		}, ok
 	}
+
 	return s
 }
 
@@ -317,7 +319,8 @@ func (s StepOf[T]) If(f func(*T) bool) StepOf[T] {
 }
 
 // Pivot marks the point of no return. Once the step has succeeded, the run is never compensated: later steps are tried, and
-// signals are awaited, without limit, unless they have [StepOf.Else] or [StepOf.PauseOnFailure]. From then on Cancel is refused; if the step is a [Call], from when it begins.
+// signals are awaited, without limit, unless they have [StepOf.Else] or [StepOf.PauseOnFailure]. From then on Cancel is
+// refused; if the step is a [Call], from when it begins.
 //
 // Mark a Call that cannot be undone. If such a Call has a compensation and runs out of tries, it is compensated.
 // Without one it ignores the limit of Retry, and is tried until it succeeds or returns a [Final] error.

@@ -78,6 +78,7 @@ func (r *sagaRecord) childID(parent string, number uint64) string {
 	if room := maxRunID - len(suffix); len(parent) > room {
 		parent = strings.ToValidUTF8(parent[:room], "")
 	}
+
 	return parent + suffix
 }
 
@@ -87,9 +88,11 @@ func (r *sagaRecord) childEnded(parent, child string, number uint64) bool {
 	if !slices.Contains(c.Running, number) || r.childID(parent, number) != child {
 		return false
 	}
+
 	if !slices.Contains(c.Ended, number) {
 		c.Ended = append(c.Ended, number)
 	}
+
 	c.Waiting = false
 	return true
 }
@@ -126,7 +129,8 @@ func (d *sagaDriver) children(ctx context.Context, plan *sagaPlan, s *sagaStep) 
 
 	var next sagaRecord
 	return d.transact(ctx, plan, s, func(ctx context.Context) (err error) {
-		if next, err = d.run.Read(ctx); err != nil {
+		next, err = d.run.Read(ctx)
+		if err != nil {
 			return err
 		}
 		return d.tendChildren(ctx, s, &next)
@@ -145,7 +149,9 @@ func (r *sagaRecord) finishBatch(plan *sagaPlan, s *sagaStep, now time.Time) err
 	}
 
 	r.Change++
-	r.Tries, r.Spent, r.Error = 0, 0, ""
+	r.Tries = 0
+	r.Spent = 0
+	r.Error = ""
 	r.Children.Missing = time.Time{}
 
 	return nil

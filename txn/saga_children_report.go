@@ -59,7 +59,8 @@ func (d *sagaDriver) tellParent(ctx context.Context) error {
 // leaveParent lets a finished child be deleted when its Keep is over.
 func (r *sagaRecord) leaveParent() {
 	r.Change++
-	r.Parent, r.Again = sagaParent{}, time.Time{}
+	r.Parent = sagaParent{}
+	r.Again = time.Time{}
 }
 
 // serveReports is the parent's side of tellParent.

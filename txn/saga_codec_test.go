@@ -27,6 +27,7 @@ func TestAStoredRunKeepsItsEncoding(t *testing.T) {
 		Tries: 15, Spent: 16, Error: "e", Started: at(18), Ended: at(19), Due: at(20), Again: at(21), Until: at(22), Deadline: at(23), Keep: 24,
 		Reason: cancelled, Failed: "call b", Why: "w", Cause: []byte{28}, ID: "i", Problem: "p",
 	}
+
 	b := appendSagaRecord(nil, r)
 	require.Equal(t, storedRun, hex.EncodeToString(b))
 	back, err := decodeSagaRecord(b)
@@ -43,11 +44,14 @@ func weigh(context.Context, grains.Caller, *string) error         { return nil }
 
 // Runs store the names of steps and their hash, and other systems store their keys.
 func TestStepsKeepTheirNames(t *testing.T) {
-	p, err := compileSaga(Saga("s", Step(weigh, nil), Call(new(clerk).file, nil), Step(stamp[string], nil)).sagaDeclaration, dataCodecOf(wire.StringCodec[string]()), nil, nil)
+	p, err := compileSaga(Saga("s", Step(weigh, nil), Call(new(clerk).file, nil), Step(stamp[string], nil)).sagaDeclaration,
+		dataCodecOf(wire.StringCodec[string]()), nil, nil)
 	require.NoError(t, err)
+
 	for i, label := range []string{"step weigh", "call file", "step stamp"} {
 		require.Equal(t, label, p.present.steps[i].label)
 	}
+
 	require.EqualValues(t, uint64(0xada8489feb2692d0), p.present.hash)
 	require.Equal(t, "k", grains.CallKey(withCallKey(t.Context(), nil, "k")))
 }
@@ -59,11 +63,23 @@ func TestAStoredRunThatIsPastItsPivotHasReachedIt(t *testing.T) {
 
 // Checkpoints have these marks. If they change, raise the version of the ledgers' lister.
 func TestTheListOfARun(t *testing.T) {
-	r := sagaRecord{Phase: Running, Version: 2, Plan: 3, Step: "call a", Begun: true, Undo: []string{"b"}, Tries: 9, Data: []byte("secret"), Started: time.Unix(1, 0)}
+	r := sagaRecord{
+		Phase:   Running,
+		Version: 2,
+		Plan:    3,
+		Step:    "call a",
+		Begun:   true,
+		Undo:    []string{"b"},
+		Tries:   9,
+		Data:    []byte("secret"),
+		Started: time.Unix(1, 0),
+	}
+
 	list, order, brief := ListOfRun(appendSagaRecord(nil, r))
 	require.Equal(t, "\x08\x01\x20\x02\x28\x03\x32\x06call a\x38\x01\x4a\x01b\x78\x05", list)
 	require.EqualValues(t, 1e6, order)
 	require.NotContains(t, brief, "secret")
+
 	list, _, _ = ListOfRun(nil)
 	require.Empty(t, list)
 }

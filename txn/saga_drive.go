@@ -38,28 +38,34 @@ func (g *sagaGrain) advance(ctx context.Context, tick wire.Tick) error {
 			return err
 		}
 	}
+
 	// A driver lets other turns run while it waits, also those of advance. The token keeps them from driving too.
 	if _, ok := grains.Receive(ctx, g.driverToken); !ok {
 		return errLeaving
 	}
 	defer func() { g.driverToken <- struct{}{} }()
+
 	d := sagaDriver{sagaGrain: g, isRetry: tick.Try > 0}
 	err := d.begin(ctx, tick)
 	if err != nil {
 		return err
 	}
+
 	for !d.idle && err == nil {
 		err = d.next(ctx)
 	}
+
 	// Wake the turns that serve Wait.
 	if !d.seen.unfinished() && g.end != nil {
 		g.end.run = d.seen
 		close(g.end.found)
 		g.end = nil
 	}
+
 	if err == nil && (!d.seen.unfinished() || d.seen.Queued != "") {
 		g.leaveMemory()
 	}
+
 	return errors.Join(err, d.panicked, d.stuck)
 }
 
@@ -95,18 +101,22 @@ func (g *sagaGrain) checkRunningCall(ctx context.Context) (bool, error) {
 	var f *runningCall
 	r, err := AtomicValue(ctx, g, func(ctx context.Context) (sagaRecord, error) {
 		r, err := g.run.Read(ctx)
-		if f = g.calling; err != nil || f == nil {
+		f = g.calling
+		if err != nil || f == nil {
 			return r, err
 		}
+
 		return r, g.remind(ctx, time.Now().Add(min(max(time.Since(f.began), time.Second), longestCallCheck)))
 	})
 	if err != nil || f == nil {
 		return false, err
 	}
+
 	if !r.isAt(f.seen) {
 		faults.Probe("sagas/running-call-cancelled")
 		f.cancel()
 	}
+
 	return true, nil
 }
 
@@ -135,7 +145,8 @@ type sagaDriver struct {
 // next does the one thing that d.seen calls for. A finished run is deleted when its Keep is over. If nothing is due, next
 // calls change without functions, which only sets the reminder.
 func (d *sagaDriver) next(ctx context.Context) error {
-	r, now := d.seen, time.Now()
+	r := d.seen
+	now := time.Now()
 	if !r.unfinished() {
 		if r.Phase != 0 && r.applyOptions(d.program, nil) {
 			return d.applyOptions(ctx, nil)
@@ -146,17 +157,21 @@ func (d *sagaDriver) next(ctx context.Context) error {
 		if r.isUncollected() {
 			return d.tellParent(ctx)
 		}
+
 		return d.change(ctx, nil, func(r *sagaRecord, _ time.Time) error {
 			*r = sagaRecord{}
 			return nil
 		})
 	}
+
 	plan, err := d.program.planOf(&r)
 	if err != nil {
 		return fmt.Errorf("the run is left untouched: %w", err)
 	}
+
 	// The run moves, and takes this build's options, before it may time out: those may give it more time.
 	s := plan.step(r.Step)
+
 	// After a move has failed, the next try waits for r.Again. A run that is about to time out gets one try at once.
 	if plan.version != r.Version && !r.Paused && (!r.Again.After(now) || r.overdue(now) && !d.triedMove) {
 		return d.move(ctx, plan)
@@ -164,6 +179,7 @@ func (d *sagaDriver) next(ctx context.Context) error {
 	if r.applyOptions(d.program, s) {
 		return d.applyOptions(ctx, s)
 	}
+
 	if r.overdue(now) {
 		return d.change(ctx, nil, func(r *sagaRecord, now time.Time) error {
 			if r.overdue(now) { // unless the signal has just come
@@ -172,6 +188,7 @@ func (d *sagaDriver) next(ctx context.Context) error {
 			return nil
 		})
 	}
+
 	switch {
 	case !r.due(now):
 		return d.change(ctx, nil, nil)
@@ -187,6 +204,7 @@ func (d *sagaDriver) next(ctx context.Context) error {
 	case s.sort == childrenStep:
 		return d.children(ctx, plan, s)
 	}
+
 	return d.block(ctx, plan, s)
 }
 
@@ -196,12 +214,14 @@ func (d *sagaDriver) next(ctx context.Context) error {
 func (d *sagaDriver) change(ctx context.Context, work func(context.Context) error, apply func(*sagaRecord, time.Time) error) error {
 	var idle, applied bool
 	r, err := AtomicValue(ctx, d.sagaGrain, func(ctx context.Context) (r sagaRecord, err error) {
-		if r, err = d.run.Read(ctx); err != nil {
+		r, err = d.run.Read(ctx)
+		if err != nil {
 			return r, err
 		}
 		applied = apply != nil && r.isAt(&d.seen)
 		if applied {
-			if r, err = d.applyChange(ctx, r, work, apply); err != nil {
+			r, err = d.applyChange(ctx, r, work, apply)
+			if err != nil {
 				return r, err
 			}
 		}
@@ -239,21 +259,26 @@ func commitPosition(g *sagaGrain) uint64 {
 }
 
 // applyChange is the part of change that calls work and apply, and stores the record.
-func (d *sagaDriver) applyChange(ctx context.Context, r sagaRecord, work func(context.Context) error, apply func(*sagaRecord, time.Time) error) (_ sagaRecord, err error) {
+func (d *sagaDriver) applyChange(ctx context.Context, r sagaRecord, work func(context.Context) error,
+	apply func(*sagaRecord, time.Time) error) (_ sagaRecord, err error) {
 	if work != nil {
 		if err := work(ctx); err != nil {
 			return r, err
 		}
-		if r, err = d.run.Read(ctx); err != nil { // it may have sent its own run a signal
+
+		r, err = d.run.Read(ctx)
+		if err != nil { // it may have sent its own run a signal
 			return r, err
 		}
 		if !r.isAt(&d.seen) {
 			return r, Final(errors.New("a step cannot end its own run: return an error instead"))
 		}
 	}
+
 	if err := apply(&r, time.Now()); err != nil {
 		return r, err
 	}
+
 	return r, d.store(ctx, r)
 }
 
@@ -277,12 +302,14 @@ func (d *sagaDriver) move(ctx context.Context, to *sagaPlan) error {
 		if err := r.move(d.program, data, now); err != nil {
 			return err
 		}
+
 		r.applyOptions(d.program, to.step(r.Step))
 		return nil
 	})
 	if err == nil {
 		return nil
 	}
+
 	// The step is made up, and only gives the first pause.
 	return d.failed(ctx, to, &sagaStep{stepRules: stepRules{pause: time.Second}}, err, false)
 }
@@ -299,13 +326,15 @@ func (d *sagaDriver) block(ctx context.Context, plan *sagaPlan, s *sagaStep) err
 // transact is change as a try of a step. After an error it calls failed, whose last argument says whether the try counts towards
 // the step's limit. The application's errors and timeouts count, even if a timeout comes from a lost message. Faults of the
 // cluster or the build do not: see isFault.
-func (d *sagaDriver) transact(ctx context.Context, plan *sagaPlan, s *sagaStep, work func(context.Context) error, apply func(*sagaRecord, time.Time) error) error {
+func (d *sagaDriver) transact(ctx context.Context, plan *sagaPlan, s *sagaStep,
+	work func(context.Context) error, apply func(*sagaRecord, time.Time) error) error {
 	try := d.tryContext(ctx, s)
 	if s.sort != awaitStep {
 		var cancel context.CancelFunc
 		try, cancel = context.WithTimeout(try, s.timeout)
 		defer cancel()
 	}
+
 	var own error // what work has returned, in the block's last attempt
 	var late bool // it has returned after the try's deadline
 	err := d.change(try, func(ctx context.Context) error {
@@ -314,6 +343,7 @@ func (d *sagaDriver) transact(ctx context.Context, plan *sagaPlan, s *sagaStep, 
 		late = !time.Now().Before(end)
 		return own
 	}, apply)
+
 	switch {
 	case err == nil:
 		return nil
@@ -324,6 +354,7 @@ func (d *sagaDriver) transact(ctx context.Context, plan *sagaPlan, s *sagaStep, 
 	case s.sort == childrenStep:
 		return d.childrenFailed(ctx, plan, s, err, isAnswer(err))
 	}
+
 	// If this block is in doubt, the block of failed either finds that it has committed, or keeps it from committing.
 	return d.failed(ctx, plan, s, err, isAnswer(err))
 }
@@ -361,6 +392,7 @@ func isFault(err error) bool {
 			return true
 		}
 	}
+
 	return panicked || errors.Is(wire.Undone(err), wire.ErrAborted) || errors.Is(err, wire.ErrNotExecuted)
 }
 
@@ -392,10 +424,13 @@ func (d *sagaDriver) call(ctx context.Context, plan *sagaPlan, s *sagaStep, perm
 	if limit := seen.limit(); !limit.IsZero() && limit.Before(end) {
 		end = limit
 	}
+
 	try, cancel := context.WithDeadline(d.tryContext(context.Background(), s), end) // it is no part of the turn, which it may outlive
 	defer cancel()
+
 	wait, stop := context.WithDeadline(ctx, end.Add(callGrace))
 	defer stop()
+
 	g.calling = &runningCall{&seen, began, cancel}
 	got, ok, leaving := awaitCall(wait, func() (r callResult) {
 		if !start.IsZero() && (!backoff.Sleep(try, time.Until(start)) || time.Since(start) > s.tolerance()) {
@@ -404,6 +439,7 @@ func (d *sagaDriver) call(ctx context.Context, plan *sagaPlan, s *sagaStep, perm
 		r.data, r.err = action(try, g, seen.Data, nil)
 		return r
 	})
+
 	g.calling = nil
 	cancel()
 
@@ -422,15 +458,18 @@ func (d *sagaDriver) call(ctx context.Context, plan *sagaPlan, s *sagaStep, perm
 	case errors.Is(got.err, context.DeadlineExceeded) && time.Since(began) >= s.timeout:
 		got.err = overran(got.err)
 	}
+
 	if got.failure() != nil {
 		// During a move, the Call may have waited for a grain that moves too. That is not its own failure.
 		return d.failed(ctx, plan, s, got.err, !leaving || isFinal(got.err) || !unreached(got.err) && !errors.As(got.err, new(*grains.CallError)))
 	}
+
 	faults.Pause("sagas/call-succeeded")
 	err := d.change(ctx, nil, func(r *sagaRecord, now time.Time) error { return got.record(r, plan, s, now) })
 	if err == nil {
 		return nil
 	}
+
 	// The Call has succeeded, and only its record has failed. So the try does not count, and the Call is made again.
 	faults.Probe("sagas/call-not-recorded")
 	return d.failed(ctx, plan, s, err, false)
@@ -471,18 +510,23 @@ func awaitCall(ctx context.Context, f func() callResult) (got callResult, ok, le
 			default:
 			}
 		}
-		if look(); leaving || ctx.Err() != nil {
+
+		look()
+		if leaving || ctx.Err() != nil {
 			return
 		}
 		defer look()
+
 		done := make(chan callResult, 1) // one: the goroutine ends even if nobody waits any more
 		go func() { done <- f() }()
+
 		select {
 		case got = <-done:
 			ok = true
 		case <-ctx.Done():
 		}
 	})
+
 	return got, ok, leaving
 }
 
@@ -533,6 +577,7 @@ func (d *sagaDriver) failed(ctx context.Context, plan *sagaPlan, s *sagaStep, ca
 		if counts {
 			r.Spent++
 		}
+
 		// A Call that is a pivot may have taken effect. If it has no compensation, only its own Final error can fail the run.
 		undoable := !r.Firm || slices.Contains(r.Undo, s.label)
 		spent := s.tries > 0 && r.Spent >= s.tries
@@ -547,15 +592,19 @@ func (d *sagaDriver) failed(ctx context.Context, plan *sagaPlan, s *sagaStep, ca
 		default:
 			r.retry(cause, s.pause, now)
 		}
+
 		return nil
 	})
+
 	if p, ok := errors.AsType[*stepPanic](cause); ok && d.panicked == nil {
 		d.panicked = fmt.Errorf("a function of the saga has panicked: %s\n%s", p.value, p.stack)
 	} else if err == nil && d.seen.stuck() && !d.seen.Paused {
 		d.stuck = fmt.Errorf("the run is stuck: %d tries of %s have failed while it is %v: %s", d.seen.Tries, nameOf(d.seen.Step), d.seen.Phase, d.seen.Error)
 	}
+
 	if err != nil {
 		return fmt.Errorf("noting a failed try (%s): %w", briefly(cause), err)
 	}
+
 	return nil
 }

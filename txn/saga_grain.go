@@ -118,9 +118,11 @@ func (m startMethod) Steps(version uint32) (names []string) {
 	if version == m.program.present.version {
 		plan = m.program.present
 	}
+
 	for i := 0; plan != nil && i < len(plan.steps); i++ {
 		names = append(names, plan.steps[i].name)
 	}
+
 	return names
 }
 
@@ -130,18 +132,23 @@ func (p *sagaProgram) grain() grains.Kind {
 	for op := opStatus; op <= opRepair; op++ {
 		methods = append(methods, op.method())
 	}
+
 	for op := opStartChild; op <= opSwapPage; op++ {
 		methods = append(methods, silosMethod{op.method()})
 	}
+
 	methods = append(methods, opAdmit.reminder(), silosMethod{opUsesPermit.method()})
+
 	// Sealed keeps clients from calling Advance, and from setting or clearing the run's reminder.
 	return wire.NewKind(SagaPrefix+p.name, wire.KindOptions{IdleAfter: time.Minute, Sealed: true}, func(at *wire.Grain) *sagaGrain {
 		g := &sagaGrain{program: p, driverToken: make(chan struct{}, 1)}
 		g.driverToken <- struct{}{}
 		wire.Bind(at, sagaState, "run", &g.run, sagaRecordCodec())
+
 		if !inPage && strings.HasPrefix(at.GrainID().Key(), limiterPrefix) {
 			wire.Bind(at, limiterState, "limiter", &g.limiter, limiterCodec())
 		}
+
 		return g
 	}, methods...)
 }
@@ -162,6 +169,7 @@ func (op sagaOp) reminder() *wire.Method[wire.Tick, struct{}] {
 			case op == opAdmit:
 				return struct{}{}, impl.(*sagaGrain).admit(ctx)
 			}
+
 			return struct{}{}, impl.(*sagaGrain).advance(ctx, tick)
 		},
 	}
@@ -216,18 +224,23 @@ func (g *sagaGrain) serve(ctx context.Context, op sagaOp, q sagaRequest) (sagaRe
 	default:
 		q.Parent = sagaParent{} // No client may name one.
 	}
+
 	// Start guesses that the id is new, which saves loading the state. If the guess is wrong, the ledger refuses the
 	// attempt. So only the first attempt may guess. A caller's block never does, because each of its attempts comes here
 	// anew.
 	guess := op == opStart && wire.BlockOf(ctx) == nil
 	return AtomicValue(ctx, g, func(ctx context.Context) (sagaReply, error) {
-		if g.started = nil; guess {
-			ctx, guess = wire.ExpectAbsent(ctx), false
+		g.started = nil
+		if guess {
+			ctx = wire.ExpectAbsent(ctx)
+			guess = false
 		}
+
 		r, err := g.run.Read(ctx)
 		if err != nil {
 			return sagaReply{}, err
 		}
+
 		now := time.Now()
 		changed, err := g.apply(ctx, op, q, &r, now)
 		if err != nil {
@@ -239,6 +252,7 @@ func (g *sagaGrain) serve(ctx context.Context, op sagaOp, q sagaRequest) (sagaRe
 		if err := g.store(ctx, r); err != nil {
 			return sagaReply{}, err
 		}
+
 		if at, ok := r.next(); ok && op == opStart && g.calling == nil { // no Call has to be cancelled and nobody waits, so wake only when a step is due
 			if r.Begun && sortOf(r.Step) == blockStep {
 				g.started = &r
@@ -246,6 +260,7 @@ func (g *sagaGrain) serve(ctx context.Context, op sagaOp, q sagaRequest) (sagaRe
 			}
 			return sagaReply{}, g.remind(ctx, later(at, now))
 		}
+
 		return sagaReply{}, g.remind(ctx, now)
 	})
 }
@@ -263,6 +278,7 @@ func (g *sagaGrain) store(ctx context.Context, r sagaRecord) error {
 			return err
 		}
 	}
+
 	return g.run.Update(ctx, func(kept *sagaRecord) error {
 		*kept = r
 		return nil
@@ -335,6 +351,7 @@ func (g *sagaGrain) apply(ctx context.Context, op sagaOp, q sagaRequest, r *saga
 	default:
 		r.fail(cancelled, ErrCancelled.Error(), now)
 	}
+
 	return true, nil
 }
 
@@ -347,21 +364,26 @@ func (g *sagaGrain) start(ctx context.Context, r *sagaRecord, q sagaRequest, now
 	if strings.HasPrefix(id, limiterPrefix) && p.hasLimits() {
 		return fmt.Errorf("%w: in a saga with limits, ids that begin with %q are reserved: choose another", ErrRunLimit, limiterPrefix)
 	}
+
 	data, err := p.checkData(q.Data)
 	if err != nil {
 		return err
 	}
+
 	*r = sagaRecord{
 		Phase: Running, Nonce: nonceOf(ctx, q.Parent), Version: p.present.version, Plan: p.present.hash,
 		Data: data, Values: wire.ValuesOf(ctx).ForStorage(), Started: now, Keep: p.keep, Parent: q.Parent,
 	}
+
 	// The values of a context have a size limit, and each step adds its key to them. Find out now whether that fits.
 	if longest := withCallKey(context.Background(), r.Values, string(make([]byte, maxCallKey))); longest.Err() != nil {
 		return fmt.Errorf("%w: no room for the key of a step: %w", ErrRunLimit, context.Cause(longest))
 	}
+
 	if p.timeout > 0 {
 		r.Deadline = now.Add(p.timeout)
 	}
+
 	return r.goToNextStep(p.present, now)
 }
 
@@ -370,14 +392,18 @@ func (p *sagaProgram) checkData(data []byte) ([]byte, error) {
 	if len(data) > maxSagaData {
 		return nil, tooMuchData(len(data))
 	}
+
 	// Decoding checks the data. newer keeps the caller's bytes unless they are of an older version of the type.
 	recoded, err := p.recode(data)
 	if err != nil {
 		return nil, err
 	}
-	if data = newer(data, recoded); len(data) > maxSagaData { // a migration may add to it
+
+	data = newer(data, recoded)
+	if len(data) > maxSagaData { // a migration may add to it
 		return nil, tooMuchData(len(data))
 	}
+
 	return data, nil
 }
 
@@ -390,12 +416,15 @@ func (g *sagaGrain) repair(r *sagaRecord, q sagaRequest) (err error) {
 		if round := r.roundOf(q.Name).Number; q.Round != 0 && q.Round != round {
 			return fmt.Errorf("%w: the repair is for round %d, and the signal %s is in round %d", ErrRound, q.Round, q.Name, round)
 		}
+
 		if signal, known := g.program.signals[q.Name]; known {
 			q.Data = completed(q.Data, signal.recode)
 		}
+
 		delete(r.Signals, q.Name)
 		return g.storeSignal(r, q)
 	}
+
 	r.Data, err = g.program.checkData(completed(q.Data, g.program.recode))
 	return err
 }
@@ -411,6 +440,7 @@ func (g *sagaGrain) receive(r *sagaRecord, q sagaRequest) (changed bool, err err
 		}
 		inLoop = step != nil && step.inLoop || err != nil && r.roundOf(q.Name).Number > 1
 	}
+
 	if repeated, err := r.checkRound(q.Name, q.Round, inLoop); repeated || err != nil {
 		return false, err
 	}
@@ -420,6 +450,7 @@ func (g *sagaGrain) receive(r *sagaRecord, q sagaRequest) (changed bool, err err
 	if step != nil && step.sort == awaitStep && step.hasElse && r.passed(step) {
 		return false, fmt.Errorf("%w: it has gone on without the signal %s", ErrTooLate, q.Name)
 	}
+
 	return true, g.storeSignal(r, q)
 }
 
@@ -430,6 +461,7 @@ func (g *sagaGrain) storeSignal(r *sagaRecord, q sagaRequest) error {
 	for _, value := range r.Signals {
 		size += len(value)
 	}
+
 	switch {
 	case !known:
 		return g.program.noSignal(q.Name)
@@ -438,14 +470,18 @@ func (g *sagaGrain) storeSignal(r *sagaRecord, q sagaRequest) error {
 	case size > maxSagaData:
 		return tooMuchData(size)
 	}
+
 	recoded, err := signal.recode(q.Data)
 	if err != nil {
 		return &wire.DecodeFailure{Err: wire.At("signal "+q.Name, err)}
 	}
+
 	value := newer(q.Data, recoded)
-	if size += len(value) - len(q.Data); size > maxSagaData { // a migration may add to it
+	size += len(value) - len(q.Data)
+	if size > maxSagaData { // a migration may add to it
 		return tooMuchData(size)
 	}
+
 	r.signal(q.Name, value)
 	return nil
 }
@@ -457,9 +493,11 @@ func (g *sagaGrain) serveRead(ctx context.Context, op sagaOp) (reply sagaReply, 
 	} else {
 		reply, err = g.read(ctx, op == opData)
 	}
+
 	if err == nil && !reply.Run.unfinished() && wire.BlockOf(ctx) == nil {
 		g.leaveMemory()
 	}
+
 	return reply, err
 }
 
@@ -476,10 +514,13 @@ func (g *sagaGrain) reply(r sagaRecord, withData bool) (sagaReply, error) {
 	if r.Phase == 0 {
 		return sagaReply{}, g.about(ErrNoRun)
 	}
+
 	told := g.program.summary(g.GrainID().Key(), r)
 	if withData {
-		told.Data, told.Cause = r.Data, r.Cause
+		told.Data = r.Data
+		told.Cause = r.Cause
 	}
+
 	return sagaReply{Run: told}, nil
 }
 
@@ -497,12 +538,15 @@ func (g *sagaGrain) wait(ctx context.Context) (sagaReply, error) {
 	if !r.unfinished() {
 		return g.reply(r, true)
 	}
+
 	if g.end == nil {
 		g.end = &sagaEnd{found: make(chan struct{})}
 	}
+
 	end := g.end // the turn was not given up since the record was read
 	poll, cancel := context.WithTimeout(ctx, longestPoll)
 	defer cancel()
+
 	grains.Receive(poll, end.found)
 	select {
 	case <-end.found:

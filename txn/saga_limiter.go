@@ -50,11 +50,13 @@ func (g *sagaGrain) limits() limiter.Limits {
 	for _, version := range slices.Backward(slices.Sorted(maps.Keys(g.program.earlier))) {
 		plans = append(plans, g.program.earlier[version])
 	}
+
 	for _, plan := range plans {
 		if s := plan.named(name); s != nil && s.limited {
 			return s.limits()
 		}
 	}
+
 	return limiter.Limits{}
 }
 
@@ -184,6 +186,7 @@ func (g *sagaGrain) serveSwapPage(ctx context.Context, q sagaRequest) (sagaReply
 	case len(q.Runs) == 0:
 		return sagaReply{Runs: page.Head}, g.limiter.Delete(ctx)
 	}
+
 	return sagaReply{Runs: page.Head}, g.storeLimiter(ctx, limiter.State{Head: q.Runs})
 }
 

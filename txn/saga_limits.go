@@ -64,6 +64,7 @@ func (p *sagaProgram) hasLimits() bool {
 			}
 		}
 	}
+
 	return false
 }
 
@@ -90,7 +91,9 @@ func (d *sagaDriver) limitedCall(ctx context.Context, plan *sagaPlan, s *sagaSte
 	if err != nil {
 		return d.failed(ctx, plan, s, fmt.Errorf("the LimitBy of %s: %w", s.name, err), false)
 	}
-	hash, id := sha256.Sum256([]byte(key)), d.GrainID().Key()
+
+	hash := sha256.Sum256([]byte(key))
+	id := d.GrainID().Key()
 	at := runRef{d.sagaGrain, d.program.name, fmt.Sprintf("%s%s/%x", limiterPrefix, s.name, hash[:16])}
 	lease := s.tolerance() + min(s.timeout, math.MaxInt64/2) + 2*callGrace
 
@@ -105,9 +108,11 @@ func (d *sagaDriver) limitedCall(ctx context.Context, plan *sagaPlan, s *sagaSte
 		}
 		return d.change(ctx, nil, nil)
 	}
+
 	if err != nil {
 		return fmt.Errorf("asking for a permit: %w", err)
 	}
+
 	permit := reply.Permit
 	if permit.Start.IsZero() {
 		d.permit.joining = true
@@ -118,12 +123,14 @@ func (d *sagaDriver) limitedCall(ctx context.Context, plan *sagaPlan, s *sagaSte
 			return nil
 		})
 	}
+
 	release := sync.OnceFunc(func() {
 		if !permit.Expires.IsZero() {
 			d.release(ctx, at, sagaRequest{Name: id, Permit: permit})
 		}
 	})
 	defer release()
+
 	if !d.seen.Begun {
 		var begun sagaRecord
 		err := d.change(ctx, nil, func(r *sagaRecord, now time.Time) error {
@@ -135,10 +142,13 @@ func (d *sagaDriver) limitedCall(ctx context.Context, plan *sagaPlan, s *sagaSte
 			return err
 		}
 	}
-	if err = d.call(ctx, plan, s, heldPermit{permit.Start, release}); err != errMissedPermit {
+
+	err = d.call(ctx, plan, s, heldPermit{permit.Start, release})
+	if err != errMissedPermit {
 		d.lead = 0
 		return err
 	}
+
 	// The limiter or the ledger is slow, or the clocks differ. So the next start time must be further ahead.
 	d.lead = min(2*(d.lead+max(time.Since(permit.Start), 0)), longestLead)
 	return d.change(ctx, nil, nil)
@@ -174,6 +184,7 @@ func (g *sagaGrain) serveWake(ctx context.Context, q sagaRequest) (sagaReply, er
 		case r.Queued != q.Name:
 			return sagaReply{}, g.store(ctx, r)
 		}
+
 		r.Queued = ""
 		return sagaReply{Waits: g.program.needsPermit(&r)}, g.storeAndWake(ctx, r, time.Now())
 	})

@@ -50,17 +50,20 @@ func (s SagaOf[T]) List(ctx context.Context, c grains.Caller, which Selection, a
 	if err := q.checkPage(); err != nil {
 		return RunPage{}, err
 	}
+
 	a, err := runRef{caller: c, saga: s.name}.call(ctx, opList, q)
 	page := RunPage{Total: a.Total, Next: a.Next}
 	for _, r := range a.Page {
 		page.Runs = append(page.Runs, r.status())
 	}
+
 	return page, err
 }
 
 func (q sagaRequest) checkPage() error {
 	if q.Which < Unfinished || q.Which > Finished || q.Size < 1 || q.Size > maxRunPage {
-		return fmt.Errorf("%w: a page of %d runs of selection %d: ask for 1 to %d of txn.Unfinished, txn.Stuck or txn.Finished", ErrRunLimit, q.Size, q.Which, maxRunPage)
+		return fmt.Errorf("%w: a page of %d runs of selection %d: ask for 1 to %d of txn.Unfinished, txn.Stuck or txn.Finished",
+			ErrRunLimit, q.Size, q.Which, maxRunPage)
 	}
 	return nil
 }
@@ -74,9 +77,13 @@ func (p *sagaProgram) summary(id string, r sagaRecord) sagaRecord {
 		} else if s := plan.step(r.Step); s != nil {
 			r.Round = s.roundIn(&r)
 		}
-		r.Undo, r.Done = nil, nil
+
+		r.Undo = nil
+		r.Done = nil
 	}
-	r.ID, r.Rounds = id, nil
+
+	r.ID = id
+	r.Rounds = nil
 	return r.brief()
 }
 
@@ -84,17 +91,25 @@ func (p *sagaProgram) summary(id string, r sagaRecord) sagaRecord {
 // an earlier release has dropped the names of the run's pivots, because planOf then judges by Done whether the run can move.
 func (r sagaRecord) brief() sagaRecord {
 	names := r.Signals
-	r.Nonce, r.Data, r.Cause, r.Values, r.Waits, r.Signals = "", nil, nil, nil, nil, nil
+	r.Nonce = ""
+	r.Data = nil
+	r.Cause = nil
+	r.Values = nil
+	r.Waits = nil
+	r.Signals = nil
 	r.OpenLoops = nil
 	r.KnowsLoops = false
 	r.RunningChildren += len(r.Children.Running)
 	r.Parent, r.Children = sagaParent{}, sagaChildren{Waiting: r.Children.Waiting}
+
 	if !r.lostPivots() {
 		r.Done = nil
 	}
+
 	for name := range names {
 		r.signal(name, nil)
 	}
+
 	return r
 }
 
@@ -121,6 +136,7 @@ func (p *sagaProgram) row(id string, r sagaRecord) sagaRow {
 	if r.Phase == 0 {
 		return sagaRow{ID: id}
 	}
+
 	r = p.summary("", r)
 	row := sagaRow{In: Unfinished, Order: r.order(), ID: id, Summary: string(appendSagaRecord(nil, r))}
 	switch {
@@ -129,6 +145,7 @@ func (p *sagaProgram) row(id string, r sagaRecord) sagaRow {
 	case r.stuck():
 		row.In = Stuck
 	}
+
 	return row
 }
 
@@ -146,6 +163,7 @@ func (g *sagaGrain) list(ctx context.Context, q sagaRequest) (a sagaReply, err e
 	if err := q.checkPage(); err != nil {
 		return a, err
 	}
+
 	rows, entries := sagaRowCodecs()
 	from := flow.Entry[Selection, sagaRow]{Key: q.Which}
 	if q.Name != "" {
@@ -153,30 +171,36 @@ func (g *sagaGrain) list(ctx context.Context, q sagaRequest) (a sagaReply, err e
 		if err == nil {
 			from.Value, err = rows.Decode(b)
 		}
+
 		if err != nil || from.Value.In != q.Which {
 			return a, fmt.Errorf("%w: %.40q is not the Next of a page of this list: start again with the first page", ErrRunLimit, q.Name)
 		}
 	}
+
 	// Follow fills in the query's Entries, Total and More.
 	query := &wire.Query{From: entries.Append(nil, from), After: q.Name != "", Size: q.Size}
 	if _, err := wire.Of(g).Follow(wire.WithQuery(ctx, query), g.program.view()); err != nil {
 		return a, err
 	}
+
 	a.Total = query.Total
 	for _, b := range query.Entries {
 		e, err := entries.Decode(b)
 		if err != nil {
 			return a, err
 		}
+
 		r, err := decodeSagaRecord([]byte(e.Value.Summary))
 		if err != nil {
 			return a, err
 		}
+
 		r.ID = e.Value.ID
 		a.Page = append(a.Page, r)
 		if query.More {
 			a.Next = base64.RawURLEncoding.EncodeToString(rows.Append(nil, e.Value))
 		}
 	}
+
 	return a, nil
 }

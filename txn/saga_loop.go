@@ -202,6 +202,7 @@ func (r *sagaRecord) beginRound(name string) {
 	if _, sent := r.Signals[name]; sent {
 		round.Signalled = round.Number
 	}
+
 	round.Number++
 	isOwn := func(label string) bool { return nameOf(label) == name }
 	r.Done, r.Undo = slices.DeleteFunc(r.Done, isOwn), slices.DeleteFunc(r.Undo, isOwn)
@@ -215,7 +216,8 @@ func (r *sagaRecord) beginRound(name string) {
 func (r *sagaRecord) checkRound(name string, sentFor uint64, inLoop bool) (repeated bool, err error) {
 	switch round := r.roundOf(name); {
 	case sentFor == 0 && inLoop:
-		return false, fmt.Errorf("%w: the signal %s is awaited in a loop, which is in round %d. Name the round that it is for, in Go with InRound", ErrRound, name, round.Number)
+		return false, fmt.Errorf("%w: the signal %s is awaited in a loop, which is in round %d. Name the round that it is for, in Go with InRound",
+			ErrRound, name, round.Number)
 	case sentFor == 0 || sentFor == round.Number:
 		return false, nil
 	case sentFor > round.Number:
@@ -238,14 +240,18 @@ func (p *sagaPlan) closeLoop() error {
 		}
 		return fmt.Errorf("BackTo(%q) names neither this step nor an earlier one: choose among %q", last.backTo, names)
 	}
+
 	last.loop = slices.Clone(p.steps[first:])
 	for _, s := range last.loop {
-		if s.inLoop = true; s.pivot {
+		s.inLoop = true
+		if s.pivot {
 			return fmt.Errorf("its loop contains the pivot %s. Put the pivot before or after the loop", s.name)
 		}
 	}
+
 	if !slices.ContainsFunc(last.loop, func(s *sagaStep) bool { return !s.optional }) {
 		return fmt.Errorf("each step of its loop has an If, so the run could go back to %s for ever without doing anything. Remove one", last.backTo)
 	}
+
 	return nil
 }

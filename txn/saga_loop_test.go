@@ -70,7 +70,8 @@ func TestAMoveKeepsARunInsideOrOutsideOfItsLoop(t *testing.T) {
 				continue
 			}
 
-			codec, now := wire.StringCodec[string](), time.Unix(2e9, 0)
+			codec := wire.StringCodec[string]()
+			now := time.Unix(2e9, 0)
 			p := loopProgram(t, 1, c.before)
 			r := sagaRecord{Phase: Running, Version: 1, Plan: p.present.hash, Data: codec.Append(nil, "")}
 			require.NoError(t, r.goToNextStep(p.present, now))

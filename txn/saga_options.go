@@ -125,10 +125,20 @@ type childrenDeclaration struct {
 // children finish. Children get the context values of the parent, and are kept for their own saga's Keep. Use [Ref] for a saga that
 // is its own child.
 func Children[T, C any](child SagaOf[C], atOnce int, next func(data *T, i int) (C, bool), ended func(data *T, i int, child C, err error)) StepOf[T] {
-	s := newStep[T](stepRules{sort: childrenStep, name: child.name, child: child.name, atOnce: atOnce, tries: 1, pause: time.Second, timeout: 30 * time.Second}, nil, nil)
+	s := newStep[T](stepRules{
+		sort:    childrenStep,
+		name:    child.name,
+		child:   child.name,
+		atOnce:  atOnce,
+		tries:   1,
+		pause:   time.Second,
+		timeout: 30 * time.Second,
+	}, nil, nil)
+
 	if next == nil {
 		return s
 	}
+
 	s.children = &childrenDeclaration{
 		next: func(data any, i int, declared any) ([]byte, bool, error) {
 			codec, ok := declared.(wire.Codec[C])
@@ -138,6 +148,7 @@ func Children[T, C any](child SagaOf[C], atOnce int, next func(data *T, i int) (
 			if value, more := next(data.(*T), i); more {
 				return codec.Append(nil, value), true, nil
 			}
+
 			return nil, false, nil
 		},
 		ended: func(data any, i int, declared any, encoded []byte, failure error) (err error) {
@@ -145,10 +156,12 @@ func Children[T, C any](child SagaOf[C], atOnce int, next func(data *T, i int) (
 			if !ok {
 				return otherDataType(s.child)
 			}
+
 			var value C
 			if failure != ErrNoRun {
 				value, err = codec.Decode(encoded)
 			}
+
 			if err != nil {
 				return &wire.DecodeFailure{Err: wire.At("the data of the child", err)}
 			}
@@ -156,9 +169,11 @@ func Children[T, C any](child SagaOf[C], atOnce int, next func(data *T, i int) (
 			if ended != nil {
 				ended(data.(*T), i, value, failure)
 			}
+
 			return nil
 		},
 	}
+
 	return s
 }
 

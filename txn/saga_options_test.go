@@ -21,7 +21,8 @@ func compileOf(steps ...StepOf[string]) (*sagaProgram, error) {
 func always(*string) bool { return true }
 
 func TestWrongOptionsAreRefused(t *testing.T) {
-	a, b := Step(weigh, nil).Named("a"), Call(weigh, nil).Named("b")
+	a := Step(weigh, nil).Named("a")
+	b := Call(weigh, nil).Named("b")
 	ignore := func(*string, error) {}
 	children := func(child SagaOf[string], atOnce int) StepOf[string] {
 		return Children(child, atOnce, func(*string, int) (string, bool) { return "", false }, nil).Named("c")
@@ -51,22 +52,29 @@ func TestWrongOptionsAreRefused(t *testing.T) {
 func TestARunIsNoLargerAfterManyRounds(t *testing.T) {
 	p, err := compileOf(Step(weigh, weigh).Named("a"), Call(weigh, weigh).Named("b").After(time.Hour), Step(weigh, weigh).Named("c").BackTo("b", always))
 	require.NoError(t, err)
-	r, now := sagaRecord{Phase: Running, Nonce: "n"}, time.Unix(2e9, 0)
+	r := sagaRecord{Phase: Running, Nonce: "n"}
+	now := time.Unix(2e9, 0)
 	require.NoError(t, r.goToNextStep(p.present, now))
+
 	sizeAt := func(round uint64) int {
 		for r.roundOf("b").Number < round {
 			s := p.present.step(r.Step)
 			if !r.Begun {
 				r.begin(s, now)
 			}
+
 			r.signal("c", []byte("signal"))
 			require.NoError(t, r.succeed(p.present, s, nil, now))
 		}
+
 		without := cloneSagaRecord(r)
 		without.Change = 0
+
 		for i := range without.Rounds {
-			without.Rounds[i].Number, without.Rounds[i].Signalled = 0, 0
+			without.Rounds[i].Number = 0
+			without.Rounds[i].Signalled = 0
 		}
+
 		return len(appendStoredRun(nil, without))
 	}
 	require.Equal(t, sizeAt(10), sizeAt(10_000))
@@ -90,9 +98,11 @@ func TestRelease04CannotReadARunThatItWouldDamage(t *testing.T) {
 		stored := appendStoredRun(nil, c.record)
 		_, err := decodeSagaRecord(stored)
 		require.Equal(t, c.readable, err == nil, c.record)
+
 		back, err := decodeStoredRun(stored)
 		require.NoError(t, err)
 		require.Equal(t, c.record, back)
+
 		list, _, _ := ListOfRun(stored)
 		require.NotEmpty(t, list)
 	}
@@ -104,5 +114,6 @@ func TestDependency(t *testing.T) {
 	require.Equal(t, "text", Dependency[string](ctx))
 	require.Nil(t, Dependency[io.Reader](ctx))
 	defer func() { require.Contains(t, recover(), "no value of the type *strings.Builder.") }()
+
 	Dependency[*strings.Builder](ctx)
 }

@@ -13,8 +13,12 @@ func (r *sagaRecord) postpone(s *sagaStep, data []byte, until, now time.Time) {
 	if r.Phase == Running {
 		r.noteEffect(s)
 	}
+
 	r.Change++
-	r.Data, r.Tries, r.Spent, r.Error = data, 0, 0, ""
+	r.Data = data
+	r.Tries = 0
+	r.Spent = 0
+	r.Error = ""
 	r.Again = later(until, now.Add(time.Millisecond)) // The turn must end, or a step that always returns Later would keep it.
 }
 
@@ -28,20 +32,24 @@ func (r *sagaRecord) catch(p *sagaPlan, s *sagaStep, cause error, now time.Time)
 			*r = next
 			return
 		}
+
 		cause = fmt.Errorf("going on by the Else of %s: %w", s.name, err)
 	}
+
 	r.Change++
 	r.Tries++
 	r.Paused, r.Error, r.Again = true, briefly(cause), time.Time{}
 }
 
 func (r *sagaRecord) fallBack(p *sagaPlan, s *sagaStep, cause error, now time.Time) (err error) {
-	if r.Data, err = s.otherwise(r.Data, cause); err != nil {
+	r.Data, err = s.otherwise(r.Data, cause)
+	if err != nil {
 		return err
 	}
 	if err := r.pass(s); err != nil {
 		return err
 	}
+
 	return r.goToNextStep(p, now)
 }
 
@@ -59,14 +67,23 @@ func (r *sagaRecord) timeOut(p *sagaPlan, s *sagaStep, now time.Time) {
 
 // resume ends all waits but those for a time or a signal. The run then finds out anew what it has to wait for.
 func (r *sagaRecord) resume(now time.Time) {
-	r.Again, r.Queued = time.Time{}, ""
-	r.Children.Check, r.Children.Waiting = len(r.Children.Running) > 0, false
+	r.Again = time.Time{}
+	r.Queued = ""
+	r.Children.Check = len(r.Children.Running) > 0
+	r.Children.Waiting = false
+
 	if !r.Paused {
 		return
 	}
+
 	r.Change++
-	r.Paused, r.Tries, r.Spent, r.Error = false, 0, 0, ""
+	r.Paused = false
+	r.Tries = 0
+	r.Spent = 0
+	r.Error = ""
+
 	if w := r.wait(nameOf(r.Step)); w != nil && r.awaits() { // The Timeout begins again: see applyOptions.
-		w.Began, r.Until = now, time.Time{}
+		w.Began = now
+		r.Until = time.Time{}
 	}
 }

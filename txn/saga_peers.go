@@ -31,6 +31,7 @@ func refusalPause(refusals int) time.Duration {
 func (r runRef) callPatiently(ctx context.Context, op sagaOp, q sagaRequest) (sagaReply, error) {
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
+
 	for refusals := 0; ; refusals++ {
 		reply, err := r.call(ctx, op, q)
 		if !errors.Is(err, wire.ErrOverloaded) || !backoff.Sleep(ctx, refusalPause(refusals)) {
@@ -42,17 +43,20 @@ func (r runRef) callPatiently(ctx context.Context, op sagaOp, q sagaRequest) (sa
 // callOutsideTurn calls some runs at once, and lets other turns of the caller's grain run meanwhile. ok is false if that grain
 // leaves its silo.
 func callOutsideTurn(ctx context.Context, runs []runRef, op sagaOp, q sagaRequest) (_ []sagaReply, _ []error, ok bool) {
-	replies, errs := make([]sagaReply, len(runs)), make([]error, len(runs))
+	replies := make([]sagaReply, len(runs))
+	errs := make([]error, len(runs))
 	_, ok, _ = awaitCall(ctx, func() callResult {
 		var calls sync.WaitGroup
 		for i, run := range runs {
 			calls.Go(func() { replies[i], errs[i] = run.callPatiently(context.Background(), op, q) })
 		}
+
 		calls.Wait()
 		return callResult{}
 	})
 	if !ok {
 		return nil, nil, false
 	}
+
 	return replies, errs, true
 }

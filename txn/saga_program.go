@@ -40,12 +40,13 @@ type sagaProgram struct {
 	earlier       map[uint32]*sagaPlan                         // from Finishes, by version
 	moves         map[uint32]func(data []byte) ([]byte, error) // from Moves, by version: converts the data
 	signals       map[string]SignalCodec                       // those that some version awaits
-	allSignals    []SignalCodec                                // all of the saga's package, as its schema lists them. A run may keep one that no version awaits any more
-	codec         any                                          // a wire.Codec of the data
-	recode        func(data []byte) ([]byte, error)            // returns data as this build encodes them
-	errors        *wire.ErrorTable                             // of the saga's package
-	data          dataCodec
-	dependencies  map[any]any // by a nil pointer to their type; see WithDependencies
+	// all of the saga's package, as its schema lists them. A run may keep one that no version awaits any more
+	allSignals   []SignalCodec
+	codec        any                               // a wire.Codec of the data
+	recode       func(data []byte) ([]byte, error) // returns data as this build encodes them
+	errors       *wire.ErrorTable                  // of the saga's package
+	data         dataCodec
+	dependencies map[any]any // by a nil pointer to their type; see WithDependencies
 
 	unconfirmed lastingFailure // a queue on this silo waits for a permit whose run cannot be asked
 }
@@ -73,8 +74,10 @@ func (p *sagaProgram) longestTurn() (longest time.Duration) {
 				sum += 2 * min(s.timeout, 24*time.Hour) // so the sum does not overflow
 			}
 		}
+
 		longest = max(longest, sum)
 	}
+
 	return longest
 }
 
@@ -182,31 +185,40 @@ func compileSaga(s sagaDeclaration, codec dataCodec, errs *wire.ErrorTable, sign
 	case s.timeout < 0:
 		return nil, fmt.Errorf("Timeout(%v) is negative", s.timeout)
 	}
+
 	p = &sagaProgram{
 		name: s.name, keep: s.keep, timeout: s.timeout, codec: codec.typed, data: codec, errors: errs,
 		earlier: map[uint32]*sagaPlan{}, moves: map[uint32]func([]byte) ([]byte, error){}, signals: map[string]SignalCodec{}, allSignals: signals,
 	}
+
 	p.recode = func(data []byte) ([]byte, error) { return withData(codec, data, func(any) error { return nil }) }
 	if inPage {
 		p.compileForPage(s)
 		return p, nil
 	}
+
 	p.unconfirmed = new(wire.Failing)
-	if p.present, err = compilePlan(p, s.version, s.steps, codec, signals); err != nil {
+	p.present, err = compilePlan(p, s.version, s.steps, codec, signals)
+	if err != nil {
 		return nil, err
 	}
+
 	for _, e := range s.earlier {
 		if e.version == 0 || e.version == s.version || p.earlier[e.version] != nil {
 			return nil, fmt.Errorf("Finishes(%d) names no other version, or one twice: the saga has Version(%d)", e.version, s.version)
 		}
-		if p.earlier[e.version], err = compilePlan(p, e.version, e.steps, codec, signals); err != nil {
+
+		p.earlier[e.version], err = compilePlan(p, e.version, e.steps, codec, signals)
+		if err != nil {
 			return nil, err
 		}
 	}
+
 	for _, m := range s.moves {
 		if m.version == 0 || m.version >= s.version || p.moves[m.version] != nil { // two builds must not move a run back and forth
 			return nil, fmt.Errorf("Moves(%d) names no earlier version, or one twice: the saga has Version(%d)", m.version, s.version)
 		}
+
 		p.moves[m.version] = func(data []byte) ([]byte, error) {
 			if m.convert == nil {
 				return data, nil
@@ -214,6 +226,7 @@ func compileSaga(s sagaDeclaration, codec dataCodec, errs *wire.ErrorTable, sign
 			return withData(codec, data, m.convert)
 		}
 	}
+
 	return p, nil
 }
 
@@ -227,10 +240,12 @@ func (p *sagaProgram) compileForPage(s sagaDeclaration) {
 		}
 		return plan
 	}
+
 	p.present = plan(s.version, s.steps)
 	for _, e := range s.earlier {
 		p.earlier[e.version] = plan(e.version, e.steps)
 	}
+
 	for _, signal := range p.allSignals {
 		p.signals[signal.name] = signal
 	}
@@ -240,23 +255,30 @@ func compilePlan(p *sagaProgram, version uint32, steps []stepDeclaration, codec 
 	if len(steps) == 0 {
 		return nil, fmt.Errorf("version %d of the saga has no step", version)
 	}
-	plan, hash := &sagaPlan{version: version}, fnv.New64a()
+
+	plan := &sagaPlan{version: version}
+	hash := fnv.New64a()
 	for i, declared := range steps {
 		s, err := compileStep(p, declared, codec, signals)
 		if err == nil && slices.ContainsFunc(plan.steps, func(o *sagaStep) bool { return o.name == s.name }) {
 			err = fmt.Errorf("another step is called %s too: give one of them another name with Named", s.name)
 		}
-		if plan.steps = append(plan.steps, s); err == nil && s.again != nil {
+
+		plan.steps = append(plan.steps, s)
+		if err == nil && s.again != nil {
 			err = plan.closeLoop()
 		}
+
 		if err != nil {
 			return nil, fmt.Errorf("step %d of version %d of the saga: %w", i+1, version, err)
 		}
+
 		_, _ = fmt.Fprintln(hash, s.label)
 		if s.loop != nil {
 			_, _ = fmt.Fprintln(hash, "back to", s.backTo)
 		}
 	}
+
 	plan.hash = hash.Sum64()
 	return plan, nil
 }
@@ -267,9 +289,11 @@ func compileStep(p *sagaProgram, d stepDeclaration, codec dataCodec, signals []S
 	if d.do == nil && d.receive == nil && d.children == nil {
 		return nil, errors.New("its function is nil")
 	}
+
 	if s.name == "" && d.do != nil {
 		s.name = functionName(d.function)
 	}
+
 	switch {
 	case s.name == "":
 		return nil, errors.New(`a function literal has no name: add .Named("name") to the step`)
@@ -280,26 +304,34 @@ func compileStep(p *sagaProgram, d stepDeclaration, codec dataCodec, signals []S
 	case s.timeout < 0 || s.timeout == 0 && s.sort != awaitStep:
 		return nil, fmt.Errorf("Timeout(%v) is not positive", s.timeout)
 	}
+
 	if err := checkOptions(d); err != nil {
 		return nil, err
 	}
+
 	s.label = string(s.sort) + " " + s.name
 	s.bindOptions(d, codec)
+
 	s.evaluate = func(data []byte) (made bool, at time.Time, err error) {
 		if d.when == nil && d.at == nil {
 			return true, at, nil
 		}
+
 		_, err = withData(codec, data, func(v any) error {
-			if made = d.when == nil || d.when(v); made && d.at != nil {
+			made = d.when == nil || d.when(v)
+			if made && d.at != nil {
 				at = d.at(v)
 			}
 			return nil
 		})
+
 		return made, at, err
 	}
+
 	if s.sort != awaitStep {
 		return s, nil
 	}
+
 	for _, signal := range signals {
 		if receive, ok := d.receive(signal.codec); ok && signal.name == s.name {
 			p.signals[s.name] = signal
@@ -307,6 +339,7 @@ func compileStep(p *sagaProgram, d stepDeclaration, codec dataCodec, signals []S
 			return s, nil
 		}
 	}
+
 	return nil, fmt.Errorf("no signal %s is known: declare it at package level beside the saga, do not rename its step, and run go generate", s.name)
 }
 
@@ -337,6 +370,7 @@ func checkOptions(d stepDeclaration) error {
 	case d.limited && !d.hasRate && !d.hasConcurrency:
 		return errors.New("LimitBy requires a RateLimit or a ConcurrencyLimit")
 	}
+
 	return nil
 }
 
@@ -345,7 +379,8 @@ const longestPeriod = 366 * 24 * time.Hour
 
 // bindOptions gives the step the functions of those options, for encoded data.
 func (s *sagaStep) bindOptions(d stepDeclaration, codec dataCodec) {
-	s.optional, s.children = d.when != nil, d.children
+	s.optional = d.when != nil
+	s.children = d.children
 	if d.otherwise != nil {
 		s.otherwise = func(data []byte, cause error) ([]byte, error) {
 			return withData(codec, data, func(v any) error {
@@ -354,6 +389,7 @@ func (s *sagaStep) bindOptions(d stepDeclaration, codec dataCodec) {
 			})
 		}
 	}
+
 	if d.again != nil {
 		s.again = func(data []byte) (again bool, err error) {
 			_, err = withData(codec, data, func(v any) error {
@@ -363,6 +399,7 @@ func (s *sagaStep) bindOptions(d stepDeclaration, codec dataCodec) {
 			return again, err
 		}
 	}
+
 	s.limitKey = func(data []byte) (key string, err error) {
 		if d.limitKey != nil {
 			_, err = withData(codec, data, func(v any) error {
@@ -370,6 +407,7 @@ func (s *sagaStep) bindOptions(d stepDeclaration, codec dataCodec) {
 				return nil
 			})
 		}
+
 		return key, err
 	}
 }
@@ -378,18 +416,22 @@ func bindAction(codec dataCodec, f dataAction) sagaAction {
 	if f == nil {
 		return nil
 	}
+
 	return func(ctx context.Context, c grains.Caller, data, signal []byte) ([]byte, error) {
 		var postponed error
 		data, err := withData(codec, data, func(v any) error {
 			err := f(ctx, c, v, signal)
 			if at, ok := laterOf(err); ok {
-				postponed, err = laterError{at}, nil
+				postponed = laterError{at}
+				err = nil
 			}
+
 			return err
 		})
 		if err != nil {
 			return nil, err
 		}
+
 		return data, postponed
 	}
 }
@@ -402,18 +444,22 @@ func withData(codec dataCodec, data []byte, f func(any) error) (changed []byte, 
 			err = &stepPanic{fmt.Sprint(p), debug.Stack()}
 		}
 	}()
+
 	v, err := codec.decode(data)
 	if err != nil {
 		return nil, &wire.DecodeFailure{Err: wire.At("the data of the run", err)}
 	}
+
 	if err := f(v); err != nil {
 		_ = err.Error() // the Error method of a nil pointer may panic: let it do so under the recover above
 		return nil, err
 	}
+
 	changed = codec.encode(v)
 	if len(changed) > max(maxSagaData+codec.headroom, len(data)) { // Only compensations leave data above maxSagaData.
 		return nil, dataOutgrown{tooMuchData(len(changed))}
 	}
+
 	return changed, nil
 }
 
@@ -444,6 +490,7 @@ func functionName(f any) string {
 	if strings.Trim(strings.TrimPrefix(name, "func"), "0123456789") == "" {
 		return ""
 	}
+
 	return name
 }
 
@@ -464,6 +511,7 @@ func (p *sagaPlan) step(label string) *sagaStep {
 			return s
 		}
 	}
+
 	return nil
 }
 
@@ -473,6 +521,7 @@ func (p *sagaPlan) named(name string) *sagaStep {
 			return s
 		}
 	}
+
 	return nil
 }
 
@@ -482,11 +531,13 @@ func (p *sagaPlan) lacks(r *sagaRecord) string {
 	if r.isUnderWay() && p.step(r.Step) == nil {
 		return "the " + r.Step
 	}
+
 	for _, label := range r.Undo {
 		if s := p.step(label); s == nil || !s.compensates() {
 			return "the compensation of " + nameOf(label)
 		}
 	}
+
 	return ""
 }
 
@@ -496,6 +547,7 @@ func (p *sagaPlan) lacksForMove(r *sagaRecord) string {
 	if lacked := p.lacks(r); lacked != "" {
 		return lacked
 	}
+
 	gone := func(name string) bool { return p.named(name) == nil }
 	if i := slices.IndexFunc(r.Pivots, gone); i >= 0 {
 		return fmt.Sprintf("the pivot %s, which the run has made (if you have renamed it, add .Named(%[1]q))", r.Pivots[i])
@@ -503,12 +555,14 @@ func (p *sagaPlan) lacksForMove(r *sagaRecord) string {
 	if !r.lostPivots() {
 		return ""
 	}
+
 	// Any step that is gone may be the pivot.
 	for _, label := range slices.Backward(r.Done) {
 		if gone(nameOf(label)) {
 			return fmt.Sprintf("the step %s, which may be the pivot that the run has made (if you have renamed it, add .Named(%[1]q))", nameOf(label))
 		}
 	}
+
 	return ""
 }
 
@@ -518,22 +572,29 @@ func (p *sagaProgram) planOf(r *sagaRecord) (*sagaPlan, error) {
 	if p.moves[r.Version] != nil && p.present.lacksForMove(r) == "" {
 		return p.present, nil
 	}
+
 	own := p.earlier[r.Version]
 	if r.Version == p.present.version {
 		own = p.present
 	}
+
 	switch {
 	case own == nil && r.Version > p.present.version:
-		return nil, fmt.Errorf("the run has version %d, and this silo's build has version %d: it waits for a silo with the newer build", r.Version, p.present.version)
+		return nil, fmt.Errorf("the run has version %d, and this silo's build has version %d: it waits for a silo with the newer build",
+			r.Version, p.present.version)
 	case own == nil && p.moves[r.Version] != nil:
-		return nil, fmt.Errorf("the run cannot move from version %d, because version %d lacks %s: declare Finishes(%[1]d, …) too", r.Version, p.present.version, p.present.lacksForMove(r))
+		return nil, fmt.Errorf("the run cannot move from version %d, because version %d lacks %s: declare Finishes(%[1]d, …) too",
+			r.Version, p.present.version, p.present.lacksForMove(r))
 	case own == nil:
-		return nil, fmt.Errorf("the run has version %d, and this silo's build has version %d: declare Finishes(%[1]d, …) or Moves(%[1]d, …)", r.Version, p.present.version)
+		return nil, fmt.Errorf("the run has version %d, and this silo's build has version %d: declare Finishes(%[1]d, …) or Moves(%[1]d, …)",
+			r.Version, p.present.version)
 	case own.hash != r.Plan:
-		return nil, fmt.Errorf("version %d has other steps in this silo's build than when the run began: restore them, and give the new steps a new Version", r.Version)
+		return nil, fmt.Errorf("version %d has other steps in this silo's build than when the run began: restore them, and give the new steps a new Version",
+			r.Version)
 	case own.lacks(r) != "":
 		return nil, fmt.Errorf("version %d lacks %s in this silo's build: restore it", r.Version, own.lacks(r))
 	}
+
 	return own, nil
 }
 

@@ -15,9 +15,11 @@ func TestARunWithoutTheNameOfItsPivotNeedsAllItsSteps(t *testing.T) {
 		s.name, s.pivot = name, pivot
 		return s
 	}
+
 	r := &sagaRecord{Phase: Running, Past: true, Done: []string{"step check", "step pay"}}
 	renamed := &sagaPlan{steps: []*sagaStep{step("check", true), step("charge", false)}}
 	require.Contains(t, renamed.lacksForMove(r), `.Named("pay")`)
+
 	kept := &sagaPlan{steps: []*sagaStep{step("check", false), step("pay", true), step("ship", false)}}
 	require.Empty(t, kept.lacksForMove(r))
 }

@@ -26,11 +26,13 @@ func WithDependencies(kinds []grains.Kind, values ...Provided) []grains.Kind {
 	for _, v := range values {
 		byType[v.key] = v.value
 	}
+
 	for _, k := range kinds {
 		if p := programOf(k); p != nil {
 			p.dependencies = byType
 		}
 	}
+
 	return kinds
 }
 
@@ -65,5 +67,6 @@ func dependencyOf(ctx context.Context, key any) any {
 		panic(fmt.Sprintf("txn.Dependency has no value of the type %s. Call it in the saga's package with the context of a step, run go generate, "+
 			"and give the silo the Grains of that package", fmt.Sprintf("%T", key)[1:]))
 	}
+
 	return value
 }

@@ -116,10 +116,17 @@ func (r *sagaRecord) isAt(seen *sagaRecord) bool {
 // leavePosition clears all that belongs to the present step: its label, its tries and its times.
 func (r *sagaRecord) leavePosition() {
 	r.Change++
-	r.Step, r.Begun = "", false
-	r.Tries, r.Spent, r.Error = 0, 0, ""
-	r.Due, r.Again, r.Until = time.Time{}, time.Time{}, time.Time{}
-	r.Paused, r.Queued, r.Children.Waiting = false, "", false
+	r.Step = ""
+	r.Begun = false
+	r.Tries = 0
+	r.Spent = 0
+	r.Error = ""
+	r.Due = time.Time{}
+	r.Again = time.Time{}
+	r.Until = time.Time{}
+	r.Paused = false
+	r.Queued = ""
+	r.Children.Waiting = false
 }
 
 // passed says whether the run has made or left out a step with the name of s. It compares names and not labels, because a
@@ -162,12 +169,14 @@ func (r *sagaRecord) goToNextStep(p *sagaPlan, now time.Time) error {
 		if err != nil {
 			return fmt.Errorf("the If or At of %s: %w", s.name, err)
 		}
+
 		if !made {
 			if err := r.pass(s); err != nil {
 				return err
 			}
 			continue
 		}
+
 		// A step that sleeps or awaits gets an entry in Waits (saga_wait.go). If it has one, a move has put the step off,
 		// and what the run has waited there still counts.
 		switch w := r.wait(s.name); {
@@ -182,11 +191,14 @@ func (r *sagaRecord) goToNextStep(p *sagaPlan, now time.Time) error {
 		r.Step = s.label
 		r.Due = r.wait(s.name).end(s)
 		r.enterLoops(p)
+
 		if !r.Due.After(now) && !s.limited {
 			r.begin(s, now)
 		}
+
 		return nil
 	}
+
 	r.finish(Completed, now)
 	return nil
 }
@@ -199,14 +211,16 @@ func (r *sagaRecord) begin(s *sagaStep, now time.Time) {
 	}
 
 	r.Change++
-	r.Begun, r.Due = true, time.Time{}
+	r.Begun = true
+	r.Due = time.Time{}
 	if s.sort == awaitStep {
 		r.noteWait(s, now) // a run of 811117a may have slept before it
 	}
 	if w := r.wait(s.name); w != nil && w.Began.IsZero() {
 		w.Began = now
 	}
-	if r.Until = r.signalDeadline(s); s.sort.actsAtOnce() {
+	r.Until = r.signalDeadline(s)
+	if s.sort.actsAtOnce() {
 		r.noteEffect(s)
 	}
 	r.Children = sagaChildren{Saga: s.child}
@@ -218,8 +232,10 @@ func (r *sagaRecord) noteEffect(s *sagaStep) {
 	if s.compensates() && !r.Past && !slices.Contains(r.Undo, s.label) {
 		r.Undo = append(r.Undo, s.label)
 	}
+
 	if s.pivot {
-		r.Firm, r.Deadline = true, time.Time{}
+		r.Firm = true
+		r.Deadline = time.Time{}
 	}
 }
 
@@ -231,19 +247,25 @@ func (r *sagaRecord) succeed(p *sagaPlan, s *sagaStep, data []byte, now time.Tim
 		r.compensate(now)
 		return nil
 	}
+
 	if !s.sort.actsAtOnce() {
 		r.noteEffect(s)
 	}
+
 	// Firm without Past says that this step was a pivot when it began.
 	if s.pivot || r.Firm && !r.Past {
 		r.Pivots = append(r.Pivots, s.name)
 	}
+
 	if r.Firm { // it was a pivot when it began, whatever this build says
-		r.Past, r.Undo = true, nil
+		r.Past = true
+		r.Undo = nil
 	}
+
 	if err := r.pass(s); err != nil {
 		return err
 	}
+
 	return r.goToNextStep(p, now)
 }
 
@@ -257,7 +279,10 @@ func (r *sagaRecord) retry(err error, first time.Duration, now time.Time) {
 
 // fail records why the run does not complete, and begins to compensate.
 func (r *sagaRecord) fail(reason failureReason, why string, now time.Time) {
-	r.Phase, r.Reason, r.Failed, r.Why = Compensating, reason, r.Step, why
+	r.Phase = Compensating
+	r.Reason = reason
+	r.Failed = r.Step
+	r.Why = why
 	r.compensate(now)
 }
 
@@ -268,19 +293,27 @@ func (r *sagaRecord) compensate(now time.Time) {
 		r.finish(Compensated, now)
 		return
 	}
-	r.Step, r.Begun = r.Undo[len(r.Undo)-1], true
+
+	r.Step = r.Undo[len(r.Undo)-1]
+	r.Begun = true
 }
 
 // finish ends the run in phase p, drops what only an unfinished run needs, and sets when the run is forgotten.
 func (r *sagaRecord) finish(p Phase, now time.Time) {
 	r.leavePosition()
 	r.Phase, r.Ended, r.Due = p, now, now.Add(r.Keep)
-	r.Done, r.Values, r.Waits, r.Pivots, r.Children = nil, nil, nil, nil, sagaChildren{}
+	r.Done = nil
+	r.Values = nil
+	r.Waits = nil
+	r.Pivots = nil
+	r.Children = sagaChildren{}
 	r.OpenLoops = nil
 	r.KnowsLoops = false
+
 	if p != Abandoned { // the Undo of an abandoned run says what is left to do by hand
 		r.Undo = nil
 	}
+
 	for name := range r.Signals {
 		r.Signals[name] = nil // the name answers a Send that is repeated
 	}
@@ -294,8 +327,12 @@ func (r *sagaRecord) move(p *sagaProgram, data []byte, now time.Time) error {
 
 	to := p.present
 	r.Change++
-	r.Version, r.Plan, r.Data = to.version, to.hash, data
-	r.Tries, r.Error, r.Again = 0, "", time.Time{}
+	r.Version = to.version
+	r.Plan = to.hash
+	r.Data = data
+	r.Tries = 0
+	r.Error = ""
+	r.Again = time.Time{}
 	r.applyOptions(p, nil)
 	if r.isPastDeadline(now) {
 		r.fail(timedOut, ErrTimeout.Error(), now)
@@ -330,6 +367,7 @@ func (r *sagaRecord) limit() time.Time {
 	case r.Past:
 		return time.Time{}
 	}
+
 	return r.Deadline
 }
 
@@ -350,10 +388,13 @@ func (r *sagaRecord) next() (at time.Time, ok bool) {
 	if r.isUncollected() {
 		return r.Again, true
 	}
-	at, ok = later(r.Due, r.Again), r.Phase != 0 && !r.awaits() && !r.Paused && r.Queued == "" && !r.Children.Waiting
+
+	at = later(r.Due, r.Again)
+	ok = r.Phase != 0 && !r.awaits() && !r.Paused && r.Queued == "" && !r.Children.Waiting
 	if limit := r.limit(); !limit.IsZero() && (!ok || limit.Before(at)) {
 		return limit, true
 	}
+
 	return at, ok
 }
 

@@ -12,6 +12,7 @@ import (
 // After a rollback to release 0.4, only its reminder wakes a queued run.
 func TestAQueuedRunIsRemindedWithinADay(t *testing.T) {
 	t.Parallel()
+
 	const day = 24 * time.Hour
 	now := time.Unix(1e9, 0)
 	for name, c := range map[string]struct {

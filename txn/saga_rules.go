@@ -28,6 +28,7 @@ func (s SignalOf[V]) IsAsked(ctx context.Context) bool {
 	if a == nil {
 		return false
 	}
+
 	args, _ := a.Arguments() // nil after an error
 	q, ok := args.(sagaRequest)
 	return ok && q.Name == s.name

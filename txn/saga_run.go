@@ -125,6 +125,7 @@ func (s Status) WaitsFor() string {
 	case s.Wakes.After(time.Now()):
 		return "time"
 	}
+
 	return ""
 }
 
@@ -144,11 +145,13 @@ func (r *sagaRecord) status() Status {
 	if at, ok := r.next(); ok && r.unfinished() {
 		s.Wakes = at
 	}
+
 	if r.Phase == Abandoned {
 		for _, label := range r.Undo {
 			s.Uncompensated = append(s.Uncompensated, nameOf(label))
 		}
 	}
+
 	return s
 }
 
@@ -188,6 +191,7 @@ func unreached(err error) bool {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -222,6 +226,7 @@ func (r runRef) call(ctx context.Context, op sagaOp, q sagaRequest) (sagaReply, 
 			return sagaReply{}, err
 		}
 	}
+
 	return wire.Call(ctx, wire.NewRef(r.caller, SagaPrefix+r.saga, r.id), op.method(), q)
 }
 
@@ -263,10 +268,12 @@ func (r Run[T]) codec() (*sagaProgram, wire.Codec[T], error) {
 	if err != nil {
 		return nil, wire.Codec[T]{}, err
 	}
+
 	codec, ok := codecAs[T](p.codec, p.recode)
 	if !ok {
 		err = otherDataType(r.run.saga)
 	}
+
 	return p, codec, err
 }
 
@@ -308,13 +315,17 @@ func (r Run[T]) Wait(ctx context.Context) (data T, err error) {
 	if err != nil {
 		return data, err
 	}
+
 	run, err := r.run.finished(ctx, waitPatience+p.longestTurn())
 	if err != nil {
 		return data, err
 	}
-	if data, err = codec.Decode(run.Data); err != nil || run.Phase == Completed {
+
+	data, err = codec.Decode(run.Data)
+	if err != nil || run.Phase == Completed {
 		return data, err
 	}
+
 	return data, r.run.failure(p, &run)
 }
 
@@ -331,6 +342,7 @@ func (r runRef) failure(p *sagaProgram, run *sagaRecord) error {
 	default:
 		f.Cause = wire.DecodeError(run.Cause, p.causes())
 	}
+
 	return f
 }
 
@@ -354,6 +366,7 @@ func (r runRef) finished(ctx context.Context, patience time.Duration) (sagaRecor
 	if wire.BlockOf(ctx) != nil {
 		return sagaRecord{}, ErrWaitInBlock
 	}
+
 	for answered := time.Now(); ; {
 		a, err := r.call(ctx, opWait, sagaRequest{})
 		switch {
@@ -362,10 +375,12 @@ func (r runRef) finished(ctx context.Context, patience time.Duration) (sagaRecor
 		case err == nil:
 			answered = time.Now()
 		case ctx.Err() != nil:
-			return sagaRecord{}, fmt.Errorf("the wait for run %q of saga %s has ended, and the run may go on. Wait again, or ask for its Status: %w", r.id, r.saga, ctx.Err())
+			return sagaRecord{}, fmt.Errorf("the wait for run %q of saga %s has ended, and the run may go on. Wait again, or ask for its Status: %w",
+				r.id, r.saga, ctx.Err())
 		case !unreached(err) || time.Since(answered) > patience:
 			return sagaRecord{}, err
 		}
+
 		backoff.Sleep(ctx, 100*time.Millisecond) // the grain may be moving
 	}
 }
@@ -376,10 +391,12 @@ func (r Run[T]) Data(ctx context.Context) (data T, err error) {
 	if err != nil {
 		return data, err
 	}
+
 	a, err := r.run.call(ctx, opData, sagaRequest{})
 	if err != nil {
 		return data, err
 	}
+
 	return codec.Decode(a.Run.Data)
 }
 
@@ -432,10 +449,12 @@ func (s SignalOf[V]) deliver(ctx context.Context, r runRef, op sagaOp, value V) 
 	if err != nil {
 		return err
 	}
+
 	codec, ok := codecAs[V](p.signals[s.name].codec, nil)
 	if !ok {
 		return p.noSignal(s.name)
 	}
+
 	_, err = r.call(ctx, op, sagaRequest{Name: s.name, Data: codec.Append(nil, value), Round: uint64(s.round)})
 	return err
 }

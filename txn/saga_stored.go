@@ -19,6 +19,7 @@ func ListOfRun(record []byte) (list string, order int64, brief string) {
 	if err != nil || r.Phase == 0 {
 		return "", 0, ""
 	}
+
 	b := appendSagaRecord(make([]byte, 0, len(record)-len(r.Data)), r.class())
 	list = string(b)
 	return list, r.order(), string(appendSagaRecord(b[:0], r.brief()))
@@ -31,19 +32,25 @@ func (r *sagaRecord) class() sagaRecord {
 	if !r.unfinished() {
 		return sagaRecord{Phase: Completed}
 	}
+
 	class := sagaRecord{Phase: Running, Version: r.Version, Plan: r.Plan, Undo: r.Undo}
 	if r.isUnderWay() {
-		class.Step, class.Begun = r.Step, true
+		class.Step = r.Step
+		class.Begun = true
 	}
+
 	if r.Past {
-		class.Past, class.Pivots = true, r.Pivots
+		class.Past = true
+		class.Pivots = r.Pivots
 	}
+
 	if r.lostPivots() {
 		class.Done = r.Done
 	}
 	if r.Tries >= stuckAfter || r.Paused {
 		class.Tries = stuckAfter
 	}
+
 	return class
 }
 
@@ -63,29 +70,38 @@ func (m startMethod) AnswerRuns(q *wire.Query, room int, read readLists) error {
 	if err != nil {
 		return err
 	}
+
 	rowOf := func(id, encoded string) sagaRow {
 		r, _ := decodeSagaRecord([]byte(encoded)) // ListOfRun has made it
 		return m.program.row(id, r)
 	}
+
 	wanted := func(list string) bool {
 		in := rowOf("", list).In // the name of a list is an encoded class, which is a record too
 		return in == from.Key || in == Stuck && from.Key == Unfinished
 	}
-	order, id := int64(math.MinInt64), ""
+
+	order := int64(math.MinInt64)
+	id := ""
 	if q.After {
 		// That is the first possible position after the row.
-		order, id = from.Value.Order, from.Value.ID+"\x00"
+		order = from.Value.Order
+		id = from.Value.ID + "\x00"
 	}
+
 	full := false
 	total, more, err := read(wanted, order, id, func(id, brief string) {
 		row := rowOf(id, brief)
 		row.In = from.Key
 		entry := entries.Append(nil, flow.Entry[Selection, sagaRow]{Key: from.Key, Value: row})
 		room -= len(entry)
-		if full = room < 0 && len(q.Entries) > 0; !full {
+		full = room < 0 && len(q.Entries) > 0
+		if !full {
 			q.Entries = append(q.Entries, entry)
 		}
 	})
-	q.Total, q.More = total, more || full
+
+	q.Total = total
+	q.More = more || full
 	return err
 }

@@ -14,6 +14,7 @@ func (g *sagaGrain) GrainStores() []wire.Store {
 			r.Data, err = g.program.recode(r.Data)
 			return err
 		})}
+
 	for _, signal := range g.program.allSignals {
 		name := signal.name
 		all = append(all, sagaStore(wire.Store{Is: wire.IsSignal, Signal: name},
@@ -26,6 +27,7 @@ func (g *sagaGrain) GrainStores() []wire.Store {
 				return err
 			}))
 	}
+
 	return all
 }
 
@@ -38,6 +40,7 @@ func sagaStore(s wire.Store, value func(*sagaRecord) ([]byte, bool), convert fun
 		stored, has := value(&r)
 		return err != nil || has && wire.VersionOf(stored) < version
 	}
+
 	s.Convert = func(record []byte, _ uint32) ([]byte, error) {
 		r, err := decodeStoredRun(record)
 		if err == nil {
@@ -45,6 +48,7 @@ func sagaStore(s wire.Store, value func(*sagaRecord) ([]byte, bool), convert fun
 		}
 		return appendStoredRun(nil, r), err
 	}
+
 	return s
 }
 

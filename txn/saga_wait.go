@@ -34,6 +34,7 @@ func (w *sagaWait) end(s *sagaStep) time.Time {
 	case w.Reached.IsZero():
 		return w.At
 	}
+
 	return later(w.Reached.Add(s.after), w.At)
 }
 
@@ -52,6 +53,7 @@ func (r *sagaRecord) noteWait(s *sagaStep, now time.Time) {
 	if r.wait(nameOf(r.Step)) != nil {
 		return
 	}
+
 	w := sagaWait{Step: nameOf(r.Step), At: r.Due}
 	if r.Begun {
 		w.Began = now
@@ -59,6 +61,7 @@ func (r *sagaRecord) noteWait(s *sagaStep, now time.Time) {
 	if s != nil && !r.Until.IsZero() {
 		w.Began = r.Until.Add(-s.timeout)
 	}
+
 	r.Waits = append(r.Waits, w)
 }
 
@@ -67,18 +70,24 @@ func (r *sagaRecord) noteWait(s *sagaStep, now time.Time) {
 func (r *sagaRecord) applyOptions(p *sagaProgram, s *sagaStep) (changed bool) {
 	set := func(t *time.Time, to time.Time) {
 		if !t.Equal(to) {
-			*t, changed = to, true
+			*t = to
+			changed = true
 		}
 	}
+
 	if r.Keep < p.keep { // never less: during a rollout, an older build would forget the ids of a newer one
-		r.Keep, changed = p.keep, true
+		r.Keep = p.keep
+		changed = true
 	}
+
 	if !r.unfinished() {
 		set(&r.Due, r.Ended.Add(r.Keep))
 	}
+
 	if r.Phase != Running {
 		return changed
 	}
+
 	switch {
 	case r.Version != p.present.version: // it keeps its Deadline: the saga's Timeout was chosen for the present steps
 	case p.timeout == 0 || r.reachedPivot():
@@ -86,13 +95,16 @@ func (r *sagaRecord) applyOptions(p *sagaProgram, s *sagaStep) (changed bool) {
 	default:
 		set(&r.Deadline, r.Started.Add(p.timeout))
 	}
+
 	if s == nil || r.wait(s.name) == nil {
 		return changed
 	}
+
 	if r.Begun {
 		set(&r.Until, r.signalDeadline(s))
 	} else {
 		set(&r.Due, r.wait(s.name).end(s))
 	}
+
 	return changed
 }

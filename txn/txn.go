@@ -136,6 +136,7 @@ func AtomicValue[T any](ctx context.Context, c grains.Caller, f func(context.Con
 		var none T
 		return none, err
 	}
+
 	return value, nil
 }
 
@@ -159,6 +160,7 @@ func valueClosure[T any](value *T, f func(context.Context) (T, error)) wire.Clos
 			if !ok {
 				return ErrReplyLost
 			}
+
 			*value, err = c.Decode(b)
 			return err
 		},

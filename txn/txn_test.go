@@ -15,7 +15,9 @@ import (
 
 func TestIDOf(t *testing.T) {
 	t.Parallel()
-	id, other := txn.ID{Client: 4, Seq: 2}, txn.ID{Client: 4, Seq: 3}
+
+	id := txn.ID{Client: 4, Seq: 2}
+	other := txn.ID{Client: 4, Seq: 3}
 	doubt := &txn.InDoubt{ID: id}
 	unknown := &grains.CallError{To: wire.NewID("bank.Account", "7"), Method: "Pay", Cause: grains.ErrUnknown, Call: id}
 	for name, c := range map[string]struct {
@@ -60,8 +62,10 @@ func (c *coordinator) Atomic(ctx context.Context, b wire.Closure) error {
 // for a retry when the method that began the block returns that type.
 func TestValuesOfBlocks(t *testing.T) {
 	t.Parallel()
-	ctx, c := t.Context(), &coordinator{}
-	number, text := wire.IntCodec[int64](), wire.StringCodec[string]()
+	ctx := t.Context()
+	c := &coordinator{}
+	number := wire.IntCodec[int64]()
+	text := wire.StringCodec[string]()
 	give := func(context.Context) (int64, error) { return 7, nil }
 	n, err := txn.AtomicValue(ctx, wire.NewCaller(c), give)
 	require.NoError(t, err)

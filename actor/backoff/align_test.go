@@ -27,6 +27,7 @@ func TestAlignCostsNothingWhileSimulatedYearsPass(t *testing.T) {
 		time.Sleep(17 * ms)
 		tick := time.NewTicker(grid)
 		defer tick.Stop()
+
 		last := <-tick.C
 		Align(tick, grid)
 		time.Sleep(10 * 365 * 24 * time.Hour)

@@ -16,10 +16,12 @@ import (
 func Sleep(ctx context.Context, d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
+
 	select {
 	case <-timer.C:
 	case <-ctx.Done():
 	}
+
 	return ctx.Err() == nil
 }
 

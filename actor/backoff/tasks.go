@@ -15,9 +15,11 @@ type Tasks struct {
 func (t *Tasks) TryGo(f func()) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	if !t.closed {
 		t.running.Go(f)
 	}
+
 	return !t.closed
 }
 

@@ -42,6 +42,7 @@ func NewValid(dir string, validity Validity) (*Authority, error) {
 	}
 	var err error
 	a.cert, a.key, err = a.sign(template, "ca", nil, nil)
+
 	return a, err
 }
 
@@ -52,29 +53,38 @@ func (a *Authority) Issue(name string, dns ...string) (cert, key string, err err
 	return filepath.Join(a.dir, name+".pem"), filepath.Join(a.dir, name+".key"), err
 }
 
-func (a *Authority) sign(template *x509.Certificate, file string, parent *x509.Certificate, by *ecdsa.PrivateKey) (*x509.Certificate, *ecdsa.PrivateKey, error) {
+func (a *Authority) sign(template *x509.Certificate, file string, parent *x509.Certificate,
+	by *ecdsa.PrivateKey) (*x509.Certificate, *ecdsa.PrivateKey, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return nil, nil, err
 	}
+
 	if parent == nil {
-		parent, by = template, key
+		parent = template
+		by = key
 	}
-	if template.SerialNumber, err = rand.Int(rand.Reader, big.NewInt(1<<62)); err != nil {
+
+	template.SerialNumber, err = rand.Int(rand.Reader, big.NewInt(1<<62))
+	if err != nil {
 		return nil, nil, err
 	}
+
 	template.NotBefore, template.NotAfter = time.Now().Add(-time.Hour), time.Now().Add(24*time.Hour)
 	if a.Validity != (Validity{}) {
 		template.NotBefore, template.NotAfter = a.Validity.From, a.Validity.To
 	}
+
 	der, err := x509.CreateCertificate(rand.Reader, template, parent, &key.PublicKey, by)
 	if err != nil {
 		return nil, nil, err
 	}
+
 	encoded, err := x509.MarshalECPrivateKey(key)
 	if err != nil {
 		return nil, nil, err
 	}
+
 	for suffix, block := range map[string]*pem.Block{
 		".key": {Type: "EC PRIVATE KEY", Bytes: encoded}, ".pem": {Type: "CERTIFICATE", Bytes: der},
 	} {
@@ -82,6 +92,7 @@ func (a *Authority) sign(template *x509.Certificate, file string, parent *x509.C
 			return nil, nil, err
 		}
 	}
+
 	cert, err := x509.ParseCertificate(der)
 	return cert, key, err
 }

@@ -38,7 +38,9 @@ func (s *nameServer) set(delay time.Duration, err error, ips ...string) {
 func (s *nameServer) LookupNetIP(context.Context, string, string) ([]netip.Addr, error) {
 	s.mu.Lock()
 	s.lookups++
-	delay, addrs, err := s.delay, s.addrs, s.err
+	delay := s.delay
+	addrs := s.addrs
+	err := s.err
 	s.mu.Unlock()
 
 	time.Sleep(delay)

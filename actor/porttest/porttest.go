@@ -33,6 +33,7 @@ func Reserve(n int) (first int, release func(), err error) {
 	if n < 1 || n > MaxPorts {
 		return 0, nil, errors.New("porttest: reserve " + strconv.Itoa(n) + " ports: between 1 and " + strconv.Itoa(MaxPorts) + " are possible")
 	}
+
 	const blocks = (highest - lowest) / blockSize
 	for start, i := rand.IntN(blocks), 0; i < blocks; i++ {
 		at := lowest + (start+i)%blocks*blockSize
@@ -40,12 +41,18 @@ func Reserve(n int) (first int, release func(), err error) {
 		if err != nil {
 			continue
 		}
+
 		if free(at+1, n) {
 			held.Store(guard, nil)
-			return at + 1, func() { held.Delete(guard); _ = guard.Close() }, nil
+			return at + 1, func() {
+				held.Delete(guard)
+				_ = guard.Close()
+			}, nil
 		}
+
 		_ = guard.Close()
 	}
+
 	return 0, nil, errors.New("porttest: no " + strconv.Itoa(n) + " free ports in a row on 127.0.0.1")
 }
 
@@ -58,6 +65,7 @@ func free(first, n int) bool {
 		}
 		_ = l.Close()
 	}
+
 	return true
 }
 
@@ -67,10 +75,12 @@ func local(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(
 // of a silo that starts there.
 func Addr(t testing.TB) string {
 	t.Helper()
+
 	first, release, err := Reserve(2)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(release)
+
 	return local(first)
 }

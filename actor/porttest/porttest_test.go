@@ -14,6 +14,7 @@ func TestReservedPortsAreGivenOnce(t *testing.T) {
 		first, release, err := Reserve(3)
 		require.NoError(t, err)
 		defer release()
+
 		for port := first; port < first+3; port++ {
 			require.False(t, given[port], port)
 			given[port] = true
@@ -26,12 +27,15 @@ func TestReservedPortsAreGivenOnce(t *testing.T) {
 
 func TestPortsInUseAreNotReserved(t *testing.T) {
 	t.Parallel()
+
 	first, release, err := Reserve(2)
 	require.NoError(t, err)
 	defer release()
+
 	l, err := net.Listen("tcp", local(first+1))
 	require.NoError(t, err)
 	defer l.Close()
+
 	require.True(t, free(first, 1))
 	require.False(t, free(first, 2))
 }

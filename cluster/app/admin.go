@@ -37,13 +37,16 @@ func (s *settings) administer(ctx context.Context, command func(context.Context,
 			return settingError("DATA", "%w. Run the command with the settings and the account of the server", err)
 		}
 	}
+
 	ctx, release := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
 	defer release()
+
 	admin, err := s.connect(ctx)
 	if err != nil {
 		return err
 	}
 	defer admin.Close()
+
 	return command(ctx, admin)
 }
 
@@ -56,12 +59,15 @@ func (s *settings) status(ctx context.Context, asJSON bool, out io.Writer) error
 		if err != nil {
 			return err
 		}
+
 		var deleted cluster.DeletedAccounts
 		if report.Healthy() && len(s.Silo.Accounts.Kinds) > 0 {
-			if deleted, err = deletedAccounts(ctx, admin); err != nil {
+			deleted, err = deletedAccounts(ctx, admin)
+			if err != nil {
 				report.Warnings = append(report.Warnings, "the deleted accounts cannot be listed: "+err.Error())
 			}
 		}
+
 		if asJSON {
 			err = json.NewEncoder(out).Encode(struct {
 				*cluster.Report
@@ -70,9 +76,11 @@ func (s *settings) status(ctx context.Context, asJSON bool, out io.Writer) error
 		} else {
 			err = printStatus(out, report, deleted)
 		}
+
 		if err == nil && (!report.Healthy() || report.Degraded()) {
 			err = errUnhealthy
 		}
+
 		return err
 	})
 }
@@ -98,23 +106,30 @@ func printStatus(out io.Writer, r *cluster.Report, deleted cluster.DeletedAccoun
 	default:
 		row("health", "healthy")
 	}
+
 	for _, one := range r.Silos {
-		if row("silo", "%s is %s", one.Addr, one.State); one.Disk != nil {
+		row("silo", "%s is %s", one.Addr, one.State)
+		if one.Disk != nil {
 			row("", "its disk is %.0f %% full", 100*one.Disk.Full())
 		}
 	}
+
 	for _, problem := range r.Problems {
 		row("problem", "%s", problem)
 	}
+
 	for _, warning := range r.Warnings {
 		row("warning", "%s", warning)
 	}
+
 	for _, a := range deleted.Accounts {
 		row("deleted account", "%s waits for %s", a.Principal, a.WaitsFor())
 	}
+
 	if more := deleted.Count - len(deleted.Accounts); more > 0 {
 		row("deleted account", "%d more are not shown", more)
 	}
+
 	return w.Flush()
 }
 
@@ -151,14 +166,17 @@ func (s *settings) erase(ctx context.Context, who string, confirmed bool, out io
 			if !canErase {
 				return errNoAccounts
 			}
+
 			fallthrough
 		case !confirmed:
 			return errors.New("nothing was erased. An erasure cannot be undone: to confirm it, run erase PRINCIPAL --yes")
 		}
+
 		fmt.Fprintln(out, "Erasing the account…")
 		if err := data.DeleteAccount(ctx, who); err != nil {
 			return err
 		}
+
 		_, err = fmt.Fprintln(out, "The account is erased. Older backups still contain it.")
 		return err
 	})
@@ -206,34 +224,44 @@ func showLogins(ctx context.Context, data *cluster.Data, who string, out io.Writ
 			if err == nil {
 				err = json.Unmarshal(record.Value, &user)
 			}
+
 			if err != nil {
 				return err
 			}
+
 			if principal == who || strings.EqualFold(user.Last.Email, who) {
 				found = true
 				fmt.Fprintln(out, printable(fmt.Sprintf("%s is %s <%s>", principal, user.Last.Name, user.Last.Email)))
 			}
 		}
+
 		return nil
 	}
+
 	query := cluster.KeyQuery{Kind: logins.UserKind, Limit: 1000}
 	if logins.IsPrincipal(who) {
 		query.Prefix = who
 	}
+
 	for more := true; more; {
 		page, err := data.Keys(ctx, query)
 		if err != nil {
 			return false, err
 		}
+
 		for _, principal := range page.Keys {
 			if err := show(principal); err != nil {
 				return false, err
 			}
 		}
-		query.From, more = page.Next, page.Next != ""
+
+		query.From = page.Next
+		more = page.Next != ""
 	}
+
 	if !found {
 		fmt.Fprintf(out, "No login has the principal or e-mail address %q.\n", who)
 	}
+
 	return found, nil
 }

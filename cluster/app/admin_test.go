@@ -16,7 +16,8 @@ import (
 
 func TestStatusAndEraseNeedNoSiloctl(t *testing.T) {
 	t.Parallel()
-	m, server := newMachine(t), httptest.NewUnstartedServer(nil)
+	m := newMachine(t)
+	server := httptest.NewUnstartedServer(nil)
 	issuer := "http://" + server.Listener.Addr().String()
 	provider, err := logintest.New(logintest.Config{Issuer: issuer})
 	require.NoError(t, err)
@@ -31,7 +32,10 @@ func TestStatusAndEraseNeedNoSiloctl(t *testing.T) {
 
 	ada := provider.Token("shop", logintest.User{Name: "Ada\x1b", Email: "ada@example.org"})
 	principal := strings.TrimPrefix(m.ask("/whoami", ada, ""), "200 ")
-	m.await(func() bool { out, err := m.run("status"); return err == nil && strings.Contains(out, "healthy") })
+	m.await(func() bool {
+		out, err := m.run("status")
+		return err == nil && strings.Contains(out, "healthy")
+	})
 	out, err := m.run("status", "--json")
 	require.NoError(t, err)
 	require.Contains(t, out, `"silos":[`)
@@ -58,13 +62,18 @@ func TestStatusAndEraseNeedNoSiloctl(t *testing.T) {
 
 func TestAPackageServesWhatItsRulesName(t *testing.T) {
 	t.Parallel()
-	m, photos, drafts := newMachine(t), files.Of("photos", files.Limits{}), files.Of("drafts", files.Limits{})
-	m.config.Silo.Grains, m.config.Serve = nil, nil
+
+	m := newMachine(t)
+	photos := files.Of("photos", files.Limits{})
+	drafts := files.Of("drafts", files.Limits{})
+	m.config.Silo.Grains = nil
+	m.config.Serve = nil
 	m.config.Silo.Rules = []rules.Rule{rules.Others(rules.SignedIn)} // It would allow what is served by mistake.
 	m.config.Packages = []Package{
 		{Grains: bank.Grains(), Rules: []rules.Rule{rules.CallAll(bank.GetAccount, rules.SignedIn)}},
 		{Grains: []grains.Kind{photos.Kind(), drafts.Kind()}, Rules: []rules.Rule{rules.Read(photos, rules.SignedIn)}},
 	}
+
 	m.start()
 	require.Equal(t, "200 5", m.deposit(token))
 	require.Contains(t, m.ask("/api/files/photos/a", token, ""), "NoFile")

@@ -51,10 +51,12 @@ func Main(c Config) {
 		// A silo that is alone cannot leave its cluster. Without proof that this process has ended, the next waits for its lease.
 		osfile.KeepHolds()
 	}
+
 	err := run(context.Background(), c, os.Args[1:], os.Getenv, os.Stdout)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 	}
+
 	os.Exit(exitCode(err))
 }
 
@@ -69,6 +71,7 @@ func exitCode(err error) int {
 	case errors.As(err, new(*silo.WrongBuild)):
 		return 3
 	}
+
 	return 1
 }
 
@@ -97,10 +100,12 @@ func run(ctx context.Context, c Config, args []string, getenv func(string) strin
 	default:
 		return fmt.Errorf("%w: %q\n\n%s", errUsage, strings.Join(args, " "), usage())
 	}
+
 	s, err := readSettings(c, getenv)
 	if err != nil {
 		return err
 	}
+
 	return command(s)
 }
 
@@ -131,25 +136,32 @@ func (s *settings) serve(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	if s.keepsSecret() {
 		if err := s.makeSecret(); err != nil {
 			return settingError("DATA", "%w", err)
 		}
 	}
+
 	c, log := s.Silo, cmp.Or(s.Silo.Logger, slog.Default())
 	c.Grains = slices.Concat(c.Grains, site.grains())
 	if s.backups != "" {
 		c = withSchedule(c, &backups.Schedule{Directory: s.directory(), Every: s.backupEvery, Keep: s.backupKeep, Operate: s.operate, Log: log})
 	}
+
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
+
 	var unmounted error // why the site's handlers could not be added; that stops the silo
 	err = silo.Serve(ctx, c, silo.HTTP{Monitor: s.monitor, Addr: s.http, StartWait: startWait, Routes: func(running *silo.Silo, mux *http.ServeMux) {
-		if unmounted = site.mount(running, mux); unmounted != nil {
+		unmounted = site.mount(running, mux)
+		if unmounted != nil {
 			stop()
 			return
 		}
+
 		log.Info("the application serves", "http", s.http, "monitor", s.monitor, "data", c.DataDir, "backups", cmp.Or(s.backups, "none: BACKUPS is not set"))
 	}})
+
 	return errors.Join(unmounted, attributeToSetting(err))
 }

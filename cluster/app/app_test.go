@@ -83,7 +83,10 @@ func (m *machine) start() {
 	ctx, cancel := context.WithCancel(m.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- run(ctx, m.config, nil, m.getenv, io.Discard) }()
-	m.stop = sync.OnceFunc(func() { cancel(); assert.NoError(m, <-ended) })
+	m.stop = sync.OnceFunc(func() {
+		cancel()
+		assert.NoError(m, <-ended)
+	})
 	m.Cleanup(m.stop)
 	m.await(func() bool { return len(ended) > 0 || m.monitor("/readyz") == "200 ok" })
 	require.Empty(m, ended)
@@ -102,20 +105,24 @@ func ask(ctx context.Context, client *http.Client, url, bearer, body string) str
 	if body != "" {
 		method = http.MethodPost
 	}
+
 	r, err := http.NewRequestWithContext(ctx, method, url, strings.NewReader(body))
 	if err != nil {
 		return err.Error()
 	}
+
 	r.Header.Set("Authorization", "Bearer "+bearer)
 	answer, err := client.Do(r)
 	if err != nil {
 		return err.Error()
 	}
 	defer answer.Body.Close()
+
 	text, err := io.ReadAll(answer.Body)
 	if err != nil {
 		return err.Error()
 	}
+
 	return strings.TrimSpace(answer.Status[:4] + string(text))
 }
 
@@ -139,6 +146,7 @@ func (m *machine) scheduled() []string {
 
 func TestDefaults(t *testing.T) {
 	t.Parallel()
+
 	s, err := readSettings(Config{}, func(string) string { return "" })
 	require.NoError(t, err)
 	require.Equal(t, &settings{
@@ -149,11 +157,14 @@ func TestDefaults(t *testing.T) {
 
 func TestWrongSettingIsNamedWithAnExample(t *testing.T) {
 	t.Parallel()
+
 	taken, err := net.Listen("tcp", porttest.Addr(t))
 	require.NoError(t, err)
 	defer taken.Close()
+
 	dir := t.TempDir()
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "file"), nil, 0o600))
+
 	for _, c := range []struct{ set, blamed string }{
 		{"HTTP=8080", "HTTP"},
 		{"HTTP=" + taken.Addr().String(), "HTTP"},
@@ -196,6 +207,7 @@ func TestWrongSettingIsNamedWithAnExample(t *testing.T) {
 				name, value, _ := strings.Cut(pair, "=")
 				m.env[name] = value
 			}
+
 			_, err := m.run()
 			require.Equal(t, 1, exitCode(err), c.set)
 			require.Regexp(t, "(?s)^"+c.blamed+": .*For example: "+c.blamed+"=.", err.Error(), c.set)
@@ -211,6 +223,7 @@ func TestACommandOrTheExampleIsNoSecret(t *testing.T) {
 			require.ErrorContains(t, err, name+": it is a command or the example", text)
 		}
 	}
+
 	require.NotContains(t, usage(), "$(")
 }
 
@@ -241,10 +254,21 @@ func TestUnguardedServerDoesNotStart(t *testing.T) {
 		want   string
 	}{
 		{func(m *machine) { m.config.Silo.Rules = nil }, "Rules is empty"},
-		{func(m *machine) { m.config.Silo.Rules, m.config.Serve, m.config.Page = nil, nil, onePage }, "Rules is empty"},
-		{func(m *machine) { login(m); m.config.Silo.Rules, m.config.Serve = nil, nil }, "Rules is empty"},
+		{func(m *machine) {
+			m.config.Silo.Rules = nil
+			m.config.Serve = nil
+			m.config.Page = onePage
+		}, "Rules is empty"},
+		{func(m *machine) {
+			login(m)
+			m.config.Silo.Rules = nil
+			m.config.Serve = nil
+		}, "Rules is empty"},
 		{func(m *machine) { m.config.Page = onePage }, "OIDC_ISSUER: it is not set"},
-		{func(m *machine) { login(m); m.config.Page = fstest.MapFS{"dist/index.html": {}} }, "no index.html at its root"},
+		{func(m *machine) {
+			login(m)
+			m.config.Page = fstest.MapFS{"dist/index.html": {}}
+		}, "no index.html at its root"},
 	} {
 		m := newMachine(t)
 		c.change(m)
@@ -256,14 +280,17 @@ func TestUnguardedServerDoesNotStart(t *testing.T) {
 
 func TestCommandsThatNeedNoServer(t *testing.T) {
 	t.Parallel()
+
 	m := newMachine(t)
 	out, err := m.run("help")
 	require.NoError(t, err)
 	require.Contains(t, out, "BACKUP_EVERY=24h")
+
 	for _, wrong := range []string{"serve", "backup here", "restore", "verify a b"} {
 		_, err = m.run(strings.Fields(wrong)...)
 		require.Equal(t, 2, exitCode(err), wrong)
 	}
+
 	_, err = m.run("backup")
 	require.ErrorContains(t, err, "BACKUPS: it is not set")
 	_, err = m.run("restore", t.TempDir())
@@ -273,7 +300,9 @@ func TestCommandsThatNeedNoServer(t *testing.T) {
 func TestServiceWithOnlyRoutes(t *testing.T) {
 	t.Parallel()
 	m := newMachine(t)
-	m.config.Silo.Rules, m.config.Serve, m.env["API_TOKEN"] = nil, nil, ""
+	m.config.Silo.Rules = nil
+	m.config.Serve = nil
+	m.env["API_TOKEN"] = ""
 	m.start()
 	require.Equal(t, "401", m.ask("/whoami", "", ""))
 	for _, path := range []string{"/", "/api/socket", "/edge", "/login/"} {
@@ -288,6 +317,7 @@ func TestServiceWithOnlyRoutes(t *testing.T) {
 
 func TestPageElsewhereNeedsNoFiles(t *testing.T) {
 	t.Parallel()
+
 	m := newMachine(t)
 	m.config.Page = fstest.MapFS{}
 	m.env["OIDC_ISSUER"], m.env["OIDC_AUDIENCE"], m.env["API_TOKEN"], m.env["PAGE_ELSEWHERE"] = "http://"+m.env["HTTP"], "shop", "", "true"
@@ -299,7 +329,8 @@ func TestPageElsewhereNeedsNoFiles(t *testing.T) {
 func TestReadinessIsServedBesideAnyRoutes(t *testing.T) {
 	t.Parallel()
 	m := newMachine(t)
-	m.config.Serve, m.config.Routes = nil, func(_ *silo.Silo, mux *http.ServeMux, _ whoFunc) {
+	m.config.Serve = nil
+	m.config.Routes = func(_ *silo.Silo, mux *http.ServeMux, _ whoFunc) {
 		for _, pattern := range []string{"/", "GET /", "GET /readyz", "GET /{tenant}/readyz"} {
 			mux.Handle(pattern, http.NotFoundHandler())
 		}
@@ -384,7 +415,12 @@ func TestFromOneServerToARestore(t *testing.T) {
 	_, err = m.run("restore", taken)
 	require.ErrorContains(t, err, "move that directory away")
 	m.config.Silo.Grains = wire.WithSchema(&wire.Schema{Kinds: []wire.KindSchema{
-		{Name: "bank.Account", Is: wire.IsGrain, Key: "string", Parts: []wire.PartSchema{{Is: wire.IsTxnState, Number: 1, Name: "balance", Types: []string{"string"}}}},
+		{
+			Name:  "bank.Account",
+			Is:    wire.IsGrain,
+			Key:   "string",
+			Parts: []wire.PartSchema{{Is: wire.IsTxnState, Number: 1, Name: "balance", Types: []string{"string"}}},
+		},
 	}}, bank.Grains())
 	_, err = m.run()
 	require.Equal(t, 3, exitCode(err), err)
@@ -405,7 +441,9 @@ func TestFromOneServerToARestore(t *testing.T) {
 
 func TestAScheduledBackupRestoresAStoredFile(t *testing.T) {
 	t.Parallel()
-	m, photos, running := newMachine(t), files.Of("photos", files.Limits{}), make(chan *silo.Silo, 3)
+	m := newMachine(t)
+	photos := files.Of("photos", files.Limits{})
+	running := make(chan *silo.Silo, 3)
 	m.config.Silo.Grains = append(bank.Grains(), photos.Kind())
 	m.config.Routes = func(s *silo.Silo, _ *http.ServeMux, _ whoFunc) { running <- s }
 	content := strings.Repeat("a portrait ", 100_000)
@@ -435,9 +473,11 @@ func TestAScheduledBackupRestoresAStoredFile(t *testing.T) {
 
 func TestFromOneSiloToThree(t *testing.T) {
 	t.Parallel()
+
 	all := []*machine{newMachine(t), newMachine(t), newMachine(t)}
 	all[0].start()
 	require.Equal(t, "200 5", all[0].deposit(token))
+
 	all[0].stop()
 
 	certs := t.TempDir()
@@ -445,17 +485,21 @@ func TestFromOneSiloToThree(t *testing.T) {
 	require.NoError(t, err)
 	cert, key, err := ca.Issue("silo", "silo.martinelli")
 	require.NoError(t, err)
+
 	for from, to := range map[string]string{cert: "tls.crt", key: "tls.key", ca.File: "ca.crt"} {
 		require.NoError(t, os.Rename(from, filepath.Join(certs, to)))
 	}
+
 	all[0].env["LISTEN"] = porttest.Addr(t)
 	join := all[0].env["LISTEN"] + "," + all[1].env["LISTEN"] + "," + all[2].env["LISTEN"]
 	last := all[2]
 	last.env["BACKUPS"] = t.TempDir()
+
 	for _, m := range all {
 		m.env["JOIN"], m.env["CERTS"] = join, certs
 		m.start()
 	}
+
 	require.Equal(t, "200 10", last.deposit(token))
 	last.await(func() bool { return len(last.scheduled()) == 1 })
 }

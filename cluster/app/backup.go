@@ -36,11 +36,13 @@ func withSchedule(c silo.Config, schedule *backups.Schedule) silo.Config {
 	labels := map[string]string{backups.Label: schedule.Every.String()}
 	maps.Copy(labels, c.Labels)
 	c.Labels = labels
+
 	c.Services = append(slices.Clip(c.Services), silo.Service{Name: backups.Label, Run: func(ctx context.Context, own grains.Caller) error {
 		findings.Report(ctx, schedule.Examine)
 		schedule.Run(ctx, own.(*silo.Silo).Addr())
 		return nil
 	}})
+
 	return c
 }
 
@@ -49,11 +51,13 @@ func (s *settings) backUp(ctx context.Context, out io.Writer) error {
 	if s.backups == "" {
 		return settingError("BACKUPS", "it is not set, and says where the backup goes")
 	}
+
 	return s.administer(ctx, func(ctx context.Context, admin *cluster.Operator) error {
 		path, err := s.directory().TakeManual(ctx, admin) // After a signal, it removes what it has written.
 		if path == "" {
 			return err
 		}
+
 		_, unprinted := fmt.Fprintln(out, path)
 		return errors.Join(err, unprinted)
 	})
@@ -65,6 +69,7 @@ func verify(dir string, out io.Writer) error {
 	if err != nil {
 		return err
 	}
+
 	_, err = fmt.Fprintf(out, "%s is whole: %s\n", dir, describe(b))
 	return err
 }
@@ -76,12 +81,15 @@ func (s *settings) restore(dir string, out io.Writer) error {
 	if errors.Is(err, backup.ErrNotEmpty) { // Its own advice is for siloctl.
 		return fmt.Errorf("%s is not empty, and a restore overwrites nothing. Stop the server, move that directory away, and restore again", data)
 	}
+
 	if err == nil {
 		err = osfile.SyncDir(filepath.Join(data, ".."))
 	}
+
 	if err != nil {
 		return err
 	}
+
 	_, err = fmt.Fprintf(out, "%s has %s. Start the server: it founds a new cluster, which other silos join with empty directories\n", data, describe(b))
 	return err
 }
@@ -94,5 +102,6 @@ func describe(b *cluster.Backup) string {
 	case s != nil && len(s.Lost) > 0:
 		text += fmt.Sprintf(", without the lost bytes of %d of its files", len(s.Lost))
 	}
+
 	return text
 }

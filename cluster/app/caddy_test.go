@@ -50,6 +50,7 @@ func startCaddy(m *machine) (string, *http.Client) {
 		require.Contains(m, string(text), from)
 		text = []byte(strings.Replace(string(text), from, to, 1))
 	}
+
 	file := filepath.Join(dir, "Caddyfile")
 	require.NoError(m, os.WriteFile(file, append(fmt.Appendf(nil, aloneOnLoopback, dir), text...), 0o600))
 	caddy := exec.CommandContext(m.Context(), "caddy", "run", "--config", file)
@@ -62,6 +63,7 @@ func startCaddy(m *machine) (string, *http.Client) {
 		root, _ := os.ReadFile(filepath.Join(dir, "pki/authorities/local/root.crt"))
 		return roots.AppendCertsFromPEM(root)
 	})
+
 	client := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, ForceAttemptHTTP2: true}}
 	m.await(func() bool { return ask(m.Context(), client, url+"/whoami", token, "") == "200 token:api" })
 	return url, client
@@ -133,6 +135,7 @@ func (f *faultyFiles) stalling(ctx context.Context, content io.Reader) io.Reader
 	if !f.stalls.Load() {
 		return content
 	}
+
 	return io.MultiReader(io.LimitReader(content, 1<<20), readFunc(func([]byte) (int, error) {
 		f.stalled.Add(1)
 		<-ctx.Done()
@@ -152,6 +155,7 @@ func (f *faultyFiles) Get(ctx context.Context, name string, offset int64) (io.Re
 	if err != nil {
 		return nil, err
 	}
+
 	var content io.Reader = file
 	switch {
 	case offset == 0 && f.damages.Load():
@@ -160,6 +164,7 @@ func (f *faultyFiles) Get(ctx context.Context, name string, offset int64) (io.Re
 	case offset == 0:
 		content = f.stalling(ctx, file)
 	}
+
 	return struct {
 		io.Reader
 		io.Closer
@@ -169,10 +174,14 @@ func (f *faultyFiles) Get(ctx context.Context, name string, offset int64) (io.Re
 // The steps are in cluster/web/test/caddy. They send their orders for the server to this test.
 func TestARestartBehindCaddyInChromium(t *testing.T) {
 	needCaddy(t)
-	m, docs, storage := newMachine(t), files.Of("docs", files.Limits{}), &faultyFiles{Provider: silo.FilesIn(t.TempDir())}
-	c, routes := &m.config, m.config.Routes
+	m := newMachine(t)
+	docs := files.Of("docs", files.Limits{})
+	storage := &faultyFiles{Provider: silo.FilesIn(t.TempDir())}
+	c := &m.config
+	routes := m.config.Routes
 	c.Silo.Files, c.Silo.Grains, c.Serve = storage, append(c.Silo.Grains, docs.Kind()), append(c.Serve, "docs")
 	c.Silo.Rules = append(c.Silo.Rules, rules.Read(docs, rules.SignedIn), rules.Write(docs, rules.SignedIn))
+
 	c.Routes = func(s *silo.Silo, mux *http.ServeMux, who whoFunc) {
 		routes(s, mux, who)
 		mux.Handle("GET /page.js", http.FileServer(http.Dir("../web/build/caddy")))
@@ -180,6 +189,7 @@ func TestARestartBehindCaddyInChromium(t *testing.T) {
 			_, _ = io.WriteString(w, `<!doctype html><body data-token="`+token+`"><script type="module" src="/page.js"></script>`)
 		})
 	}
+
 	m.start()
 	url, _ := startCaddy(m)
 
@@ -194,6 +204,7 @@ func TestARestartBehindCaddyInChromium(t *testing.T) {
 		},
 		"/start": m.start,
 	}
+
 	orders, done := make(chan string), make(chan struct{}, 1) // one: an order is done before the next is taken
 	control := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		orders <- r.URL.Path
@@ -206,6 +217,7 @@ func TestARestartBehindCaddyInChromium(t *testing.T) {
 	steps.Dir, steps.Env, steps.Stdout, steps.Stderr = "../web", append(os.Environ(), "SITE="+url, "CONTROL="+control.URL), os.Stdout, os.Stderr
 	ended := make(chan error, 1) // one: Run returns once
 	go func() { ended <- steps.Run() }()
+
 	for {
 		select {
 		case order := <-orders:

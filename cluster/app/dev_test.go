@@ -26,21 +26,25 @@ func (m *machine) startUnderDev() (string, *logintest.Provider) {
 	m.Cleanup(dev.Close)
 	provider, err := logintest.New(logintest.Config{Issuer: dev.URL + "/_dev/login"})
 	require.NoError(m, err)
+
 	proxyTo := func(addr string) http.Handler {
 		return &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
 			r.SetURL(&url.URL{Scheme: "http", Host: addr})
 			r.Out.Host = r.In.Host
 		}}
 	}
+
 	mux.Handle("/_dev/login/", provider)
 	mux.Handle("/_dev/live/", http.StripPrefix("/_dev", proxyTo(m.env["MONITOR"])))
 	mux.Handle("/", proxyTo(m.env["HTTP"]))
 
 	source, err := os.ReadFile("../../codegen/martinelli/proxy.go")
 	require.NoError(m, err)
+
 	for _, setting := range regexp.MustCompile(`"([A-Z_]+)=(\w*)",`).FindAllStringSubmatch(string(source), -1) {
 		m.env[setting[1]] = setting[2]
 	}
+
 	m.env["OIDC_ISSUER"], m.env["OIDC_AUDIENCE"], m.config.Page = dev.URL+"/_dev/login", "dev", fstest.MapFS{}
 	m.start()
 	return dev.URL, provider
@@ -56,6 +60,7 @@ func (origin fromPage) RoundTrip(r *http.Request) (*http.Response, error) {
 		r.Header.Set("Origin", string(origin))
 		r.Header.Set("Content-Type", "application/json")
 	}
+
 	return client.Transport.RoundTrip(r)
 }
 
@@ -71,7 +76,8 @@ func TestUnderDevTheDashboardCallsAsAChosenUser(t *testing.T) {
 	page := func(path, bearer, body string) string {
 		return ask(t.Context(), &http.Client{Transport: fromPage(dev)}, dev+path, bearer, body)
 	}
-	ada, teller := provider.Token("dev", logintest.User{Name: "ada"}), provider.Token("dev", logintest.User{Name: "bob", Roles: []string{"teller"}})
+	ada := provider.Token("dev", logintest.User{Name: "ada"})
+	teller := provider.Token("dev", logintest.User{Name: "bob", Roles: []string{"teller"}})
 	var user struct{ Principal string }
 	require.NoError(t, json.Unmarshal([]byte(page("/login/user", ada, "")[len("200 "):]), &user))
 	callAs := func(bearer, method, args string) string {

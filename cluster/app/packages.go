@@ -26,9 +26,11 @@ func (c Config) withPackages() Config {
 		c.Silo.Grains, c.Silo.Rules = slices.Concat(c.Silo.Grains, p.Grains), slices.Concat(c.Silo.Rules, p.Rules)
 		ruled = append(ruled, rules.Kinds(p.Rules)...)
 	}
+
 	if len(ruled) == 0 {
 		return c
 	}
+
 	c.Serve = slices.Clone(c.Serve)
 	servable := transcode.Of(c.Silo.Grains)
 	for _, k := range c.Silo.Grains {
@@ -36,5 +38,6 @@ func (c Config) withPackages() Config {
 			c.Serve = append(c.Serve, k.Name())
 		}
 	}
+
 	return c
 }

@@ -74,18 +74,22 @@ func (m *mock) Backup(ctx context.Context, dir string, o cluster.BackupOptions) 
 	m.mu.Lock()
 	during := m.during
 	m.mu.Unlock()
+
 	if during != nil {
 		return nil, during(ctx, dir, o)
 	}
+
 	return backup.Read(dir)
 }
 
 func (m *mock) write(dir string, taken time.Time, base *backup.Chain) {
 	w, err := backup.CreateOn(dir, base)
 	assert.NoError(m, err)
+
 	for _, name := range []string{backup.Ledger, backup.Variables} {
 		assert.NoError(m, w.Write(name, func(io.Writer) error { return nil }))
 	}
+
 	assert.NoError(m, w.Finish(backup.Manifest{Cluster: m.id, Taken: taken.UTC().Truncate(time.Second)}))
 }
 
@@ -103,10 +107,15 @@ func (m *mock) start() {
 		Directory: m.directory(), Every: time.Hour, Keep: 2, Log: slog.New(slog.DiscardHandler),
 		Operate: m.operate,
 	}
+
 	ctx, cancel := context.WithCancel(m.Context())
 	var running sync.WaitGroup
 	running.Go(func() { m.schedule.Run(ctx, "silo:1") })
-	m.stop = func() { cancel(); running.Wait() }
+	m.stop = func() {
+		cancel()
+		running.Wait()
+	}
+
 	synctest.Wait()
 }
 
@@ -121,6 +130,7 @@ func namesIn(t *testing.T, dir string) string {
 	if !os.IsNotExist(err) {
 		require.NoError(t, err)
 	}
+
 	var names []string
 	for _, e := range entries {
 		if clock, is := strings.CutPrefix(e.Name(), "scheduled-20000101T"); is {
@@ -129,6 +139,7 @@ func namesIn(t *testing.T, dir string) string {
 			names = append(names, e.Name())
 		}
 	}
+
 	return strings.Join(names, " ")
 }
 
@@ -144,6 +155,7 @@ func (m *mock) has(names string, troubles ...string) {
 	for _, t := range m.findings().Troubles {
 		found = append(found, t.What)
 	}
+
 	require.Equal(m, troubles, found)
 }
 
@@ -203,6 +215,7 @@ func TestFailedBackupLeavesNothingAndDeletesNothing(t *testing.T) {
 				pass(31 * time.Minute)
 				m.has("0000 0100", c.trouble, overdue)
 				require.Equal(t, (91 * time.Minute).Seconds(), m.findings().Figures[0].Value)
+
 				m.change(func() { m.during = nil })
 				pass(10 * time.Minute)
 				m.has("0100 0237")
@@ -225,13 +238,18 @@ func TestTheNextSiloBacksUpWhileTheFirstIsDown(t *testing.T) {
 		first := func(state string) []cluster.SiloReport {
 			return []cluster.SiloReport{{Addr: "first:1", State: state, Log: cluster.LogVoter, Labels: map[string]string{backups.Label: ""}}}
 		}
-		m.others, m.during = first("dead"), onlyPartial
+		m.others = first("dead")
+		m.during = onlyPartial
 		m.start()
 		pass(4 * time.Minute)
 		m.has("")
 		pass(time.Minute)
 		m.has("partial-20000101T000500Z", partial)
-		m.change(func() { m.others, m.during = first("active"), nil })
+		m.change(func() {
+			m.others = first("active")
+			m.during = nil
+		})
+
 		pass(2 * time.Hour)
 		m.has("partial-20000101T000500Z")
 	})
@@ -266,6 +284,7 @@ func TestALowerKeepMakesRoomOnAFullDisk(t *testing.T) {
 			m.write(filepath.Join(m.dir, time.Now().UTC().Format("scheduled-20060102T150405Z")), time.Now(), nil)
 			pass(time.Hour)
 		}
+
 		m.free = 1e9
 		m.start()
 		m.has("0200 0300", full)
@@ -284,8 +303,10 @@ func TestScheduleSavesTheRestWhileTheStorageOfFilesIsDown(t *testing.T) {
 					} else if !o.WithoutFiles {
 						return files.ErrStorage
 					}
+
 					return nil
 				}
+
 				m.start()
 				m.has("partial-20000101T000000Z", partial+", and has no files")
 				m.change(func() { m.during = nil })
@@ -306,13 +327,17 @@ type album struct {
 
 func onAlbum(t *testing.T, test func(*album)) {
 	onMock(t, func(m *mock) {
-		photos, bucket, network, quiet := files.Of("photos", files.Limits{}), t.TempDir(), silo.NewNetwork(), slog.New(slog.DiscardHandler)
+		photos := files.Of("photos", files.Limits{})
+		bucket := t.TempDir()
+		network := silo.NewNetwork()
+		quiet := slog.New(slog.DiscardHandler)
 		s, err := silo.Start(m.Context(), silo.Config{
 			Grains: []grains.Kind{photos.Kind()}, Files: silo.FilesIn(bucket), Network: network, Advertise: "silo:1", Logger: quiet,
 		})
 		require.NoError(m, err)
 		defer s.Stop(m.Context())
 		defer func() { m.stop() }()
+
 		m.operate = func(ctx context.Context) (backups.Operator, error) {
 			return cluster.Operate(ctx, cluster.Config{Silos: "silo:1", Listen: "operator:1", Network: network.Messages, Logger: quiet}, "")
 		}
@@ -320,6 +345,7 @@ func onAlbum(t *testing.T, test func(*album)) {
 		require.NoError(m, err)
 		paths, err := filepath.Glob(filepath.Join(bucket, "*", info.Tag))
 		require.NoError(m, err)
+
 		test(&album{m, network, paths[0], func(ctx context.Context) error { return photos.At(s, "ada").Delete(ctx) }})
 	})
 }
@@ -362,6 +388,7 @@ func (d degraded) Backup(ctx context.Context, dir string, o cluster.BackupOption
 	case d.storageDown && !o.WithoutFiles:
 		return nil, files.ErrStorage
 	}
+
 	return d.Operator.Backup(ctx, dir, o)
 }
 
@@ -374,10 +401,12 @@ func TestTheLastCopyOfALostFileIsKeptWhileTheStorageIsDown(t *testing.T) {
 				o, err := healthy(ctx)
 				return degraded{o, storageDown}, err
 			}
+
 			a.backUp()
 			names := strings.Fields(namesIn(a.T, a.dir))
 			return names[len(names)-1]
 		}
+
 		withFile := backUp(false)
 		require.NoError(a, os.Remove(a.path))
 		withOtherFiles := backUp(false)
@@ -389,7 +418,10 @@ func TestTheLastCopyOfALostFileIsKeptWhileTheStorageIsDown(t *testing.T) {
 
 func TestBackupThatHangsIsOverdue(t *testing.T) {
 	onMock(t, func(m *mock) {
-		m.during = func(ctx context.Context, _ string, _ cluster.BackupOptions) error { <-ctx.Done(); return ctx.Err() }
+		m.during = func(ctx context.Context, _ string, _ cluster.BackupOptions) error {
+			<-ctx.Done()
+			return ctx.Err()
+		}
 		m.start()
 		pass(29 * time.Minute)
 		m.has(".unfinished")
@@ -442,7 +474,9 @@ func TestPruningDeletesOnlyItsOwn(t *testing.T) {
 func TestOneSiloOfAClusterBacksUp(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		root, network, quiet := t.TempDir(), silo.NewNetwork(), slog.New(slog.DiscardHandler)
+		root := t.TempDir()
+		network := silo.NewNetwork()
+		quiet := slog.New(slog.DiscardHandler)
 		operate := func(ctx context.Context, from string) (*cluster.Operator, error) {
 			return cluster.Operate(ctx, cluster.Config{Silos: "a:1,c:1", Listen: from + ":9", Network: network.Messages, Logger: quiet}, "")
 		}

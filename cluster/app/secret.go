@@ -34,6 +34,7 @@ func (s *settings) makeSecret() error {
 	if err := disk.MakeDir(disk.OS, s.Silo.DataDir); err != nil {
 		return err
 	}
+
 	s.Silo.Secret = rand.Text()
 	return os.WriteFile(s.secretFile(), []byte(s.Silo.Secret+"\n"), 0o600)
 }

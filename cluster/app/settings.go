@@ -73,6 +73,7 @@ func settingError(name, format string, args ...any) error {
 			err = fmt.Errorf("%s: %w. For example: %s=%s", name, err, name, v.example)
 		}
 	}
+
 	return err
 }
 
@@ -85,6 +86,7 @@ func attributeToSetting(err error) error {
 			}
 		}
 	}
+
 	switch {
 	case err == nil:
 		return nil
@@ -95,6 +97,7 @@ func attributeToSetting(err error) error {
 	case strings.HasPrefix(err.Error(), "silo: HTTP.Monitor:"):
 		return settingError("MONITOR", "%w", err)
 	}
+
 	return err
 }
 
@@ -107,6 +110,7 @@ func loginSettingError(err error) error {
 	case strings.HasPrefix(err.Error(), "login: the authorization parameters"):
 		name = "OIDC_AUTH_PARAMS"
 	}
+
 	return settingError(name, "%w", err)
 }
 
@@ -148,6 +152,7 @@ func (e *environment) count(name string, otherwise int) int {
 	if text == "" {
 		return otherwise
 	}
+
 	n, err := strconv.Atoi(text)
 	e.check(err == nil && n >= 1, name, "%q is not a number of 1 or more", text)
 	return n
@@ -171,7 +176,8 @@ func (e *environment) flag(name string) bool {
 // those.
 func (e *environment) secret(name string) string {
 	text := e.get(name)
-	e.check(!strings.Contains(text, "openssl") && !strings.HasPrefix(text, "$("), name, "it is a command or the example, and no secret. Run the command yourself")
+	e.check(!strings.Contains(text, "openssl") && !strings.HasPrefix(text, "$("),
+		name, "it is a command or the example, and no secret. Run the command yourself")
 	return text
 }
 
@@ -193,6 +199,7 @@ func readSettings(c Config, getenv func(string) string) (*settings, error) {
 	} else {
 		e.check(!within(s.backups, c.Silo.DataDir), "BACKUPS", "%q is inside of DATA, and would be lost with it", s.backups)
 	}
+
 	return s, errors.Join(e.errs...)
 }
 
@@ -205,10 +212,12 @@ func (e *environment) login() login.Config {
 		}
 		return text
 	}
+
 	c := login.Config{
 		Issuer: get("OIDC_ISSUER"), Audience: get("OIDC_AUDIENCE"), ClientSecret: get("OIDC_CLIENT_SECRET"),
 		RolesClaim: get("OIDC_ROLES_CLAIM"), Scope: get("OIDC_SCOPE"), AuthParams: get("OIDC_AUTH_PARAMS"),
 	}
+
 	e.check(c.ClientSecret != providerSecret, "OIDC_CLIENT_SECRET", "it is the example. Copy the client's secret from the provider")
 	return c
 }
@@ -218,16 +227,19 @@ func (e *environment) silo(c silo.Config) silo.Config {
 	c.DataDir = cmp.Or(e.get("DATA"), c.DataDir, "data")
 	c.Listen = e.address("LISTEN", cmp.Or(c.Listen, "127.0.0.1:7000"))
 	c.Join, c.Expect, c.Zone = cmp.Or(e.get("JOIN"), c.Join), e.count("EXPECT", c.Expect), cmp.Or(e.get("ZONE"), c.Zone)
+
 	if e.get("DISTANT_ZONES") != "" {
 		c.DistantZones = e.flag("DISTANT_ZONES")
 	}
 	if e.get("FIXED_PLACEMENT") != "" {
 		c.FixedPlacement = e.flag("FIXED_PLACEMENT")
 	}
+
 	c.Secret = cmp.Or(e.secret("MARTINELLI_SECRET"), c.Secret)
 	if e.get("ERASE_EVERY") != "" {
 		c.Accounts.Every = e.period("ERASE_EVERY", "1h")
 	}
+
 	c.Region = e.region(c.Region)
 	c.Rejoin = c.Rejoin || c.Join != ""
 	if dir := e.get("CERTS"); dir != "" {
@@ -236,21 +248,30 @@ func (e *environment) silo(c silo.Config) silo.Config {
 			c.Operators = []string{"ops", "silo"}
 		}
 	}
+
 	c.Live.Staff = e.staff(c.Live.Staff)
 	if !c.Live.Operators {
 		c.Live.Loopback = true
 	}
-	values, requests, changes := e.flag("LIVE_VALUES"), e.flag("LIVE_REQUESTS"), e.flag("LIVE_CHANGES")
+
+	values := e.flag("LIVE_VALUES")
+	requests := e.flag("LIVE_REQUESTS")
+	changes := e.flag("LIVE_CHANGES")
 	if values || changes {
-		c.Live.Keys, c.Live.Values = true, true
+		c.Live.Keys = true
+		c.Live.Values = true
 	}
+
 	c.Live.Requests, c.Live.Changes = c.Live.Requests || requests, c.Live.Changes || changes
 	if host, _, err := net.SplitHostPort(c.Listen); err == nil && c.Advertise == "" {
-		e.check(host != "" && !net.ParseIP(host).IsUnspecified(), "LISTEN", "%q stands for all addresses of this machine. Name the one that other silos reach", c.Listen)
+		e.check(host != "" && !net.ParseIP(host).IsUnspecified(), "LISTEN",
+			"%q stands for all addresses of this machine. Name the one that other silos reach", c.Listen)
 	}
 	if c.TLS.IsZero() {
-		e.check(c.Join == "" || c.Secret != "", "CERTS", "the silos of JOIN must prove who they are. Set it on all, or MARTINELLI_SECRET if they are on one machine")
+		e.check(c.Join == "" || c.Secret != "", "CERTS",
+			"the silos of JOIN must prove who they are. Set it on all, or MARTINELLI_SECRET if they are on one machine")
 	}
+
 	return c
 }
 
@@ -259,21 +280,25 @@ func (e *environment) region(given *silo.Region) *silo.Region {
 	if e.get("REGION")+e.get("REGIONS")+e.get("REGION_SECRET")+e.get("REGION_LOG_BYTES") == "" {
 		return given
 	}
+
 	r := *cmp.Or(given, &silo.Region{})
 	r.Name, r.LogBytes = cmp.Or(e.get("REGION"), r.Name), e.count("REGION_LOG_BYTES", r.LogBytes)
 	if secrets := e.secret("REGION_SECRET"); secrets != "" {
 		r.Secrets = strings.Fields(strings.ReplaceAll(secrets, ",", " "))
 	}
+
 	if list := e.get("REGIONS"); list != "" {
 		r.Addresses = map[string]string{}
 		for one := range strings.SplitSeq(list, ",") {
 			name, url, found := strings.Cut(strings.TrimSpace(one), "=")
 			e.check(found && r.Addresses[name] == "", "REGIONS", "%q is not name=address, or has the name of another", one)
 			url = strings.TrimSuffix(url, "/")
-			e.check(strings.Contains(url, "://") && !strings.HasSuffix(url, regionPath), "REGIONS", "the address of %q must begin with https://, and end before %s", name, regionPath)
+			e.check(strings.Contains(url, "://") && !strings.HasSuffix(url, regionPath), "REGIONS",
+				"the address of %q must begin with https://, and end before %s", name, regionPath)
 			r.Addresses[name] = url + regionPath
 		}
 	}
+
 	return &r
 }
 

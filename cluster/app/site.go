@@ -38,14 +38,18 @@ type site struct {
 
 // newSite returns the site, or an error if the settings would leave its callers without a login or without rules.
 func (s *settings) newSite() (*site, error) {
-	hasPage, hasAPI, hasLogin := s.Page != nil, len(s.Serve) > 0, s.login.Issuer != ""
+	hasPage := s.Page != nil
+	hasAPI := len(s.Serve) > 0
+	hasLogin := s.login.Issuer != ""
 	switch {
 	case (hasPage || hasAPI || hasLogin) && len(s.Silo.Rules) == 0:
-		return nil, errors.New("app: Config.Silo.Rules is empty, so each caller of the page or the API could do everything. Add rules, such as rules.CallAll(GetAccount, rules.Owner)")
+		return nil, errors.New("app: Config.Silo.Rules is empty, so each caller of the page or the API could do everything. Add rules, " +
+			"such as rules.CallAll(GetAccount, rules.Owner)")
 	case len(s.Public) > 0 && !hasAPI:
 		return nil, errors.New("app: Config.Public names a store of files, but the API serves nothing. Add the store to Config.Packages or Config.Serve")
 	case hasPage && !hasLogin:
-		return nil, settingError("OIDC_ISSUER", "it is not set, and the users of the page must sign in. Register the page at an OpenID provider, and set this to the provider's address and OIDC_AUDIENCE to the client id")
+		return nil, settingError("OIDC_ISSUER", "it is not set, and the users of the page must sign in. "+
+			"Register the page at an OpenID provider, and set this to the provider's address and OIDC_AUDIENCE to the client id")
 	case hasLogin && s.login.Audience == "":
 		return nil, settingError("OIDC_AUDIENCE", "it is not set, and OIDC_ISSUER requires it. Set it to the application's client id at that provider")
 	case hasLogin && s.token != "":
@@ -61,10 +65,12 @@ func (s *settings) newSite() (*site, error) {
 			http.Error(w, "this server has PAGE_ELSEWHERE, so it does not serve the page", http.StatusMisdirectedRequest)
 		})}, nil
 	}
+
 	files, err := page.New(s.Page)
 	if err != nil {
 		return nil, fmt.Errorf("app: Config.Page: %w", err)
 	}
+
 	return &site{s, files}, nil
 }
 
@@ -82,29 +88,37 @@ func (s *site) mount(running *silo.Silo, mux *http.ServeMux) error {
 	if s.Silo.Region != nil {
 		mux.Handle("POST "+regionPath, running.RegionHandler())
 	}
-	who, prefix := bearerOf(s.token), ""
+
+	who := bearerOf(s.token)
+	prefix := ""
 	if s.login.Issuer != "" {
 		l, err := login.New(running, s.login)
 		if err != nil {
 			return loginSettingError(err)
 		}
-		who, prefix = l.Who, "user:"
+
+		who = l.Who
+		prefix = "user:"
 		mux.Handle("/login/", l)
 		mux.Handle("/edge", running.Edges(who, silo.EdgeConfig{Prefix: prefix, NoBlocks: true}))
+
 		if err := s.mountStaff(running, mux, l); err != nil {
 			return err
 		}
 	}
+
 	if len(s.Serve) > 0 {
 		api := running.API(who, silo.APIConfig{Prefix: prefix, Serve: s.Serve, Public: s.Public, AddressTime: s.AddressTime})
 		mux.Handle("/api/", http.StripPrefix("/api", api))
 	}
+
 	if s.page != nil {
 		mux.Handle("/", s.page)
 	}
 	if s.Routes != nil {
 		s.Routes(running, mux, who)
 	}
+
 	return nil
 }
 

@@ -78,7 +78,8 @@ func (s *site) mountStaff(running *silo.Silo, mux *http.ServeMux, l *login.Login
 		own := s.login
 		own.Audience = s.staff.audience
 		own.ClientSecret = s.staff.clientSecret
-		if l, err = login.New(running, own); err != nil {
+		l, err = login.New(running, own)
+		if err != nil {
 			return settingError("LIVE_STAFF_AUDIENCE", "%w", err)
 		}
 	}

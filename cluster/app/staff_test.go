@@ -129,6 +129,7 @@ func TestWrongSettingOfStaffIsNamed(t *testing.T) {
 			name, value, _ := strings.Cut(pair, "=")
 			m.env[name] = value
 		}
+
 		_, err := m.run()
 		require.Regexp(t, "(?s)^"+c.blamed+": .*For example: "+c.blamed+"=.", err, c.set)
 	}

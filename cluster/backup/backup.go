@@ -126,9 +126,11 @@ func CheckVacant(dir string) error {
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
+
 	if err == nil && slices.ContainsFunc(there, isContent) {
 		err = fmt.Errorf("%s %w: name a new directory", dir, ErrNotEmpty)
 	}
+
 	return err
 }
 
@@ -147,7 +149,9 @@ func (w *Writer) Write(name string, fill func(io.Writer) error) (err error) {
 		w.files[name], err = w.store(name, fill)
 		return err
 	}
+
 	sum := &summed{hash: sha256.New()}
+
 	// The new file goes to a differ (changes.go), which writes its changes against the base's file. The manifest gets two
 	// hashes: that of the changes, and that of the whole new file.
 	w.changes[name], err = w.store(name+changesSuffix, func(to io.Writer) error {
@@ -162,6 +166,7 @@ func (w *Writer) Write(name string, fill func(io.Writer) error) (err error) {
 	if err == nil {
 		w.files[name] = sum.file()
 	}
+
 	return err
 }
 
@@ -177,6 +182,7 @@ func (w *Writer) store(name string, fill func(io.Writer) error) (File, error) {
 	if err != nil {
 		return File{}, err
 	}
+
 	return sum.file(), nil
 }
 
@@ -186,30 +192,43 @@ func (w *Writer) create(name string, fill func(io.Writer) error) error {
 	if err != nil {
 		return err
 	}
-	if err = fill(f); err == nil {
+
+	err = fill(f)
+	if err == nil {
 		err = f.Sync()
 	}
+
 	if err := errors.Join(err, f.Close()); err != nil {
 		return fmt.Errorf("write %s: %w", f.Name(), err)
 	}
+
 	return nil
 }
 
 // describe completes a manifest with what was written so far.
 func (w *Writer) describe(m Manifest) (Manifest, error) {
 	// The backup gets the lowest format that can describe it, so that earlier releases read as many backups as possible.
-	m.Format, m.Files, m.Streams = formatFull, maps.Clone(w.files), w.files[Streams]
+	m.Format = formatFull
+	m.Files = maps.Clone(w.files)
+	m.Streams = w.files[Streams]
 	delete(m.Files, Streams)
-	if m.Base, m.Changes = (Base{}), nil; w.base != nil {
+	m.Base = (Base{})
+	m.Changes = nil
+	if w.base != nil {
 		base, err := w.base.baseOf(w.dir)
 		if err != nil {
 			return m, err
 		}
-		m.Format, m.Base, m.Changes = formatIncremental, base, w.changes
+
+		m.Format = formatIncremental
+		m.Base = base
+		m.Changes = w.changes
 	}
+
 	if m.Stored != nil {
 		m.Format = Format
 	}
+
 	return m, nil
 }
 
@@ -219,16 +238,23 @@ func (w *Writer) Finish(m Manifest) error {
 	if err != nil {
 		return err
 	}
+
 	b, err := json.MarshalIndent(m, "", "  ")
 	if err != nil {
 		return err
 	}
-	if _, err := w.store(manifestFile+".new", func(to io.Writer) error { _, err := to.Write(append(b, '\n')); return err }); err != nil {
+
+	if _, err := w.store(manifestFile+".new", func(to io.Writer) error {
+		_, err := to.Write(append(b, '\n'))
+		return err
+	}); err != nil {
 		return err
 	}
+
 	if err := os.Rename(filepath.Join(w.dir, manifestFile+".new"), filepath.Join(w.dir, manifestFile)); err != nil {
 		return err
 	}
+
 	return syncDir(w.dir)
 }
 
@@ -254,15 +280,18 @@ func Read(dir string) (*Manifest, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s holds no backup, or one that was not finished: %w", dir, err)
 	}
+
 	m := &Manifest{}
 	switch err := json.Unmarshal(b, m); {
 	case err != nil:
 		return nil, &Damaged{dir, manifestFile, err.Error()}
 	case m.Format > Format:
-		return nil, fmt.Errorf("%s is a backup of format %d, and this build reads formats up to %d: use the build that took it, or a later one", dir, m.Format, Format)
+		return nil, fmt.Errorf("%s is a backup of format %d, and this build reads formats up to %d: use the build that took it, or a later one",
+			dir, m.Format, Format)
 	case m.Files[Ledger].SHA256 == "" || m.Files[Variables].SHA256 == "":
 		return nil, &Damaged{dir, manifestFile, "it does not list the files"}
 	}
+
 	return m, nil
 }
 
@@ -287,10 +316,12 @@ func Prepare(dir, dataDir string) (*Manifest, error) {
 	if err := vacant(dataDir); err != nil {
 		return nil, err
 	}
+
 	to := Pending(dataDir)
 	if err := os.Mkdir(to, 0o700); err != nil {
 		return nil, err
 	}
+
 	w := &Writer{dir: to, files: map[string]File{}}
 	c, err := resolve(dir)
 	if err == nil {
@@ -302,9 +333,11 @@ func Prepare(dir, dataDir string) (*Manifest, error) {
 	if err == nil {
 		err = w.Finish(*c.Manifest)
 	}
+
 	if err != nil {
 		return nil, errors.Join(err, os.RemoveAll(to))
 	}
+
 	return c.Manifest, syncDir(dataDir)
 }
 
@@ -324,10 +357,12 @@ func CreatePending(dataDir string) (*Writer, error) {
 // Discard removes the backup that Prepare has put into a data directory.
 func Discard(dataDir string) error {
 	dir := Pending(dataDir)
+
 	// The manifest goes first: without it there is nothing to restore.
 	if err := os.Remove(filepath.Join(dir, manifestFile)); err != nil {
 		return err
 	}
+
 	return errors.Join(syncDir(dir), os.RemoveAll(dir))
 }
 
@@ -364,16 +399,20 @@ func ReadRecord(r *bufio.Reader) (*Record, error) {
 			}
 			return nil, err
 		}
+
 		if n > math.MaxInt64 {
 			return nil, errors.New("a record of a variable that is too long")
 		}
+
 		var b bytes.Buffer
 		if _, err := io.CopyN(&b, r, int64(n)); errors.Is(err, io.EOF) {
 			return nil, io.ErrUnexpectedEOF
 		} else if err != nil {
 			return nil, err
 		}
+
 		parts[i] = b.Bytes()
 	}
+
 	return &Record{wire.NewID(string(parts[0]), string(parts[1])), parts[2]}, nil
 }

@@ -38,12 +38,17 @@ func write(t *testing.T, dir, base string, all files) *Manifest {
 	if base != "" {
 		on = must(Open(base))
 	}
+
 	w := must(CreateOn(dir, on))
 	for _, name := range []string{Ledger, Variables, Streams} {
 		if name != Streams || all[name] != nil {
-			require.NoError(t, w.Write(name, func(to io.Writer) error { _, err := to.Write(all[name]); return err }))
+			require.NoError(t, w.Write(name, func(to io.Writer) error {
+				_, err := to.Write(all[name])
+				return err
+			}))
 		}
 	}
+
 	require.NoError(t, w.Finish(Manifest{Cluster: "ours"}))
 	return must(Read(dir))
 }
@@ -55,6 +60,7 @@ func requireRestores(t *testing.T, dir string, want files) {
 	require.Equal(t, 1, m.Format)
 	require.Equal(t, want[Streams] != nil, m.HasStreams())
 	require.NotRegexp(t, "base|changes", string(must(os.ReadFile(filepath.Join(Pending(data), manifestFile)))))
+
 	for name, b := range want {
 		require.True(t, bytes.Equal(b, must(os.ReadFile(filepath.Join(Pending(data), name)))), name)
 	}
@@ -62,14 +68,18 @@ func requireRestores(t *testing.T, dir string, want files) {
 
 // send passes a file from a silo to an administrator, and returns how many bytes that takes.
 func send(t *testing.T, name string, base, file []byte) (sent int) {
-	s, r := NewSender(name), NewReceiver(name, bytes.NewReader(base))
+	s := NewSender(name)
+	r := NewReceiver(name, bytes.NewReader(base))
 	var got, wanted []byte
 	for rest := bytes.NewBuffer(file); ; {
 		more := rest.Next(100_000)
 		data, outline := s.Next(wanted, more, rest.Len() == 0)
 		next, wants, err := r.Next(data, outline)
 		require.NoError(t, err)
-		if got, wanted, sent = append(got, next...), wants, sent+len(data)+len(outline); rest.Len()+len(outline) == 0 {
+		got = append(got, next...)
+		wanted = wants
+		sent = sent + len(data) + len(outline)
+		if rest.Len()+len(outline) == 0 {
 			require.True(t, bytes.Equal(file, got), name)
 			return sent
 		}
@@ -94,100 +104,128 @@ func filesOf(values [][]byte) files {
 		if i%1000 == 0 {
 			entry(0, fmt.Appendf(nil, `{"config":{"name":"s%07d"}}`, i))
 		}
+
 		if v != nil {
 			all[Ledger], all[Variables] = appendState(all[Ledger], i, v), AppendRecord(all[Variables], wire.NewID("v", fmt.Sprint(i)), v)
 			entry(i%1000+1, v)
 		}
 	}
+
 	return all
 }
 
 func TestAChainCostsWhatHasChanged(t *testing.T) {
 	t.Parallel()
-	random, values := rand.New(rand.NewPCG(1, 2)), make([][]byte, 10_000)
+
+	random := rand.New(rand.NewPCG(1, 2))
+	values := make([][]byte, 10_000)
 	value := func() []byte { return fmt.Appendf(nil, "%*d", 150+random.IntN(100), random.Uint64()) }
 	for i := range values {
 		values[i] = value()
 	}
+
 	values[9000] = bytes.Repeat([]byte("long"), window/2)
-	base, before := t.TempDir(), filesOf(values)
+	base := t.TempDir()
+	before := filesOf(values)
 	write(t, base, "", before)
+
 	for round := range 3 {
 		clear(values[round*2000+500:][:1000]) // more than a window
 		for range 100 {
 			values[random.IntN(len(values))] = value()
 		}
-		dir, now := t.TempDir(), filesOf(values)
+
+		dir := t.TempDir()
+		now := filesOf(values)
 		m := write(t, dir, base, now)
 		require.Equal(t, 2, m.Format, "earlier releases refuse it")
+
 		for name, file := range now {
 			sent := send(t, name, before[name], file)
 			t.Logf("%s: %d bytes, %d stored, %d sent", name, len(file), m.Changes[name].Size, sent)
 			require.Less(t, m.Changes[name].Size, int64(100*250), name)
 			require.Less(t, sent, len(file)/5, name)
 		}
+
 		requireRestores(t, dir, now)
-		base, before = dir, now
+		base = dir
+		before = now
 	}
 }
 
 // Records are repeated, out of order, cut off, or no records at all. Events come and go.
 func TestAnyBytesComeBack(t *testing.T) {
 	t.Parallel()
+
 	random := rand.New(rand.NewPCG(3, 4))
-	base, before := "", files{}
+	base := ""
+	before := files{}
 	for round := range 20 {
 		now := filesOf(nil)
 		for range random.IntN(100) {
-			i, value := random.IntN(3), make([]byte, 1500*random.IntN(4))
+			i := random.IntN(3)
+			value := make([]byte, 1500*random.IntN(4))
 			now[Ledger], now[Variables] = appendState(now[Ledger], i, value), AppendRecord(now[Variables], wire.NewID("v", fmt.Sprint(i)), value)
 			now[Streams] = binary.BigEndian.AppendUint64(now[Streams], random.Uint64()>>random.IntN(64))
 		}
-		if now[Ledger] = now[Ledger][:random.IntN(len(now[Ledger]))]; round%3 == 0 {
+
+		now[Ledger] = now[Ledger][:random.IntN(len(now[Ledger]))]
+		if round%3 == 0 {
 			now[Variables] = append(now[Variables], now[Streams]...)
 			delete(now, Streams)
 		}
+
 		dir := t.TempDir()
 		write(t, dir, base, now)
 		requireRestores(t, dir, now)
+
 		for name, file := range now {
 			send(t, name, before[name], file)
 		}
-		base, before = dir, now
+
+		base = dir
+		before = now
 	}
 }
 
 func TestKeysSortAsTheirTexts(t *testing.T) {
 	t.Parallel()
+
 	var keys [][]byte
 	for _, text := range []string{"", "\x00", "\x00\xff", "\x01", "\x02", "a", "a\x00", "ab"} {
 		for _, n := range []uint64{0, 1, 255, 256, 1 << 63} {
 			keys = append(keys, keyNumber(keyText(nil, []byte(text)), n))
 		}
 	}
+
 	require.True(t, slices.IsSortedFunc(keys, bytes.Compare))
 }
 
 func TestTheStepsKeepTheirForm(t *testing.T) {
 	t.Parallel()
+
 	read := func(changes string) ([]byte, error) {
 		return io.ReadAll(&patched{changes: bufio.NewReader(strings.NewReader(changes)), base: strings.NewReader("abcdef")})
 	}
 	require.Equal(t, "abXYZde", string(must(read("\x08\x0eXYZ\x05\x08"))))
+
 	for _, wrong := range []string{"\x1c", "\x1d", "\x0eX", "\x07"} {
 		_, err := read(wrong)
 		require.ErrorIs(t, err, errMisfit)
 	}
+
 	m := Manifest{Cluster: "c", Files: map[string]File{Ledger: {1, "l"}, Variables: {2, "v"}}, Streams: File{3, "s"}}
 	require.Equal(t, fmt.Sprintf("%x", sha256.Sum256([]byte("c l v s\n"))), m.identity())
 }
 
 func TestAReceiverTakesOnlyWhatWasOutlined(t *testing.T) {
 	t.Parallel()
+
 	_, outline := NewSender(Ledger).Next(nil, []byte("right"), true)
 	r := NewReceiver(Ledger, strings.NewReader(""))
 	_, _, err := r.Next(nil, outline[:len(outline)-1])
 	require.ErrorIs(t, err, errOutline)
+
 	_, _, err = r.Next(nil, outline)
 	require.NoError(t, err)
 	_, _, err = r.Next([]byte("wrong"), nil)
@@ -198,6 +236,7 @@ func few(text string) files { return filesOf([][]byte{[]byte("same"), []byte(tex
 
 func TestABrokenChainIsRefused(t *testing.T) {
 	t.Parallel()
+
 	type path = func(string) string
 	spoil := func(name string) func(*testing.T, path) error {
 		return func(_ *testing.T, at path) error {
@@ -206,6 +245,7 @@ func TestABrokenChainIsRefused(t *testing.T) {
 			return os.WriteFile(at(name), b, 0o600)
 		}
 	}
+
 	for says, harm := range map[string]func(*testing.T, path) error{
 		"mon holds no backup":                       func(_ *testing.T, at path) error { return os.RemoveAll(at("mon")) },
 		"tue is no whole backup: streams.changes":   func(_ *testing.T, at path) error { return os.Remove(at("tue/streams.changes")) },
@@ -227,9 +267,11 @@ func TestABrokenChainIsRefused(t *testing.T) {
 		write(t, at("tue"), at("mon"), few("b"))
 		write(t, at("wed"), at("tue"), few("b"))
 		require.NoError(t, harm(t, at))
+
 		_, err := Verify(at("wed"))
 		require.ErrorContains(t, err, says)
 		require.Equal(t, !strings.HasPrefix(says, "wed"), errors.Is(err, ErrBase), says)
+
 		_, err = Prepare(at("wed"), data)
 		require.ErrorContains(t, err, says)
 		require.NoDirExists(t, Pending(data))
@@ -238,6 +280,7 @@ func TestABrokenChainIsRefused(t *testing.T) {
 
 func TestABaseThatChangesMeanwhileIsRefused(t *testing.T) {
 	t.Parallel()
+
 	base := t.TempDir()
 	write(t, base, "", few("a"))
 	w := must(CreateOn(t.TempDir(), must(Open(base))))
@@ -249,6 +292,7 @@ func TestBackupsAreMovedAndLinked(t *testing.T) {
 	if runtime.GOOS == "windows" {
 		t.Skip("symbolic links need a privilege")
 	}
+
 	t.Chdir(t.TempDir())
 	write(t, "here/full/mon", "", few("a"))
 	require.NoError(t, os.Symlink("here/full/mon", "latest"))
@@ -264,32 +308,41 @@ func TestMemoryStaysFlat(t *testing.T) {
 		if at == 0 {
 			return filesOf(nil)[Ledger]
 		}
+
 		for i := 0; i < each && at < chunks; i++ {
 			b = appendState(b, at*each+i, make([]byte, 200))
 		}
+
 		return b
 	}
+
 	heap := func() int64 {
 		var m runtime.MemStats
 		runtime.GC()
 		runtime.ReadMemStats(&m)
 		return int64(m.HeapAlloc)
 	}
-	base, all := t.TempDir(), []byte(nil)
+
+	base := t.TempDir()
+	var all []byte
 	for at := range chunks {
 		all = append(all, chunk(at)...)
 	}
+
 	write(t, base, "", files{Ledger: all})
 	on := must(Open(base))
 	old := must(on.File(Ledger))
 	defer old.Close()
-	s, r := NewSender(Ledger), NewReceiver(Ledger, old)
+
+	s := NewSender(Ledger)
+	r := NewReceiver(Ledger, old)
 	require.NoError(t, must(CreateOn(t.TempDir(), on)).Write(Ledger, func(to io.Writer) (err error) {
 		var file, wanted []byte
 		var early int64
 		for at := range chunks + 2 {
 			file, wanted, err = r.Next(s.Next(wanted, chunk(at), at >= chunks))
 			must(to.Write(must(file, err)))
+
 			switch at {
 			case chunks / 10:
 				early = heap()
@@ -297,13 +350,16 @@ func TestMemoryStaysFlat(t *testing.T) {
 				require.Less(t, heap()-early, int64(1<<20))
 			}
 		}
+
 		return nil
 	}))
 }
 
 func TestARecordThatBreaksOffNamesTheCause(t *testing.T) {
 	t.Parallel()
-	record, cause := AppendRecord(nil, wire.NewID("kind", "key"), []byte("state")), errors.New("the silo is gone")
+
+	record := AppendRecord(nil, wire.NewID("kind", "key"), []byte("state"))
+	cause := errors.New("the silo is gone")
 	for n := 1; n < len(record); n++ {
 		_, err := ReadRecord(bufio.NewReader(io.MultiReader(bytes.NewReader(record[:n]), iotest.ErrReader(cause))))
 		require.ErrorIs(t, err, cause)

@@ -50,9 +50,11 @@ func Open(dir string) (*Chain, error) {
 	if err == nil {
 		err = c.checkFiles()
 	}
+
 	if err != nil {
 		return nil, err
 	}
+
 	return c, nil
 }
 
@@ -62,15 +64,18 @@ func resolve(dir string) (*Chain, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	top := &Chain{Manifest: m, dir: dir}
 	if !top.Incremental() {
 		return top, nil
 	}
+
 	for c := top; c.Incremental(); c = c.base {
 		if err := c.findBase(); err != nil {
 			return nil, fmt.Errorf("%s is an incremental backup, and %w: %w", c.dir, ErrBase, err)
 		}
 	}
+
 	return top, top.checkStored()
 }
 
@@ -83,6 +88,7 @@ func (c *Chain) findBase() error {
 		}
 		dir = filepath.Join(own, dir)
 	}
+
 	m, err := Read(dir)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -92,6 +98,7 @@ func (c *Chain) findBase() error {
 	case m.identity() != c.Base.SHA256 || m.Base.Chain >= c.Base.Chain: // so no chain is a circle
 		return fmt.Errorf("%s holds another backup by now: put the base there again", dir)
 	}
+
 	c.base = &Chain{Manifest: m, dir: dir}
 	return c.base.checkStored()
 }
@@ -102,10 +109,12 @@ func (c *Chain) baseOf(dir string) (Base, error) {
 	if err != nil {
 		return Base{}, err
 	}
+
 	to, err := realPath(c.dir)
 	if relative, err := filepath.Rel(from, to); err == nil {
 		to = relative
 	}
+
 	return Base{filepath.ToSlash(to), c.identity(), c.Base.Chain + 1}, err
 }
 
@@ -115,10 +124,12 @@ func realPath(dir string) (string, error) {
 	if err != nil || filepath.IsAbs(dir) {
 		return dir, err
 	}
+
 	here, err := os.Getwd()
 	if err == nil {
 		here, err = filepath.EvalSymlinks(here)
 	}
+
 	return filepath.Join(here, dir), err
 }
 
@@ -128,10 +139,12 @@ func (c *Chain) stored(name string) (*os.File, File, error) {
 	if c.Incremental() {
 		name, want = name+changesSuffix, c.Changes[name]
 	}
+
 	f, err := os.Open(filepath.Join(c.dir, name))
 	if errors.Is(err, fs.ErrNotExist) {
 		err = &Damaged{c.dir, name, "it is missing"}
 	}
+
 	return f, want, err
 }
 
@@ -145,12 +158,14 @@ func (c *Chain) checkStored() error {
 			return err
 		}
 	}
+
 	return nil
 }
 
 // check lets use read a file. It then reads the rest, compares all with what was written, and closes the file.
 func (c *Chain) check(name string, from io.ReadCloser, want File, use func(io.Reader) error) error {
 	defer from.Close()
+
 	sum := &summed{hash: sha256.New()}
 	if err := use(io.TeeReader(from, sum)); err != nil {
 		return err
@@ -158,9 +173,15 @@ func (c *Chain) check(name string, from io.ReadCloser, want File, use func(io.Re
 	if _, err := io.Copy(sum, from); err != nil {
 		return err
 	}
+
 	if found := sum.file(); found != want {
-		return &Damaged{c.dir, name, fmt.Sprintf("it has %d bytes and hash %.12s…, and was written with %d and %.12s…", found.Size, found.SHA256, want.Size, want.SHA256)}
+		return &Damaged{
+			c.dir,
+			name,
+			fmt.Sprintf("it has %d bytes and hash %.12s…, and was written with %d and %.12s…", found.Size, found.SHA256, want.Size, want.SHA256),
+		}
 	}
+
 	return nil
 }
 
@@ -173,6 +194,7 @@ func (c *Chain) read(name string, use func(io.Reader) error) error {
 	case c.file(name) == File{}: // the backup lacks the file, so there is no hash to compare
 		return use(from)
 	}
+
 	return c.check(name, from, c.file(name), use)
 }
 
@@ -180,12 +202,16 @@ func (c *Chain) read(name string, use func(io.Reader) error) error {
 func (c *Chain) each(write func(name string, fill func(io.Writer) error) error) error {
 	for _, name := range c.names() {
 		err := c.read(name, func(from io.Reader) error {
-			return write(name, func(to io.Writer) error { _, err := io.Copy(to, from); return err })
+			return write(name, func(to io.Writer) error {
+				_, err := io.Copy(to, from)
+				return err
+			})
 		})
 		if err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -195,18 +221,22 @@ func (c *Chain) File(name string) (io.ReadCloser, error) {
 	if c.file(name) == (File{}) {
 		return io.NopCloser(strings.NewReader("")), nil
 	}
+
 	f, _, err := c.stored(name)
 	if err != nil {
 		return nil, err
 	}
+
 	own := bufio.NewReaderSize(f, 32<<10)
 	if c.base == nil {
 		return opened{own, f.Close}, nil
 	}
+
 	base, err := c.base.File(name)
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
+
 	return opened{&patched{changes: own, base: base}, func() error { return errors.Join(f.Close(), base.Close()) }}, nil
 }
 

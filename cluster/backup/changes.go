@@ -57,11 +57,14 @@ func (d *differ) add(piece []byte) {
 		d.step(stepAdd, size, piece)
 		return
 	}
+
 	if d.base.at > d.used {
 		d.endCopy()
 		d.step(stepSkip, d.base.at-d.used, nil)
 	}
-	d.used, d.copied = d.base.at+size, d.copied+size
+
+	d.used = d.base.at + size
+	d.copied = d.copied + size
 }
 
 // endCopy writes the step for the copies that have collected, if any.
@@ -91,6 +94,7 @@ func (p *patched) Read(into []byte) (int, error) {
 		if err != nil {
 			return 0, err
 		}
+
 		p.step = io.LimitedReader{R: p.base, N: int64(step >> 2)}
 		switch step & 3 {
 		case stepCopy:
@@ -104,9 +108,11 @@ func (p *patched) Read(into []byte) (int, error) {
 			return 0, errMisfit
 		}
 	}
+
 	n, err := p.step.Read(into)
 	if errors.Is(err, io.EOF) {
 		err = errMisfit
 	}
+
 	return n, err
 }

@@ -56,26 +56,33 @@ func (c *Chain) eachRecord(f func(wire.ID, seam.Record) error) error {
 	if c.Stored == nil || c.Stored.LeftOut {
 		return nil
 	}
+
 	ledger, err := c.File(Ledger)
 	if err != nil {
 		return err
 	}
 	defer ledger.Close()
+
 	all, failed := errgroup.WithContext(context.Background())
 	all.SetLimit(filesAtOnce)
+
 	err = commit.SnapshotStates(ledger, func(w commit.Write) bool {
 		if seam.IsRecord(w.Key.Grain, w.Key.State) && len(w.Value) > 0 {
 			r, err := seam.DecodeRecord(w.Value)
 			all.Go(func() error {
 				_, isLost := slices.BinarySearch(c.Stored.Lost, r.Name)
-				if err = cmp.Or(err, seam.CheckName(r.Name)); err != nil || isLost || failed.Err() != nil {
+				err = cmp.Or(err, seam.CheckName(r.Name))
+				if err != nil || isLost || failed.Err() != nil {
 					return err
 				}
+
 				return f(w.Key.Grain, r)
 			})
 		}
+
 		return failed.Err() == nil
 	})
+
 	return cmp.Or(all.Wait(), err)
 }
 
@@ -86,6 +93,7 @@ func (c *Chain) holder(name string) *Chain {
 			break
 		}
 	}
+
 	return c
 }
 
@@ -100,26 +108,37 @@ func copyChecked(r seam.Record, to io.Writer, fill func(io.Writer) error) error 
 	if fmt.Sprintf("%x", hash.Sum128().Bytes()) != r.Sum {
 		return ErrLostFile
 	}
+
 	return nil
 }
 
 // readFile copies the bytes of a record from the chain, and checks them.
 func (c *Chain) readFile(r seam.Record, to io.Writer) error {
-	holder, name := c.holder(r.Name), filesDir+"/"+r.Name
+	holder := c.holder(r.Name)
+	name := filesDir + "/" + r.Name
 	if holder == nil {
 		return &Damaged{c.dir, name, "it is missing here and in all bases"}
 	}
+
 	f, err := os.Open(holder.pathOf(r.Name))
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	if err = copyChecked(r, to, func(to io.Writer) error { _, err := io.Copy(to, f); return err }); err != ErrLostFile {
+
+	err = copyChecked(r, to, func(to io.Writer) error {
+		_, err := io.Copy(to, f)
+		return err
+	})
+	if err != ErrLostFile {
 		return err
 	}
-	if err = (&Damaged{holder.dir, name, "it has other bytes than were stored"}); holder != c {
+
+	err = (&Damaged{holder.dir, name, "it has other bytes than were stored"})
+	if holder != c {
 		err = fmt.Errorf("%s is an incremental backup, and %w: %w", c.dir, ErrBase, err)
 	}
+
 	return err
 }
 
@@ -136,6 +155,7 @@ func (w *Writer) fillFiles(of *Chain, f func(wire.ID, seam.Record) error) error 
 	if err := of.eachRecord(f); err != nil {
 		return err
 	}
+
 	return syncDir(dir)
 }
 
@@ -144,6 +164,7 @@ func (w *Writer) copyFiles(from *Chain) error {
 	if from.Stored == nil {
 		return nil
 	}
+
 	return w.fillFiles(from, func(_ wire.ID, r seam.Record) error {
 		return w.create(filepath.Join(filesDir, r.Name), func(to io.Writer) error { return from.readFile(r, to) })
 	})
@@ -161,10 +182,13 @@ func (w *Writer) HasFiles() (bool, error) {
 	if err != nil {
 		return false, err
 	}
+
 	found := errors.New("a record")
-	if err = c.eachRecord(func(wire.ID, seam.Record) error { return found }); errors.Is(err, found) {
+	err = c.eachRecord(func(wire.ID, seam.Record) error { return found })
+	if errors.Is(err, found) {
 		return true, nil
 	}
+
 	return false, err
 }
 
@@ -177,38 +201,47 @@ func (w *Writer) WriteFiles(partial bool, fetch func(name string, to io.Writer) 
 	if err != nil {
 		return nil, err
 	}
+
 	var mu sync.Mutex
 	var all Stored
 	var lostKeys []string
 	err = w.fillFiles(c, func(id wire.ID, r seam.Record) (err error) {
-		name, isNew := filepath.Join(filesDir, r.Name), w.base.holder(r.Name) == nil
+		name := filepath.Join(filesDir, r.Name)
+		isNew := w.base.holder(r.Name) == nil
 		if isNew {
 			err = w.create(name, func(to io.Writer) error {
 				return copyChecked(r, to, func(to io.Writer) error { return fetch(r.Name, to) })
 			})
 		}
+
 		mu.Lock()
 		defer mu.Unlock()
+
 		switch {
 		case errors.Is(err, ErrLostFile):
-			if all.Lost = append(all.Lost, r.Name); len(lostKeys) < namedKeys {
+			all.Lost = append(all.Lost, r.Name)
+			if len(lostKeys) < namedKeys {
 				lostKeys = append(lostKeys, fmt.Sprintf("key %.100q of %s", id.Key(), id.Kind()))
 			}
 			return os.Remove(filepath.Join(w.dir, name))
 		case isNew:
 			all.New += int64(r.Size)
 		}
+
 		all.Count, all.Bytes = all.Count+1, all.Bytes+int64(r.Size)
 		return err
 	})
+
 	slices.Sort(all.Lost)
 	if err != nil || partial || len(all.Lost) == 0 {
 		return &all, err
 	}
+
 	slices.Sort(lostKeys)
 	if more := len(all.Lost) - len(lostKeys); more > 0 {
 		lostKeys = append(lostKeys, fmt.Sprintf("and %d more", more))
 	}
+
 	return &all, fmt.Errorf("%w: %s", ErrLostFile, strings.Join(lostKeys, ", "))
 }
 

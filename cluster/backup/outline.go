@@ -42,24 +42,32 @@ func (s *Sender) Next(wanted, more []byte, end bool) (data, outline []byte) {
 			data = append(data, section...)
 		}
 	}
+
 	s.sections, s.uncut = nil, append(s.uncut, more...)
 	size := 0
 	endSection := func() {
 		sum := sha256.Sum256(s.uncut[:size])
 		outline = protowire.AppendBytes(binary.AppendUvarint(outline, uint64(size)), sum[:])
-		s.sections, s.uncut, size = append(s.sections, s.uncut[:size]), s.uncut[size:], 0
+		s.sections = append(s.sections, s.uncut[:size])
+		s.uncut = s.uncut[size:]
+		size = 0
 	}
+
 	s.cutAll(s.uncut, end, func(piece []byte) {
 		if size == 0 {
 			outline = protowire.AppendBytes(outline, s.key)
 		}
-		if size += len(piece); size >= sectionSize {
+
+		size += len(piece)
+		if size >= sectionSize {
 			endSection()
 		}
 	})
+
 	if size > 0 {
 		endSection()
 	}
+
 	return data, outline
 }
 
@@ -91,6 +99,7 @@ func (r *Receiver) Next(data, outline []byte) (file, wanted []byte, _ error) {
 	if len(r.sections) == 0 {
 		file = data
 	}
+
 	for _, s := range r.sections {
 		if s.found == nil {
 			if len(data) < s.size || !s.is(data[:s.size]) {
@@ -98,19 +107,29 @@ func (r *Receiver) Next(data, outline []byte) (file, wanted []byte, _ error) {
 			}
 			s.found, data = data[:s.size], data[s.size:]
 		}
+
 		file = append(file, s.found...)
 	}
+
 	r.sections = nil
 	for h := (head{rest: outline}); len(h.rest) > 0; {
-		key, size, sum := h.text(), h.number(), h.text()
+		key := h.text()
+		size := h.number()
+		sum := h.text()
+
 		if h.broken || size > sectionSize+window {
 			return nil, nil, errOutline
 		}
-		s, want := section{size: int(size), sum: sum}, byte(1)
+
+		s := section{size: int(size), sum: sum}
+		want := byte(1)
 		if old := r.base.find(key, s.size); s.is(old) {
-			s.found, want = bytes.Clone(old), 0
+			s.found = bytes.Clone(old)
+			want = 0
 		}
+
 		r.sections, wanted = append(r.sections, s), append(wanted, want)
 	}
+
 	return file, wanted, r.base.err
 }

@@ -43,20 +43,27 @@ type cutter struct {
 // cut returns the piece with which b begins, and sets key. b has a window of bytes, or all that is left of the file.
 func (c *cutter) cut(b []byte) []byte {
 	b = b[:min(len(b), window)]
+
 	// A new record begins. Consecutive records with equal keys go on counting, so the keys of their pieces still ascend.
 	if c.left == 0 {
 		h := head{rest: b}
 		key, body := c.readHead(&h, c.key[:0])
-		if c.left = uint64(len(b)-len(h.rest)) + min(body, math.MaxInt64); h.broken {
+		c.left = uint64(len(b)-len(h.rest)) + min(body, math.MaxInt64)
+		if h.broken {
 			c.left = math.MaxUint64 // the rest of the file counts as one record
 		}
+
 		if !bytes.Equal(key, c.record) {
-			c.record, c.count = append(c.record[:0], key...), 0
+			c.record = append(c.record[:0], key...)
+			c.count = 0
 		}
 	}
+
 	size := min(c.left, uint64(min(len(b), max(pieceSize, 4*len(c.record)))))
-	c.left, c.count = c.left-size, c.count+1
+	c.left = c.left - size
+	c.count = c.count + 1
 	c.key = keyNumber(append(c.key[:0], c.record...), c.count)
+
 	return b[:size]
 }
 
@@ -67,6 +74,7 @@ func (c *cutter) cutAll(b []byte, end bool, each func(piece []byte)) (rest []byt
 		each(piece)
 		b = b[len(piece):]
 	}
+
 	return b
 }
 
@@ -100,15 +108,22 @@ func (c *cutter) readHead(h *head, key []byte) (_ []byte, body uint64) {
 		for _, path := range ledgerOrder[number] {
 			key = keyField(key, h.peek(body), path)
 		}
+
 		return key, body
 	}
+
 	// The file Streams. An entry has a sequence, a time, a subject, a header and data. One with sequence 0 begins a stream.
-	seq, _, _, _, body := h.number(), h.number(), h.text(), h.text(), h.number()
+	seq := h.number()
+	_ = h.number()
+	_ = h.text()
+	_ = h.text()
+	body = h.number()
 	if seq == 0 {
 		var heading struct{ Config struct{ Name string } }
 		_ = json.Unmarshal(h.peek(body), &heading) // any name will do
 		c.stream = heading.Config.Name
 	}
+
 	return keyNumber(keyText(key, []byte(c.stream)), seq), body
 }
 
@@ -117,9 +132,11 @@ func keyField(key, message []byte, path []int) []byte {
 	var f wire.Field
 	var err error
 	for at := 0; at < len(message); {
-		if at, err = f.Read(message, at); err != nil {
+		at, err = f.Read(message, at)
+		if err != nil {
 			break
 		}
+
 		switch number, text := f.Raw(); {
 		case int(f.Number) != path[0]:
 		case len(path) > 1:
@@ -130,6 +147,7 @@ func keyField(key, message []byte, path []int) []byte {
 			return keyNumber(key, number)
 		}
 	}
+
 	return append(key, 0)
 }
 
@@ -145,10 +163,12 @@ func keyNumber(key []byte, n uint64) []byte {
 func keyText(key, text []byte) []byte {
 	for _, c := range text {
 		if c <= 1 {
-			key, c = append(key, 1), c+1
+			key = append(key, 1)
+			c = c + 1
 		}
 		key = append(key, c)
 	}
+
 	return append(key, 0)
 }
 
@@ -160,7 +180,8 @@ type head struct {
 
 func (h *head) number() uint64 {
 	n, size := binary.Uvarint(h.rest)
-	h.rest, h.broken = h.rest[max(size, 0):], h.broken || size <= 0
+	h.rest = h.rest[max(size, 0):]
+	h.broken = h.broken || size <= 0
 	return n
 }
 
@@ -169,7 +190,8 @@ func (h *head) peek(most uint64) []byte { return h.rest[:min(most, uint64(len(h.
 func (h *head) text() []byte {
 	size := h.number()
 	text := h.peek(size)
-	h.rest, h.broken = h.rest[len(text):], h.broken || uint64(len(text)) < size
+	h.rest = h.rest[len(text):]
+	h.broken = h.broken || uint64(len(text)) < size
 	return text
 }
 
@@ -191,13 +213,16 @@ func newCursor(name string, from io.Reader) *cursor {
 func (c *cursor) find(key []byte, size int) []byte {
 	for c.size == 0 || bytes.Compare(c.key, key) < 0 {
 		_, _ = c.from.Discard(c.size) // it is buffered
-		c.at, c.size = c.at+int64(c.size), 0
+		c.at = c.at + int64(c.size)
+		c.size = 0
 		b := c.peek(window)
 		if len(b) == 0 {
 			return nil
 		}
+
 		c.size = len(c.cut(b))
 	}
+
 	return c.peek(size)
 }
 
@@ -205,11 +230,16 @@ func (c *cursor) peek(size int) (b []byte) {
 	if c.err != nil {
 		return nil
 	}
+
 	if c.end {
 		size = min(size, c.from.Buffered()) // to ask for more would move the buffer each time
 	}
-	if b, c.err = c.from.Peek(size); errors.Is(c.err, io.EOF) {
-		c.end, c.err = true, nil
+
+	b, c.err = c.from.Peek(size)
+	if errors.Is(c.err, io.EOF) {
+		c.end = true
+		c.err = nil
 	}
+
 	return b
 }

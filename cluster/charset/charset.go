@@ -41,6 +41,7 @@ func Decode(saved string) (text string, enc Encoding, err error) {
 	if text, ok := strings.CutPrefix(saved, mark); ok {
 		return text, Encoding{Mark: true}, nil
 	}
+
 	switch {
 	case strings.HasPrefix(saved, "\xff\xfe"):
 		enc = Encoding{binary.LittleEndian, true}
@@ -49,12 +50,14 @@ func Decode(saved string) (text string, enc Encoding, err error) {
 	default:
 		enc = unmarked(saved)
 	}
+
 	switch {
 	case enc.UTF16 == nil:
 		return saved, enc, nil
 	case enc.Mark:
 		saved = saved[2:]
 	}
+
 	text, err = decode16(saved, enc.UTF16 == binary.AppendByteOrder(binary.LittleEndian))
 	return text, enc, err
 }
@@ -69,6 +72,7 @@ func unmarked(saved string) Encoding {
 			zeros[i%2]++
 		}
 	}
+
 	enough := max((len(saved)+15)/16, 1)
 	switch {
 	case zeros[1] >= enough && zeros[0] <= zeros[1]/8:
@@ -76,6 +80,7 @@ func unmarked(saved string) Encoding {
 	case zeros[0] >= enough && zeros[1] <= zeros[0]/8:
 		return Encoding{UTF16: binary.BigEndian}
 	}
+
 	return Encoding{}
 }
 
@@ -84,24 +89,32 @@ func decode16(saved string, little bool) (string, error) {
 	if little {
 		high = 1
 	}
+
 	unit := func(i int) rune { return rune(saved[i+high])<<8 | rune(saved[i+1-high]) }
 	var b strings.Builder
 	b.Grow(len(saved) / 2)
+
 	for i := 0; i < len(saved); i += 2 {
 		if i+1 == len(saved) {
 			return b.String(), ErrHalf
 		}
+
 		r := unit(i)
 		if utf16.IsSurrogate(r) {
-			if i += 2; i+1 >= len(saved) {
+			i += 2
+			if i+1 >= len(saved) {
 				return b.String(), ErrHalf
 			}
-			if r = utf16.DecodeRune(r, unit(i)); r == utf8.RuneError {
+
+			r = utf16.DecodeRune(r, unit(i))
+			if r == utf8.RuneError {
 				return b.String(), ErrPair
 			}
 		}
+
 		b.WriteRune(r)
 	}
+
 	return b.String(), nil
 }
 
@@ -110,13 +123,16 @@ func (e Encoding) Encode(text string) string {
 	if e.Mark {
 		text = mark + text
 	}
+
 	if e.UTF16 == nil {
 		return text
 	}
+
 	saved := make([]byte, 0, 2*len(text))
 	for _, unit := range utf16.Encode([]rune(text)) {
 		saved = e.UTF16.AppendUint16(saved, unit)
 	}
+
 	return string(saved)
 }
 
@@ -131,9 +147,11 @@ func Lines(text string) iter.Seq[string] {
 			case strings.HasPrefix(text[end-1:], "\r\n"):
 				end++
 			}
+
 			if !yield(text[:end]) {
 				return
 			}
+
 			text = text[end:]
 		}
 	}
@@ -148,16 +166,21 @@ func Newlines(text string) string {
 		if i < 0 {
 			return text
 		}
-		if first += i; lone(first) {
+
+		first += i
+		if lone(first) {
 			break
 		}
+
 		first++
 	}
+
 	b := []byte(text)
 	for i := first; i < len(b); i++ {
 		if lone(i) {
 			b[i] = '\n'
 		}
 	}
+
 	return string(b)
 }

@@ -32,6 +32,7 @@ func TestTextsComeBackAsTheyWere(t *testing.T) {
 			require.Equal(t, saved, is.Encode(got))
 		}
 	}
+
 	for _, text := range []string{"", "a\x00\x00\x00b\x00\x00\x00", "name\x00, and more text than zeros", "Ros\xe9"} {
 		got, enc, err := charset.Decode(text)
 		require.NoError(t, err)
@@ -46,12 +47,14 @@ func TestDamagedUTF16(t *testing.T) {
 		if enc.UTF16 == nil {
 			continue
 		}
+
 		saved := enc.Encode("a\nwine 🍷")
 		for cut := 1; cut <= 3; cut++ {
 			text, _, err := charset.Decode(saved[:len(saved)-cut])
 			require.ErrorIs(t, err, charset.ErrHalf, name)
 			require.Equal(t, "a\nwine ", text)
 		}
+
 		text, _, err := charset.Decode(saved[:len(saved)-2] + enc.Encode("a")[len(enc.Encode("")):])
 		require.ErrorIs(t, err, charset.ErrPair, name)
 		require.Equal(t, "a\nwine ", text)
@@ -60,6 +63,7 @@ func TestDamagedUTF16(t *testing.T) {
 
 func TestLines(t *testing.T) {
 	t.Parallel()
+
 	text := "a\r\nb\rc\n\n\r\rd"
 	require.Equal(t, []string{"a\r\n", "b\r", "c\n", "\n", "\r", "\r", "d"}, slices.Collect(charset.Lines(text)))
 	require.Equal(t, "a\r\nb\nc\n\n\n\nd", charset.Newlines(text))
@@ -72,11 +76,13 @@ func FuzzDecode(f *testing.F) {
 	for _, enc := range encodings {
 		f.Add(enc.Encode("a:1\r\nb"))
 	}
+
 	f.Fuzz(func(t *testing.T, saved string) {
 		text, enc, err := charset.Decode(saved)
 		if err == nil {
 			require.Equal(t, saved, enc.Encode(text))
 		}
+
 		require.Equal(t, text, strings.Join(slices.Collect(charset.Lines(text)), ""))
 		require.Equal(t, len(slices.Collect(charset.Lines(text))), len(slices.Collect(charset.Lines(charset.Newlines(text)))))
 	})

@@ -44,10 +44,12 @@ func (l *aheadLog) await(index uint64) error {
 	if l == nil {
 		return nil
 	}
+
 	w := l.last.Load()
 	if w == nil || index < w.first() {
 		return nil
 	}
+
 	<-w.done
 	return w.err
 }
@@ -60,6 +62,7 @@ func (l *aheadLog) limit(r *raft.AppendEntriesRequest) {
 	if l == nil {
 		return
 	}
+
 	if w := l.last.Load(); w != nil {
 		r.LeaderCommitIndex = min(r.LeaderCommitIndex, w.first()-1)
 	}
@@ -73,20 +76,25 @@ func (l *aheadLog) StoreLogs(entries []*raft.Log) error {
 	if err := l.settle(); err != nil {
 		return err
 	}
+
 	// An open pipeline means that a follower can be sent the entries during the sync. Only batches go early: a configuration
 	// has effects as soon as it is stored (rosterLog.StoreLogs).
 	early := tuning.Get().SendAhead && l.leads() && l.net.pipelines.Load() > 0
 	if len(entries) == 0 || !early || slices.ContainsFunc(entries, func(e *raft.Log) bool { return e.Type != raft.LogCommand }) {
 		return l.LogStore.StoreLogs(entries)
 	}
+
 	w := &write{entries: entries, done: make(chan struct{})}
 	l.last.Store(w)
+
 	go func() { // Close waits for it
-		if w.err = l.LogStore.StoreLogs(entries); w.err == nil {
+		w.err = l.LogStore.StoreLogs(entries)
+		if w.err == nil {
 			l.last.Store(nil)
 		}
 		close(w.done)
 	}()
+
 	return nil
 }
 
@@ -97,9 +105,11 @@ func (l *aheadLog) GetLog(index uint64, entry *raft.Log) error {
 		*entry = *w.entries[index-w.first()]
 		return nil
 	}
+
 	if err := l.await(index); err != nil {
 		return err
 	}
+
 	return l.LogStore.GetLog(index, entry)
 }
 

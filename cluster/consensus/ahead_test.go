@@ -45,6 +45,7 @@ func TestNothingFollowsFromAnEntryBeforeTheLeaderHasSyncedIt(t *testing.T) {
 					}
 				})
 				defer close(synced)
+
 				l := c.leader()
 				follower := (l + 1) % 3
 				c.kill((l + 2) % 3)
@@ -54,6 +55,7 @@ func TestNothingFollowsFromAnEntryBeforeTheLeaderHasSyncedIt(t *testing.T) {
 				end := c.groups[follower].Stats().LogIndex
 				p, err := c.groups[l].Submit([]byte("slow"))
 				require.NoError(t, err)
+
 				time.Sleep(time.Second)
 				require.Equal(t, end+1, c.groups[follower].Stats().LogIndex, "it is sent meanwhile")
 				require.Equal(t, []string{"a"}, c.fsms[l].all())
@@ -63,10 +65,13 @@ func TestNothingFollowsFromAnEntryBeforeTheLeaderHasSyncedIt(t *testing.T) {
 				_, err = p.Wait(within(t, patienceOfTests))
 				time.Sleep(time.Second)
 				want := []string{"a", "slow"}
-				if require.ErrorIs(t, err, fate); fate != nil {
+				require.ErrorIs(t, err, fate)
+
+				if fate != nil {
 					require.ErrorIs(t, err, ErrInDoubt)
 					want = want[:1]
 				}
+
 				require.Equal(t, want, c.fsms[l].all())
 				require.Equal(t, want, c.fsms[follower].all())
 			})
@@ -78,12 +83,14 @@ func TestNothingFollowsFromAnEntryBeforeTheLeaderHasSyncedIt(t *testing.T) {
 func TestAFormerLeaderFindsNoEntryThatItHasNotSynced(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		l, w := &aheadLog{LogStore: raft.NewInmemStore()}, &write{entries: []*raft.Log{{Index: 7}}, done: make(chan struct{})}
+		l := &aheadLog{LogStore: raft.NewInmemStore()}
+		w := &write{entries: []*raft.Log{{Index: 7}}, done: make(chan struct{})}
 		l.last.Store(w)
 		time.AfterFunc(time.Second, func() {
 			w.err = errDisk
 			close(w.done)
 		})
+
 		require.ErrorIs(t, l.GetLog(7, new(raft.Log)), errDisk)
 	})
 }

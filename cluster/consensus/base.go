@@ -46,12 +46,14 @@ func (b *snapshotBase) supersedes(index, end uint64) bool {
 func (b *snapshotBase) move(to entryID, sink raft.SnapshotSink) error {
 	b.moving.Lock()
 	defer b.moving.Unlock()
+
 	if to.index < b.get().index {
 		return errors.Join(errSuperseded, sink.Cancel())
 	}
 	if err := sink.Close(); err != nil {
 		return err
 	}
+
 	b.at.Store(&to)
 	return nil
 }
@@ -64,6 +66,7 @@ func (b *snapshotBase) standIn(index uint64, entry *raft.Log) bool {
 	if index != at.index || index <= 1 {
 		return false
 	}
+
 	*entry = raft.Log{Index: at.index, Term: at.term, Type: raft.LogNoop}
 	return true
 }

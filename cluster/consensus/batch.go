@@ -37,14 +37,17 @@ func appendSplit(entries [][]byte, batch []byte) ([][]byte, error) {
 	if batch[0] != batchVersion {
 		return nil, fmt.Errorf("batch of version %d, this silo reads version %d", batch[0], batchVersion)
 	}
+
 	for rest := batch[1:]; len(rest) > 0; {
 		size, n := binary.Uvarint(rest)
 		if n <= 0 || size > uint64(len(rest)-n) {
 			return nil, errTornBatch
 		}
+
 		rest = rest[n:]
 		entries = append(entries, rest[:size:size])
 		rest = rest[size:]
 	}
+
 	return entries, nil
 }

@@ -51,8 +51,10 @@ func encodeBolt(contents buckets, change uint64) []byte {
 		roots[name] = value
 		file = append(file, boltPages(uint64(len(file)/boltPage), contents[name], 0)...)
 	}
+
 	boltPageHeader(file[2*boltPage:], 2, boltFreelist, 0, 0)
 	copy(file[3*boltPage:], boltPages(3, roots, 1))
+
 	for i := range uint64(2) {
 		page := file[i*boltPage:]
 		boltPageHeader(page, i, boltMeta, 0, 0)
@@ -67,9 +69,11 @@ func encodeBolt(contents buckets, change uint64) []byte {
 		if change%2 != i { // the record before
 			own--
 		}
+
 		order.PutUint64(record[48:], own)
 		order.PutUint64(record[56:], boltSum(record))
 	}
+
 	return file
 }
 
@@ -98,6 +102,7 @@ func boltPages(id uint64, values map[string][]byte, flags uint32) []byte {
 		order.PutUint32(page[at+12:], uint32(len(values[key])))
 		page = append(append(page, key...), values[key]...)
 	}
+
 	pages := (len(page) + boltPage - 1) / boltPage
 	boltPageHeader(page, id, boltLeaf, uint16(len(keys)), uint32(pages-1))
 	return append(page, make([]byte, pages*boltPage-len(page))...)
@@ -110,12 +115,14 @@ func decodeBolt(file []byte) (buckets, uint64, error) {
 	if len(file) < boltHeader+boltRecord {
 		return nil, 0, fmt.Errorf("%w: %d bytes", errBolt, len(file))
 	}
+
 	// Both records are whole in every file that bolt has written to: it writes one at a time, within a sector. The
 	// older alone would be an older state.
 	size := uint64(order.Uint32(file[boltHeader+8:]))
 	if size < 512 || size > 1<<16 || uint64(len(file)) < 2*size {
 		return nil, 0, fmt.Errorf("%w: pages of %d bytes", errBolt, size)
 	}
+
 	r := boltReader{file: file, page: size, seen: map[uint64]bool{}}
 	var root, change uint64
 	for i := range uint64(2) {
@@ -123,17 +130,22 @@ func decodeBolt(file []byte) (buckets, uint64, error) {
 		if order.Uint32(record) != boltMagic || order.Uint32(record[4:]) != boltVersion || order.Uint64(record[56:]) != boltSum(record) {
 			return nil, 0, fmt.Errorf("%w: the checksum of record %d", errBolt, i)
 		}
+
 		if n := order.Uint64(record[48:]); n >= change {
-			root, change = order.Uint64(record[16:]), n
+			root = order.Uint64(record[16:])
+			change = n
 		}
 	}
+
 	out := buckets{}
 	err := r.tree(root, func(flags uint32, key, value []byte) error {
 		if flags&1 == 0 || len(value) < boltRoot {
 			return fmt.Errorf("%w: bucket %q", errBolt, key)
 		}
+
 		keys := map[string][]byte{}
 		out[string(key)] = keys
+
 		take := func(flags uint32, key, value []byte) error {
 			if flags != 0 {
 				return fmt.Errorf("%w: key %q", errBolt, key)
@@ -141,11 +153,14 @@ func decodeBolt(file []byte) (buckets, uint64, error) {
 			keys[string(key)] = slices.Clone(value)
 			return nil
 		}
+
 		if at := order.Uint64(value); at != 0 {
 			return r.tree(at, take)
 		}
+
 		return r.leaf(value[boltRoot:], take) // a small bucket is in its value
 	})
+
 	return out, change, err
 }
 
@@ -160,12 +175,14 @@ func (r boltReader) tree(id uint64, each func(flags uint32, key, value []byte) e
 	if id < 2 || id >= uint64(len(r.file))/r.page || r.seen[id] {
 		return fmt.Errorf("%w: page %d", errBolt, id)
 	}
+
 	r.seen[id] = true
 	page := r.file[id*r.page:]
 	length := (uint64(order.Uint32(page[12:])) + 1) * r.page
 	if order.Uint64(page) != id || length > uint64(len(page)) {
 		return fmt.Errorf("%w: page %d names another, or ends after the file", errBolt, id)
 	}
+
 	page = page[:length]
 	switch order.Uint16(page[8:]) {
 	case boltLeaf:
@@ -175,13 +192,16 @@ func (r boltReader) tree(id uint64, each func(flags uint32, key, value []byte) e
 		if boltHeader+count*boltElement > len(page) {
 			return fmt.Errorf("%w: branch %d", errBolt, id)
 		}
+
 		for i := range count {
 			if err := r.tree(order.Uint64(page[boltHeader+i*boltElement+8:]), each); err != nil {
 				return err
 			}
 		}
+
 		return nil
 	}
+
 	return fmt.Errorf("%w: the kind of page %d", errBolt, id)
 }
 
@@ -189,13 +209,17 @@ func (r boltReader) leaf(page []byte, each func(flags uint32, key, value []byte)
 	if len(page) < boltHeader {
 		return fmt.Errorf("%w: a bucket of %d bytes", errBolt, len(page))
 	}
+
 	count := int(order.Uint16(page[10:]))
 	if boltHeader+count*boltElement > len(page) {
 		return fmt.Errorf("%w: a leaf of %d keys", errBolt, count)
 	}
+
 	for i := range count {
 		e := page[boltHeader+i*boltElement:]
-		at, key, value := uint64(order.Uint32(e[4:])), uint64(order.Uint32(e[8:])), uint64(order.Uint32(e[12:]))
+		at := uint64(order.Uint32(e[4:]))
+		key := uint64(order.Uint32(e[8:]))
+		value := uint64(order.Uint32(e[12:]))
 		if at+key+value > uint64(len(e)) {
 			return fmt.Errorf("%w: key %d of a leaf", errBolt, i)
 		}
@@ -203,5 +227,6 @@ func (r boltReader) leaf(page []byte, each func(flags uint32, key, value []byte)
 			return err
 		}
 	}
+
 	return nil
 }

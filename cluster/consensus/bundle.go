@@ -23,10 +23,13 @@ type Bundle struct {
 func (g *Group) Bundle(n int) *Bundle {
 	b := &Bundle{members: make([]Pending, n), news: make(chan struct{}, 1), seen: int64(n)}
 	b.left.Store(int64(n))
+
 	for i := range b.members {
 		p := &b.members[i]
-		p.queue, p.bundle = g.queue, b
+		p.queue = g.queue
+		p.bundle = b
 	}
+
 	return b
 }
 
@@ -42,6 +45,7 @@ func (b *Bundle) Refuse(i int, err error) { b.members[i].resolve(nil, 0, err) }
 // resolved counts the outcome of an entry, and wakes Wait if it may return.
 func (b *Bundle) resolved(p *Pending) {
 	b.left.Add(-1)
+
 	// Queued entries get their outcomes soon, so Wait reports them together. The caller may hold other entries back for
 	// long.
 	if !p.queued || b.queued.Add(-1) == 0 {
@@ -61,6 +65,7 @@ func (b *Bundle) Wait(ctx context.Context) (over bool) {
 			b.seen = left
 			return left == 0
 		}
+
 		select {
 		case <-b.news:
 		case <-ctx.Done():
@@ -94,12 +99,15 @@ func (g *Group) Queue(entries []*Pending) {
 	if errors.Is(err, errUnconfirmed) {
 		err = nil
 	}
+
 	q := g.queue
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	if q.closed {
 		err = ErrClosed
 	}
+
 	for _, p := range entries {
 		switch {
 		case p.resolved.Load(): // withdrawn
@@ -113,5 +121,6 @@ func (g *Group) Queue(entries []*Pending) {
 			q.waiting = append(q.waiting, p)
 		}
 	}
+
 	q.offer()
 }

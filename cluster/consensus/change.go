@@ -80,6 +80,7 @@ func (g *Group) Add(ctx context.Context, s Server, decided uint64) error {
 		if s.ID == "" || s.Addr == "" || len(s.ID) > maxStoreID {
 			return nil, &BadChange{s.ID, fmt.Sprintf("an id of 1 to %d bytes and an address are needed, not %q at %q", maxStoreID, s.ID, s.Addr)}
 		}
+
 		for _, m := range now.List {
 			switch {
 			case m.Server == s:
@@ -88,6 +89,7 @@ func (g *Group) Add(ctx context.Context, s Server, decided uint64) error {
 				return nil, &AddressTaken{Addr: s.Addr, By: m.ID}
 			}
 		}
+
 		// For a voter, AddNonvoter changes only the address.
 		return func(prev uint64, patience time.Duration) raft.IndexFuture {
 			return g.raft.AddNonvoter(raft.ServerID(s.ID), raft.ServerAddress(s.Addr), prev, patience)
@@ -109,6 +111,7 @@ func (g *Group) Promote(ctx context.Context, id string, decided uint64) error {
 		case !m.CaughtUp && !g.cfg.off.promotions.On():
 			return nil, &NotCaughtUp{ID: id, Behind: m.Behind, LastContact: m.LastContact}
 		}
+
 		return func(prev uint64, patience time.Duration) raft.IndexFuture {
 			return g.raft.AddVoter(raft.ServerID(id), raft.ServerAddress(m.Addr), prev, patience)
 		}, nil
@@ -129,6 +132,7 @@ func (g *Group) Demote(ctx context.Context, id string, decided uint64) error {
 		case now.Voters() == 1:
 			return nil, &BadChange{id, "it is the only voter: promote another first"}
 		}
+
 		return func(prev uint64, patience time.Duration) raft.IndexFuture {
 			return g.raft.DemoteVoter(raft.ServerID(id), prev, patience)
 		}, nil
@@ -148,6 +152,7 @@ func (g *Group) Remove(ctx context.Context, id string, decided uint64) error {
 		case m.Voter && now.Voters() == 1:
 			return nil, &BadChange{id, "it is the only voter: promote another first"}
 		}
+
 		return func(prev uint64, patience time.Duration) raft.IndexFuture {
 			return g.raft.RemoveServer(raft.ServerID(id), prev, patience)
 		}, nil
@@ -167,6 +172,7 @@ func (g *Group) alter(ctx context.Context, decided uint64, plan func(Members) (r
 	if g.isClosed() {
 		return ErrClosed
 	}
+
 	select {
 	case g.changing <- struct{}{}:
 		defer func() { <-g.changing }()
@@ -175,20 +181,25 @@ func (g *Group) alter(ctx context.Context, decided uint64, plan func(Members) (r
 	case <-g.closed:
 		return ErrClosed
 	}
+
 	if err := g.awaitConfirmed(ctx); err != nil {
 		return err
 	}
+
 	now, _ := g.Members()
 	if decided != now.Version && !g.cfg.off.versions.On() {
 		return &MembersChanged{Decided: decided, Now: now.Version}
 	}
+
 	submit, err := plan(now)
 	if err != nil || submit == nil {
 		return err
 	}
+
 	if g.cfg.off.versions.On() {
 		decided = 0 // raft then compares no version
 	}
+
 	return g.request(ctx, decided, submit)
 }
 
@@ -199,12 +210,14 @@ func (g *Group) request(ctx context.Context, decided uint64, submit request) err
 	if end, ok := ctx.Deadline(); ok {
 		patience = max(min(patience, time.Until(end)), time.Millisecond)
 	}
+
 	answer := make(chan error, 1)
 	go func() { // ends with raft at the latest
 		future := endWith(submit(decided, patience), g.halted)
 		err := future.Error()
 		answer <- g.classifyChange(err, future.Index(), decided)
 	}()
+
 	select {
 	case err := <-answer:
 		return err
@@ -214,6 +227,7 @@ func (g *Group) request(ctx context.Context, decided uint64, submit request) err
 	case <-g.done:
 		return &InDoubt{Cause: raft.ErrRaftShutdown}
 	}
+
 	select {
 	case err := <-answer: // both ended at once: the outcome is worth more
 		return err
@@ -236,6 +250,7 @@ func (g *Group) classifyChange(err error, index, decided uint64) error {
 		now, _ := g.roster.members()
 		return &MembersChanged{Decided: decided, Now: now.Version}
 	}
+
 	return &InDoubt{Cause: err}
 }
 
@@ -247,6 +262,7 @@ func (g *Group) awaitConfirmed(ctx context.Context) error {
 		if err := g.proposable(); !errors.Is(err, errUnconfirmed) {
 			return err
 		}
+
 		select {
 		case <-changed:
 		case <-ctx.Done():

@@ -19,6 +19,7 @@ import (
 func TestDecisionsFromTheSameVersion(t *testing.T) {
 	t.Parallel()
 	faults.Need(t)
+
 	for name, off := range map[string]switches{"guarded": {}, "unguarded": {versions: true}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -34,16 +35,19 @@ func TestDecisionsFromTheSameVersion(t *testing.T) {
 						errs[k] = g.Demote(within(t, patienceOfTests), c.founders[(l+1+k)%3].ID, at)
 					})
 				}
+
 				wg.Wait()
 				if off.versions {
 					require.NoError(t, errors.Join(errs...))
 					require.EqualValues(t, 1, membersOn(g).Voters(), "both got through: the switch is there to go wrong")
 					return
 				}
+
 				require.EqualValues(t, 2, membersOn(g).Voters())
 				if errs[0] == nil {
 					errs[0], errs[1] = errs[1], errs[0]
 				}
+
 				require.NoError(t, errs[1])
 				var changed *MembersChanged
 				require.ErrorAs(t, errs[0], &changed)
@@ -64,6 +68,7 @@ func TestDecisionsFromTheSameVersion(t *testing.T) {
 func TestOnlyWhoHasCaughtUpIsGivenAVote(t *testing.T) {
 	t.Parallel()
 	faults.Need(t)
+
 	for name, off := range map[string]switches{"guarded": {}, "unguarded": {promotions: true}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -75,17 +80,20 @@ func TestOnlyWhoHasCaughtUpIsGivenAVote(t *testing.T) {
 				c.propose(0, "goes on")
 				short, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 				defer cancel()
+
 				err := g.Promote(short, "dead", membersOn(g).Version)
 				if off.promotions {
 					_, err = g.Propose(within(t, time.Second), []byte("stuck"))
 					require.Error(t, err, "the switch is there to go wrong")
 					return
 				}
+
 				var lags *NotCaughtUp
 				require.ErrorAs(t, err, &lags)
 				require.Equal(t, "dead", lags.ID)
 				require.True(t, lags.LastContact.IsZero())
 				require.False(t, membersOn(g).List[0].CaughtUp)
+
 				c.propose(0, "still goes on")
 			})
 		})
@@ -113,9 +121,11 @@ func TestChangesThatAreRefused(t *testing.T) {
 		require.Equal(t, c.founders[0].ID, taken.By)
 		require.ErrorAs(t, g.Remove(ctx, c.founders[0].ID, 0), new(*MembersChanged), "zero is no version")
 		require.ErrorIs(t, g.Remove(ended, c.founders[0].ID, at), ErrNotSubmitted)
+
 		err := follower.Remove(ctx, c.founders[0].ID, at)
 		require.ErrorIs(t, err, ErrNotLeader)
 		require.NotErrorIs(t, err, ErrInDoubt)
+
 		_, err = follower.Admit(ctx, Application{Server: Server{ID: "x", Addr: "x"}})
 		require.ErrorIs(t, err, ErrNotLeader)
 
@@ -132,6 +142,7 @@ func TestChangesThatAreRefused(t *testing.T) {
 				require.NoError(t, g.Demote(ctx, c.founders[i].ID, membersOn(g).Version))
 			}
 		}
+
 		require.ErrorAs(t, g.Demote(ctx, c.founders[l].ID, membersOn(g).Version), &bad)
 		require.ErrorAs(t, g.Remove(ctx, c.founders[l].ID, membersOn(g).Version), &bad)
 		require.NoError(t, g.Close())
@@ -150,6 +161,7 @@ func TestChangeOfACutOffLeaderIsInDoubt(t *testing.T) {
 		c.net.Isolate(c.founders[old].Addr)
 		err := g.Remove(within(t, patienceOfTests), c.founders[(old+1)%3].ID, at)
 		require.ErrorIs(t, err, ErrInDoubt)
+
 		next := c.leader(old)
 		require.Equal(t, 3, membersOn(c.groups[next]).Voters(), "it did not happen")
 		c.net.Heal(c.founders[old].Addr)

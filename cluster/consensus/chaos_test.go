@@ -34,10 +34,12 @@ type op struct {
 // that ended before it, and what was refused must be nowhere.
 func TestLinearizableUnderKills(t *testing.T) {
 	t.Parallel()
+
 	seeds := []uint64{1, 2, 3}
 	if testing.Short() {
 		seeds = seeds[:1]
 	}
+
 	for _, seed := range seeds {
 		t.Run(fmt.Sprintf("seed %d", seed), func(t *testing.T) {
 			t.Parallel()
@@ -75,6 +77,7 @@ func (c *chaos) observe(g *Group) {
 					c.twice.Store(&said)
 				}
 			}
+
 			select {
 			case <-changed:
 			case <-g.done:
@@ -91,6 +94,7 @@ func (c *chaos) members() (out []int) {
 			out = append(out, i)
 		}
 	}
+
 	return out
 }
 
@@ -102,8 +106,10 @@ func (c *chaos) running() []*Group {
 
 func (c *chaos) stop(i int) {
 	c.mu.RLock()
-	g, addr := c.groups[i], c.founders[i].Addr
+	g := c.groups[i]
+	addr := c.founders[i].Addr
 	c.mu.RUnlock()
+
 	c.net.Kill(addr)
 	_ = g.Close() // clients may be inside it
 	c.mu.Lock()
@@ -122,6 +128,7 @@ func (c *chaos) decree(t *testing.T, f func(ctx context.Context, g *Group) error
 				return err == nil
 			}
 		}
+
 		return false
 	})
 }
@@ -131,13 +138,16 @@ func (c *chaos) reform(t *testing.T, r *rand.Rand) {
 	c.mu.Lock()
 	members := c.members()
 	c.mu.Unlock()
+
 	victim := members[r.IntN(len(members))]
 	switch k := r.IntN(5); {
 	case k < 2 && len(members) < 5 || len(members) < 3:
 		c.mu.Lock()
 		i := c.spare()
-		self, id := c.founders[i], c.ids[i]
+		self := c.founders[i]
+		id := c.ids[i]
 		c.mu.Unlock()
+
 		_, err := Join(within(t, patienceOfTests), id, self.Addr, []string{"seed"}, func(ctx context.Context, _ string, a Application) (Admission, error) {
 			return applyTo(ctx, a, c.running())
 		})
@@ -145,6 +155,7 @@ func (c *chaos) reform(t *testing.T, r *rand.Rand) {
 		c.mu.Lock()
 		c.up(i)
 		c.mu.Unlock()
+
 		c.decree(t, func(ctx context.Context, g *Group) error {
 			m, _ := g.Members()
 			return g.Promote(ctx, self.ID, m.Version)
@@ -155,18 +166,22 @@ func (c *chaos) reform(t *testing.T, r *rand.Rand) {
 		if !alive {
 			c.stop(victim)
 		}
+
 		c.decree(t, func(ctx context.Context, g *Group) error {
 			m, _ := g.Members()
 			return g.Remove(ctx, id, m.Version)
 		})
+
 		if !alive {
 			c.mu.Lock()
 			c.up(victim) // to learn that it is none of them
 			c.mu.Unlock()
 		}
+
 		g := c.running()[victim]
 		eventually(t, func() bool { return membersOn(g).Self == Removed })
 		c.stop(victim)
+
 		c.mu.Lock()
 		c.gone[victim] = true
 		require.ErrorIs(t, c.open(victim), ErrRemoved)
@@ -178,6 +193,7 @@ func (c *chaos) reform(t *testing.T, r *rand.Rand) {
 		app := c.ids[victim].Application(c.founders[victim].Addr)
 		c.up(victim)
 		c.mu.Unlock()
+
 		c.decree(t, func(ctx context.Context, g *Group) error {
 			_, err := g.Admit(ctx, app)
 			return err
@@ -188,6 +204,7 @@ func (c *chaos) reform(t *testing.T, r *rand.Rand) {
 func (c *chaos) pick(r *rand.Rand) (*Group, *journal) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
+
 	i := r.IntN(len(c.groups))
 	if r.IntN(10) > 0 { // mostly one that believes that it leads, a stale one too
 		for j, g := range c.groups {
@@ -197,6 +214,7 @@ func (c *chaos) pick(r *rand.Rand) (*Group, *journal) {
 			}
 		}
 	}
+
 	return c.groups[i], c.fsms[i]
 }
 
@@ -204,6 +222,7 @@ func (c *chaos) client(t *testing.T, seed uint64, id int) []op {
 	r := rand.New(rand.NewPCG(seed, uint64(id)))
 	pause := time.NewTicker(3 * time.Millisecond)
 	defer pause.Stop()
+
 	var ops []op
 	for n := 0; !c.done.Load(); n++ {
 		<-pause.C
@@ -211,6 +230,7 @@ func (c *chaos) client(t *testing.T, seed uint64, id int) []op {
 		if g == nil {
 			continue
 		}
+
 		ctx, cancel := context.WithTimeout(t.Context(), time.Duration(1+r.IntN(300))*time.Millisecond)
 		o := op{start: c.clock.Add(1)}
 		if r.IntN(3) == 0 {
@@ -219,6 +239,7 @@ func (c *chaos) client(t *testing.T, seed uint64, id int) []op {
 				fsm.mu.Lock()
 				have := uint64(len(fsm.entries))
 				fsm.mu.Unlock()
+
 				if have < o.position {
 					o.err = fmt.Errorf("leader read at %d, its state has %d", o.position, have)
 					require.NoError(t, o.err)
@@ -235,10 +256,12 @@ func (c *chaos) client(t *testing.T, seed uint64, id int) []op {
 				c.acked.Add(1)
 			}
 		}
+
 		o.end = c.clock.Add(1)
 		cancel()
 		ops = append(ops, o)
 	}
+
 	return ops
 }
 
@@ -247,19 +270,24 @@ func (c *chaos) client(t *testing.T, seed uint64, id int) []op {
 func (c *chaos) restore(t *testing.T, victim int, progress func(uint64)) {
 	c.stop(victim)
 	c.mu.Lock()
-	log, id := c.stores[victim].copied(t), c.ids[victim].copied()
+	log := c.stores[victim].copied(t)
+	id := c.ids[victim].copied()
 	c.up(victim)
 	c.mu.Unlock()
+
 	c.decree(t, func(_ context.Context, g *Group) error { // others have heard that it runs again
 		if m, _ := g.Members(); g.cfg.Self.ID != c.founders[victim].ID {
 			if its, ok := m.Find(c.founders[victim].ID); !ok || its.LastContact.IsZero() {
 				return errors.New("not yet")
 			}
 		}
+
 		return nil
 	})
+
 	progress(10)
 	c.stop(victim)
+
 	swap := func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
@@ -267,12 +295,14 @@ func (c *chaos) restore(t *testing.T, victim int, progress func(uint64)) {
 		c.ids[victim], id = id, c.ids[victim]
 		c.up(victim)
 	}
+
 	swap()
 	select {
 	case <-c.ids[victim].Outdated():
 	case <-time.After(patienceOfTests):
 		require.Fail(t, "an old copy takes part")
 	}
+
 	c.stop(victim)
 	swap()
 }
@@ -283,6 +313,7 @@ func (c *chaos) disturb(t *testing.T, r *rand.Rand, rounds int) {
 		from := c.acked.Load()
 		eventually(t, func() bool { return c.acked.Load() >= from+n })
 	}
+
 	for range rounds {
 		progress(20)
 		c.mu.RLock()
@@ -297,6 +328,7 @@ func (c *chaos) disturb(t *testing.T, r *rand.Rand, rounds int) {
 		}
 		addr := c.founders[victim].Addr
 		c.mu.RUnlock()
+
 		switch r.IntN(5) {
 		case 4:
 			c.restore(t, victim, progress)
@@ -318,10 +350,12 @@ func (c *chaos) disturb(t *testing.T, r *rand.Rand, rounds int) {
 			if r.IntN(2) == 0 {
 				progress(10)
 			}
+
 			c.mu.Lock()
 			c.up(victim)
 			c.mu.Unlock()
 		}
+
 		c.reform(t, r)
 		if r.IntN(3) == 0 {
 			if g := c.running()[victim]; g != nil {
@@ -338,15 +372,18 @@ func runChaos(t *testing.T, seed uint64) {
 		require.NoError(t, err)
 		cfg.Guard = runsGuard{cfg.Identity}
 	}), gone: map[int]bool{}}
+
 	for _, g := range c.groups {
 		c.observe(g)
 	}
+
 	c.leader()
 	var (
 		wg      sync.WaitGroup
 		mu      sync.Mutex
 		history []op
 	)
+
 	for id := range 6 {
 		wg.Go(func() {
 			ops := c.client(t, seed, id)
@@ -355,6 +392,7 @@ func runChaos(t *testing.T, seed uint64) {
 			history = append(history, ops...)
 		})
 	}
+
 	c.disturb(t, rand.New(rand.NewPCG(seed, 99)), 10)
 	c.done.Store(true)
 	wg.Wait()
@@ -362,21 +400,26 @@ func runChaos(t *testing.T, seed uint64) {
 	l := c.leader()
 	last, err := c.groups[l].ReadIndex(within(t, patienceOfTests))
 	require.NoError(t, err)
+
 	members := c.members()
 	for _, i := range members {
 		require.NoError(t, c.groups[i].WaitApplied(within(t, patienceOfTests), last))
 		require.Equal(t, c.fsms[l].all(), c.fsms[i].all(), "seed %d: replicas differ", seed)
 		c.fsms[i].requireDense(t)
 	}
+
 	require.Len(t, membersOn(c.groups[l]).List, len(members), "seed %d", seed)
 	checkHistory(t, seed, history, c.fsms[l].all())
+
 	for _, i := range members {
 		c.kill(i)
 	}
+
 	c.watchers.Wait()
 	if twice := c.twice.Load(); twice != nil {
 		require.Fail(t, *twice, "seed %d", seed)
 	}
+
 	t.Logf("seed %d: %d stores joined, %d were removed", seed, len(c.founders)-c.n, len(c.gone))
 }
 
@@ -386,6 +429,7 @@ func checkHistory(t *testing.T, seed uint64, history []op, log []string) {
 		require.Zero(t, at[e], "seed %d: an entry was applied twice", seed)
 		at[e] = uint64(i + 1)
 	}
+
 	var done, doubtful, refused, applied int
 	for i := range history {
 		o := &history[i]
@@ -408,22 +452,26 @@ func checkHistory(t *testing.T, seed uint64, history []op, log []string) {
 			require.Zero(t, at[o.entry], "seed %d: %s was refused (%v) and applied", seed, o.entry, o.err)
 		}
 	}
+
 	// What ended before another began lies before it.
 	ended := slices.DeleteFunc(slices.Clone(history), func(o op) bool { return o.err != nil })
 	begun := slices.Clone(ended)
 	slices.SortFunc(ended, func(a, b op) int { return cmp.Compare(a.end, b.end) })
 	slices.SortFunc(begun, func(a, b op) int { return cmp.Compare(a.start, b.start) })
+
 	for before, latest := 0, uint64(0); len(begun) > 0; begun = begun[1:] {
 		o := begun[0]
 		for ; before < len(ended) && ended[before].end <= o.start; before++ {
 			latest = max(latest, ended[before].position)
 		}
+
 		if o.entry == "" {
 			require.GreaterOrEqual(t, o.position, latest, "seed %d: a read misses what ended before it", seed)
 		} else {
 			require.Greater(t, o.position, latest, "seed %d: an effect before what ended before it began", seed)
 		}
 	}
+
 	t.Logf("seed %d: %d done, %d in doubt of which %d applied, %d refused", seed, done, doubtful, applied, refused)
 	require.NotZero(t, refused)
 }

@@ -66,21 +66,28 @@ func describe(on disk.FS, dir string, known []sharedFile) (all []sharedFile, _ e
 	if err != nil {
 		return nil, err
 	}
+
 	slices.Sort(names)
 	for _, name := range names {
 		info, err := on.Stat(on.PathJoin(dir, name))
 		if err != nil {
 			return nil, err
 		}
+
 		f := sharedFile{Name: name, Size: info.Size()}
 		at, found := slices.BinarySearchFunc(known, name, func(f sharedFile, name string) int { return strings.Compare(f.Name, name) })
 		if found && known[at].Size == f.Size {
 			f = known[at]
-		} else if f.Sum, err = copyFile(io.Discard, on, on.PathJoin(dir, name)); err != nil {
-			return nil, err
+		} else {
+			f.Sum, err = copyFile(io.Discard, on, on.PathJoin(dir, name))
+			if err != nil {
+				return nil, err
+			}
 		}
+
 		all = append(all, f)
 	}
+
 	return all, nil
 }
 
@@ -90,6 +97,7 @@ func copyFile(w io.Writer, on disk.FS, path string) (uint64, error) {
 	if err != nil {
 		return 0, err
 	}
+
 	sum := xxh3.New()
 	_, err = io.Copy(io.MultiWriter(sum, w), f)
 	return sum.Sum64(), errors.Join(err, f.Close())
@@ -114,10 +122,12 @@ func (f sharedFile) check(on disk.FS, dir string, thorough bool) error {
 	if thorough || !strings.HasSuffix(f.Name, ".sst") {
 		return f.send(io.Discard, on, dir)
 	}
+
 	info, err := on.Stat(on.PathJoin(dir, f.Name))
 	if err == nil && info.Size() != f.Size {
 		return f.differs()
 	}
+
 	return err
 }
 
@@ -127,24 +137,31 @@ func (f sharedFile) receive(r io.Reader, s *diskSnapshots, dir string) error {
 	if !filepath.IsLocal(f.Name) || filepath.Base(f.Name) != f.Name {
 		return fmt.Errorf("a snapshot names the file %q", f.Name)
 	}
+
 	path, fetched := s.on.PathJoin(dir, f.Name), s.path(fetchedDir, f.content())
 	if f.Omitted {
 		return s.on.Link(fetched, path)
 	}
+
 	out, err := s.on.Create(path, disk.Category)
 	if err != nil {
 		return err
 	}
+
 	sum := xxh3.New()
-	if _, err = io.CopyN(io.MultiWriter(sum, out), r, f.Size); err == nil {
+	_, err = io.CopyN(io.MultiWriter(sum, out), r, f.Size)
+	if err == nil {
 		err = out.Sync()
 	}
 	if err == nil && sum.Sum64() != f.Sum {
 		err = f.differs()
 	}
-	if err = errors.Join(err, out.Close()); err == nil {
+
+	err = errors.Join(err, out.Close())
+	if err == nil {
 		_ = s.on.Link(path, fetched) // or else another transfer brings it again
 	}
+
 	return err
 }
 
@@ -169,11 +186,13 @@ func (s *diskSnapshots) receiveFiles(r *bufio.Reader, dir string) (files []share
 	if magic, _ := r.Peek(len(filesMagic)); string(magic) != filesMagic { // the next read returns the error again
 		return nil, nil
 	}
+
 	_, _ = r.Discard(len(filesMagic))
 	size, err := binary.ReadUvarint(r)
 	if err != nil {
 		return nil, err
 	}
+
 	list := make([]byte, min(size, aboutLimit))
 	if _, err := io.ReadFull(r, list); err != nil {
 		return nil, err
@@ -184,11 +203,13 @@ func (s *diskSnapshots) receiveFiles(r *bufio.Reader, dir string) (files []share
 	if err := errors.Join(s.on.MkdirAll(dir, 0o755), s.keepFetched(files)); err != nil {
 		return nil, err
 	}
+
 	for i, f := range files {
 		if err := f.receive(r, s, dir); err != nil {
 			return nil, err
 		}
 		files[i].Omitted = false
 	}
+
 	return files, disk.SyncDir(s.on, dir)
 }

@@ -18,6 +18,7 @@ func TestTheLateEndOfAnEarlierReignDoesNotStopALeader(t *testing.T) {
 		g := c.groups[l]
 		g.confirmTerm(g.raft.CurrentTerm() - 1)
 		require.True(t, g.IsLeader())
+
 		c.propose(l, "b")
 	})
 }
@@ -30,8 +31,10 @@ func TestAReplicaThatIsElectedAgainDuringItsReplayTakesEntries(t *testing.T) {
 			c := newTrio(t, 3, nil)
 			quick := c.leader()
 			c.propose(quick, "a")
-			slow, replay := (quick+1)%3, &gated{gate: make(chan struct{})}
+			slow := (quick + 1) % 3
+			replay := &gated{gate: make(chan struct{})}
 			defer replay.open()
+
 			c.kill(slow)
 			c.tweak = func(cfg *Config) { cfg.FSM = replay }
 			c.start(slow)
@@ -43,17 +46,22 @@ func TestAReplicaThatIsElectedAgainDuringItsReplayTakesEntries(t *testing.T) {
 							_ = g.HandTo(c.founders[next]) // or the next poll does
 						}
 					}
+
 					return c.groups[next].raft.State() == raft.Leader
 				})
+
 				time.Sleep(time.Second) // simulated: its first batch commits
 			}
+
 			elect(slow)
 			elect(quick)
 			elect(slow)
 			require.False(t, c.groups[slow].IsLeader())
+
 			replay.open()
 			synctest.Wait()
 			require.True(t, c.groups[slow].IsLeader())
+
 			c.propose(slow, "b")
 		})
 	}

@@ -13,6 +13,7 @@ func TestALeaderThatRestartsAfterACrashHasASuccessorAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, 3, nil)
 		c.tweak = func(cfg *Config) { cfg.Crashed = true }
+
 		for range 4 {
 			old := c.leader()
 			time.Sleep(time.Second)

@@ -38,21 +38,28 @@ func newFullDisk() *fullDisk {
 				return syscall.ENOSPC
 			}
 		}
+
 		return nil
 	}))
+
 	return d
 }
 
 // onDisks gives the replicas of a trio disks, and tells what ends them.
 func onDisks(t testing.TB, n int, tweak func(*Config)) (*trio, []*fullDisk, []chan error) {
-	disks, fatal := make([]*fullDisk, n), make([]chan error, n)
+	disks := make([]*fullDisk, n)
+	fatal := make([]chan error, n)
 	for i := range n {
-		disks[i], fatal[i] = newFullDisk(), make(chan error, 1)
+		disks[i] = newFullDisk()
+		fatal[i] = make(chan error, 1)
 	}
+
 	return newTrio(t, n, func(c *Config) {
 		i := int(c.Self.ID[len(c.Self.ID)-1] - '0')
-		c.Dir, c.FS = "data", disks[i]
+		c.Dir = "data"
+		c.FS = disks[i]
 		c.Fatal = func(err error) { fatal[i] <- err }
+
 		if tweak != nil {
 			tweak(c)
 		}
@@ -84,6 +91,7 @@ func TestFullDisk(t *testing.T) {
 				if !leads {
 					victim = (l + 1) % 3
 				}
+
 				acknowledged := 0
 				propose := func() {
 					for next := acknowledged + 20; acknowledged < next; {
@@ -92,6 +100,7 @@ func TestFullDisk(t *testing.T) {
 						}
 					}
 				}
+
 				propose()
 				disks[victim].full.Store(true)
 				propose()
@@ -99,6 +108,7 @@ func TestFullDisk(t *testing.T) {
 				propose()
 				c.kill(victim)
 				require.Error(t, c.open(victim), "the disk is still full")
+
 				disks[victim].full.Store(false)
 				c.start(victim)
 				propose()
@@ -120,8 +130,14 @@ func TestNoRoomForTheNextFile(t *testing.T) {
 			}
 			return nil
 		}))
+
 		fatal := make(chan error, 1)
-		c := newTrio(t, 1, func(c *Config) { c.Dir, c.FS, c.Fatal = "data", on, func(err error) { fatal <- err } })
+		c := newTrio(t, 1, func(c *Config) {
+			c.Dir = "data"
+			c.FS = on
+			c.Fatal = func(err error) { fatal <- err }
+		})
+
 		c.leader()
 		full.Store(true)
 		var kept int
@@ -131,6 +147,7 @@ func TestNoRoomForTheNextFile(t *testing.T) {
 			}
 			kept++
 		}
+
 		requireFailed(t, fatal)
 		full.Store(false)
 		c.kill(0)
@@ -144,6 +161,7 @@ func TestNoRoomForTheNextFile(t *testing.T) {
 // The log may fail while raft starts.
 func TestFailureBeforeRaftRunsIsTold(t *testing.T) {
 	t.Parallel()
+
 	l := &raftLog{dir: "data"}
 	require.Error(t, l.fail(syscall.ENOSPC))
 	told := make(chan error, 1)
@@ -161,9 +179,11 @@ func TestNoRoomForASnapshot(t *testing.T) {
 		disks[0].full.Store(true)
 		require.ErrorContains(t, c.groups[0].Snapshot(), "no space left")
 		require.Zero(t, c.fsms[0].captured())
+
 		left, err := disks[0].List(path.Join("data", snapshotDir))
 		require.NoError(t, err)
 		require.Empty(t, left)
+
 		disks[0].full.Store(false)
 		require.NoError(t, c.groups[0].Snapshot())
 		require.Zero(t, c.fsms[0].captured())
@@ -182,6 +202,7 @@ func flip(t testing.TB, on disk.FS, name string, at int) {
 // With too many files open nothing can be read, and nothing is damaged by that.
 func TestSnapshotThatCannotBeReadNowStays(t *testing.T) {
 	t.Parallel()
+
 	var busy atomic.Bool
 	on := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if name := path.Base(op.Path); busy.Load() && op.Kind == errorfs.OpOpen && (name == aboutFile || name == stateFile) {
@@ -189,26 +210,32 @@ func TestSnapshotThatCannotBeReadNowStays(t *testing.T) {
 		}
 		return nil
 	}))
+
 	s, err := openSnapshots(on, "data", slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
+
 	write := func(index uint64) error {
 		sink, err := s.Create(raft.SnapshotVersionMax, index, 1, raft.Configuration{}, 1, nil)
 		require.NoError(t, err)
 		return sink.Close()
 	}
 	require.NoError(t, write(5))
+
 	all, err := s.List()
 	require.NoError(t, err)
 	busy.Store(true)
 	_, _, err = s.Open(all[0].ID)
 	require.ErrorIs(t, err, syscall.EMFILE)
+
 	_, err = s.List()
 	require.ErrorIs(t, err, syscall.EMFILE)
 	require.ErrorIs(t, write(9), syscall.EMFILE)
+
 	busy.Store(false)
 	all, err = s.List()
 	require.NoError(t, err)
 	require.Len(t, all, 2)
+
 	for _, a := range all {
 		_, state, err := s.Open(a.ID)
 		require.NoError(t, err)
@@ -222,23 +249,27 @@ func TestDamagedSnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, disks, _ := onDisks(t, 1, func(c *Config) { c.TrailingLogs = 1 })
 		c.leader()
+
 		for range 3 {
 			for range 10 {
 				c.propose(0, "entry")
 			}
 			require.NoError(t, c.groups[0].Snapshot())
 		}
+
 		require.NotZero(t, c.groups[0].storage.keep())
 		c.kill(0)
 		dir := path.Join("data", snapshotDir)
 		names, err := disks[0].List(dir)
 		require.NoError(t, err)
 		require.Len(t, names, snapshotsKept)
+
 		slices.SortFunc(names, func(a, b string) int {
 			_, x, _ := snapshotAt(a)
 			_, y, _ := snapshotAt(b)
 			return int(y) - int(x)
 		})
+
 		require.NoError(t, disks[0].MkdirAll(path.Join(dir, names[0]+unfinished), 0o755))
 		for i, file := range []string{stateFile, aboutFile} {
 			flip(t, disks[0], path.Join(dir, names[0], file), 30)
@@ -246,12 +277,15 @@ func TestDamagedSnapshot(t *testing.T) {
 			c.leader()
 			c.propose(0, "after")
 			require.Len(t, c.fsms[0].all(), 31+i)
+
 			c.fsms[0].requireDense(t)
 			c.kill(0)
 		}
+
 		left, err := disks[0].List(dir)
 		require.NoError(t, err)
 		require.Len(t, left, snapshotsKept, "what was not finished is removed")
+
 		flip(t, disks[0], path.Join(dir, names[1], stateFile), 30)
 		require.ErrorAs(t, c.open(0), new(*Damaged))
 	})
@@ -260,22 +294,27 @@ func TestDamagedSnapshot(t *testing.T) {
 // entriesOf returns what a log holds.
 func entriesOf(t *testing.T, s *storage) (out []string) {
 	t.Helper()
+
 	first, err := s.log.FirstIndex()
 	require.NoError(t, err)
 	last, err := s.log.LastIndex()
 	require.NoError(t, err)
+
 	for i := first; i <= last; i++ {
 		var l raft.Log
 		require.NoError(t, s.log.GetLog(i, &l))
 		if l.Type != raft.LogCommand {
 			continue
 		}
+
 		entries, err := splitBatch(l.Data)
 		require.NoError(t, err)
+
 		for _, e := range entries {
 			out = append(out, string(e))
 		}
 	}
+
 	return out
 }
 
@@ -290,16 +329,19 @@ func TestLogWithAWrongByte(t *testing.T) {
 			want = append(want, fmt.Sprint(i, strings.Repeat("x", i*20)))
 			c.propose(0, want[i])
 		}
+
 		c.kill(0)
 		dir := path.Join("data", "raft")
 		names, err := disks[0].List(dir)
 		require.NoError(t, err)
 		require.Len(t, names, 3)
+
 		rng := rand.New(rand.NewPCG(31, 0))
 		refused := 0
 		for _, name := range names {
 			whole, err := disk.Read(disks[0], path.Join(dir, name), 1<<30)
 			require.NoError(t, err)
+
 			for range 60 {
 				at := rng.IntN(len(whole))
 				spoilt := slices.Clone(whole)
@@ -312,11 +354,13 @@ func TestLogWithAWrongByte(t *testing.T) {
 					require.NoError(t, disk.Replace(disks[0], path.Join(dir, name), whole))
 					continue
 				}
+
 				require.Equal(t, want, entriesOf(t, log), "byte %d of %s", at, name)
 				require.NoError(t, log.Close())
 				require.NoError(t, disk.Replace(disks[0], path.Join(dir, name), whole))
 			}
 		}
+
 		require.Greater(t, refused, 40)
 	})
 }
@@ -324,12 +368,15 @@ func TestLogWithAWrongByte(t *testing.T) {
 // A crash may come between a snapshot that another replica has sent and the end of the log that it replaces.
 func TestSnapshotBeyondTheLog(t *testing.T) {
 	t.Parallel()
+
 	cfg := Config{Dir: "data", FS: disk.NewMemory(), Logger: slog.New(slog.DiscardHandler)}
 	s, err := openStorage(cfg, bridgeLogger(cfg.Logger))
 	require.NoError(t, err)
+
 	for i := range uint64(5) {
 		require.NoError(t, s.log.StoreLog(&raft.Log{Index: i + 1, Term: 1}))
 	}
+
 	sink, err := s.snapshots.Create(1, 10, 2, raft.Configuration{}, 1, nil)
 	require.NoError(t, err)
 	_, err = sink.Write([]byte("state"))
@@ -350,36 +397,44 @@ func TestSnapshotBeyondTheLog(t *testing.T) {
 // refuse every append after that.
 func TestCrashBetweenTwoFilesOfTheLog(t *testing.T) {
 	t.Parallel()
+
 	on := disk.NewMemory()
 	cfg := Config{Dir: "data", FS: on, Logger: slog.New(slog.DiscardHandler)}
 	s, err := openStorage(cfg, bridgeLogger(cfg.Logger))
 	require.NoError(t, err)
 	meta, err := disk.Read(on, "data/raft/"+metaFile, metaLimit)
 	require.NoError(t, err)
+
 	for i := range uint64(5) {
 		require.NoError(t, s.log.StoreLog(&raft.Log{Index: i + 1, Term: 1, Data: make([]byte, segmentOnOther/5)}))
 	}
+
 	require.NoError(t, s.Close())
 	names, err := on.List("data/raft")
 	require.NoError(t, err)
+
 	for _, name := range names {
 		if strings.HasSuffix(name, segmentSuffix) && !strings.HasPrefix(name, "00000000000000000001-") {
 			require.NoError(t, on.Remove("data/raft/"+name))
 		}
 	}
+
 	require.NoError(t, disk.Replace(on, "data/raft/"+metaFile, meta))
 
 	s, err = openStorage(cfg, bridgeLogger(cfg.Logger))
 	require.NoError(t, err)
 	require.NoError(t, s.log.StoreLog(&raft.Log{Index: 6, Term: 1}))
+
 	for i := range uint64(6) {
 		require.NoError(t, s.log.GetLog(i+1, &raft.Log{}))
 	}
+
 	require.NoError(t, s.Close())
 }
 
 func TestAReadOfAFileThatWasJustDroppedIsNoDamage(t *testing.T) {
 	t.Parallel()
+
 	var dropped atomic.Bool
 	on := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if op.Kind == errorfs.OpFileReadAt && dropped.Swap(false) {
@@ -387,12 +442,15 @@ func TestAReadOfAFileThatWasJustDroppedIsNoDamage(t *testing.T) {
 		}
 		return nil
 	}))
+
 	l, err := openLog(on, "log", 1<<16, hclog.NewNullLogger())
 	require.NoError(t, err)
 	defer l.Close()
+
 	for i := range len(l.recent) + 1 { // the first is no longer in memory then
 		require.NoError(t, l.StoreLog(&raft.Log{Index: uint64(i + 1), Term: 1, Type: raft.LogNoop}))
 	}
+
 	dropped.Store(true)
 	require.NoError(t, l.GetLog(1, new(raft.Log)))
 	require.False(t, dropped.Load())
@@ -401,10 +459,12 @@ func TestAReadOfAFileThatWasJustDroppedIsNoDamage(t *testing.T) {
 // A snapshot from the leader replaces the log. If it is lost, the snapshot before it is no substitute.
 func TestTheNewestSnapshotIsMissed(t *testing.T) {
 	t.Parallel()
+
 	on := vfs.NewMem()
 	s, err := openSnapshots(on, "data", slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
 	s.marks = disk.OpenMarks(on, "data/synced")
+
 	var newest string
 	for _, index := range []uint64{10, 20} {
 		sink, err := s.Create(1, index, 1, raft.Configuration{}, 1, nil)
@@ -412,6 +472,7 @@ func TestTheNewestSnapshotIsMissed(t *testing.T) {
 		require.NoError(t, sink.Close())
 		newest = sink.ID()
 	}
+
 	require.NoError(t, s.check(0, 0))
 	require.NoError(t, on.RemoveAll(s.path(newest)))
 	require.NoError(t, s.check(11, 20), "the log makes up for it")
@@ -432,6 +493,7 @@ func TestALogIsNotTakenForNewIfTheDiskDoesNotTell(t *testing.T) {
 		require.NoError(t, checkLogIsThere(cfg))
 		require.NoError(t, cfg.FS.MkdirAll(path.Join("data", snapshotDir, "one"), 0o700))
 		require.ErrorAs(t, checkLogIsThere(cfg), new(*Damaged))
+
 		fails = true
 		require.ErrorIs(t, checkLogIsThere(cfg), syscall.EMFILE)
 	}

@@ -24,12 +24,14 @@ func peerAt(id raft.ServerID, addr raft.ServerAddress) raft.ServerAddress {
 }
 
 // InstallSnapshot implements raft.Transport.
-func (t *transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+func (t *transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
+	args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	if r, ok := data.(*snapshotReader); ok && len(r.about.Files) > 0 {
 		if err := t.resume(id, peerAt(id, target), args, r); err != nil {
 			return err
 		}
 	}
+
 	return t.NetworkTransport.InstallSnapshot(id, peerAt(id, target), args, resp, data)
 }
 
@@ -43,7 +45,8 @@ func (t *transport) TimeoutNow(id raft.ServerID, target raft.ServerAddress, args
 func (s *stream) find(peer string, timeout time.Duration) (net.Conn, error) {
 	store, addr, named := strings.Cut(peer, peerSeparator)
 	if !named {
-		store, addr = s.roster.at(peer), peer
+		store = s.roster.at(peer)
+		addr = peer
 	}
 	addrs := []string{addr}
 	if s.locate != nil && store != "" {
@@ -116,16 +119,20 @@ func (s *stream) handshake(raw net.Conn, addr, store string, timeout time.Durati
 		if !late.Stop() && err == nil {
 			err = errors.Join(fmt.Errorf("no answer within %v", timeout), over.Close())
 		}
+
 		if err != nil {
 			_ = c.Close()
 			return nil, err
 		}
+
 		c.Conn = over
 	}
+
 	if err := s.greet(c, timeout); err != nil {
 		_ = c.Close()
 		return nil, err
 	}
+
 	return c, nil
 }
 
@@ -133,10 +140,12 @@ func (s *stream) handshake(raw net.Conn, addr, store string, timeout time.Durati
 func (r *roster) at(addr string) string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	for _, m := range r.shown().List {
 		if m.Addr == addr {
 			return m.ID
 		}
 	}
+
 	return ""
 }

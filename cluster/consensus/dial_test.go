@@ -36,6 +36,7 @@ func TestAMemberThatMovedDoesNotAnswerForTheNextAtItsAddress(t *testing.T) {
 				return addr.(string)
 			}
 		})
+
 		l := c.leader()
 		f := (l + 1) % 3
 		next := Server{ID: "next", Addr: c.founders[f].Addr}
@@ -45,6 +46,7 @@ func TestAMemberThatMovedDoesNotAnswerForTheNextAtItsAddress(t *testing.T) {
 		moved.Store(c.founders[f].ID, "elsewhere")
 		c.start(f)
 		require.NoError(t, c.groups[f].WaitApplied(within(t, patienceOfTests), 1))
+
 		time.Sleep(time.Second) // heartbeats leave a connection in the pool
 		c.change(func(ctx context.Context, g *Group, at uint64) error { return g.Add(ctx, c.founders[f], at) })
 		time.Sleep(time.Second)

@@ -59,10 +59,12 @@ func newDisks(t testing.TB, n int, network *Network) *disks {
 		if network == nil {
 			addr = porttest.Addr(t)
 		}
+
 		d.dirs = append(d.dirs, dir)
 		d.founders = append(d.founders, Server{ID: store.ID(), Addr: addr})
 		t.Cleanup(func() { _ = store.Close() })
 	}
+
 	d.cluster = clusterOf(d.founders)
 	for i := range n {
 		st, err := readState(disk.OS, d.dirs[i])
@@ -71,11 +73,13 @@ func newDisks(t testing.TB, n int, network *Network) *disks {
 		require.NoError(t, (&Store{dir: d.dirs[i]}).save(st))
 		d.open(i)
 	}
+
 	t.Cleanup(func() {
 		for i := range n {
 			d.close(i)
 		}
 	})
+
 	return d
 }
 
@@ -86,11 +90,13 @@ func (d *disks) open(i int) {
 		Self: d.founders[i], Founders: d.founders, ClusterID: d.cluster, Dir: d.dirs[i], Network: d.net,
 		FSM: d.fsms[i], Logger: slog.New(slog.NewTextHandler(d.logs, nil)),
 	}
+
 	if d.net == nil {
 		var err error
 		cfg.Listener, err = net.Listen("tcp", d.founders[i].Addr)
 		require.NoError(d.t, err)
 	}
+
 	g, err := Open(d.t.Context(), cfg)
 	require.NoError(d.t, err)
 	d.groups[i] = g
@@ -113,8 +119,10 @@ func (d *disks) leader() int {
 				return true
 			}
 		}
+
 		return false
 	})
+
 	return found
 }
 
@@ -131,26 +139,33 @@ func TestDiskKeepsWhatWasCommitted(t *testing.T) {
 		for k := range 50 {
 			d.propose(fmt.Sprint(k))
 		}
+
 		require.NoError(t, d.groups[0].WaitApplied(within(t, patienceOfTests), 50))
 		require.NoError(t, d.groups[0].Snapshot()) // one starts from a snapshot, two from the log
+
 		for k := range 10 {
 			d.propose(fmt.Sprint(50 + k))
 		}
+
 		for i := range d.groups {
 			d.close(i)
 		}
+
 		for i := range d.groups {
 			d.open(i)
 		}
+
 		l := d.leader()
 		require.Len(t, d.fsms[l].all(), 60)
 		d.propose("60")
+
 		for i, g := range d.groups {
 			require.NoError(t, g.WaitApplied(within(t, patienceOfTests), 61))
 			require.Equal(t, d.fsms[l].all(), d.fsms[i].all())
 			d.fsms[i].requireDense(t)
 			waitClosed(t, g.Ready())
 		}
+
 		require.Equal(t, 1, d.fsms[0].restored)
 		require.DirExists(t, filepath.Join(d.dirs[0], "raft"))
 		require.DirExists(t, filepath.Join(d.dirs[0], "snapshots"))
@@ -161,20 +176,24 @@ func TestDiskKeepsWhatWasCommitted(t *testing.T) {
 // append are rubbish. What was acknowledged before them must be there.
 func TestTornTailOfTheLog(t *testing.T) {
 	t.Parallel()
+
 	d := newDisks(t, 1, nil)
 	for k := range 20 {
 		d.propose(fmt.Sprint(k))
 	}
+
 	d.close(0)
 	segments, err := filepath.Glob(filepath.Join(d.dirs[0], "raft", "*.wal"))
 	require.NoError(t, err)
 	require.Len(t, segments, 1)
+
 	data, err := os.ReadFile(segments[0])
 	require.NoError(t, err)
 	end := len(data)
 	for end > 0 && data[end-1] == 0 {
 		end--
 	}
+
 	// The last append is a frame with the entry and a commit frame with its
 	// checksum; rubbish goes after both, on the next 8 byte boundary.
 	end = (end + 7) &^ 7
@@ -186,16 +205,22 @@ func TestTornTailOfTheLog(t *testing.T) {
 	d.open(0)
 	d.leader()
 	require.Len(t, d.fsms[0].all(), 20)
+
 	d.propose("after")
 	require.Len(t, d.fsms[0].all(), 21)
 }
 
 func TestDirectoryOfAnotherReplicaIsRefused(t *testing.T) {
 	t.Parallel()
+
 	d := newDisks(t, 1, nil)
 	d.close(0)
+
 	for name, spoil := range map[string]func(*Config){
-		"store":   func(c *Config) { c.Self.ID = "other"; c.Founders = []Server{c.Self} },
+		"store": func(c *Config) {
+			c.Self.ID = "other"
+			c.Founders = []Server{c.Self}
+		},
 		"cluster": func(c *Config) { c.ClusterID = "other" },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -203,6 +228,7 @@ func TestDirectoryOfAnotherReplicaIsRefused(t *testing.T) {
 				Self: d.founders[0], Founders: d.founders, ClusterID: d.cluster, Dir: d.dirs[0], Network: &Network{},
 				FSM: &journal{}, Logger: slog.New(slog.DiscardHandler),
 			}
+
 			spoil(&cfg)
 			_, err := Open(t.Context(), cfg)
 			var damaged *Damaged
@@ -214,28 +240,35 @@ func TestDirectoryOfAnotherReplicaIsRefused(t *testing.T) {
 // From empty directories to a cluster, and again after all were stopped.
 func TestFoundedOnDisk(t *testing.T) {
 	t.Parallel()
+
 	var (
 		s         silos
 		addrs     []string
 		dirs      []string
 		listeners []net.Listener
 	)
+
 	for range 3 {
 		l, err := net.Listen("tcp", porttest.Addr(t))
 		require.NoError(t, err)
 		listeners, addrs, dirs = append(listeners, l), append(addrs, l.Addr().String()), append(dirs, t.TempDir())
 	}
+
 	for round := range 2 {
-		groups, fsms := make([]*Group, 3), []*journal{{}, {}, {}}
+		groups := make([]*Group, 3)
+		fsms := []*journal{{}, {}, {}}
+
 		for i := range 3 {
 			s.up(t, addrs[i], dirs[i])
 		}
+
 		var wg sync.WaitGroup
 		for i := range 3 {
 			wg.Go(func() {
 				s.mu.Lock()
 				store := s.stores[addrs[i]]
 				s.mu.Unlock()
+
 				founders, cluster, err := Found(within(t, patienceOfTests), store, addrs[i], addrs, s.ask)
 				if err == nil {
 					groups[i], err = Open(t.Context(), Config{
@@ -243,13 +276,16 @@ func TestFoundedOnDisk(t *testing.T) {
 						Listener: listeners[i], FSM: fsms[i], Logger: slog.New(slog.DiscardHandler),
 					})
 				}
+
 				if err != nil {
 					t.Error(err)
 				}
 			})
 		}
+
 		wg.Wait()
 		require.False(t, t.Failed())
+
 		// On real sockets and disks a busy machine may replace the leader. What was in doubt is proposed again.
 		eventually(t, func() bool {
 			for i, g := range groups {
@@ -258,8 +294,10 @@ func TestFoundedOnDisk(t *testing.T) {
 					return true
 				}
 			}
+
 			return false
 		})
+
 		for i, g := range groups {
 			require.NoError(t, g.Close())
 			s.down(addrs[i])
@@ -268,6 +306,7 @@ func TestFoundedOnDisk(t *testing.T) {
 			require.NoError(t, err)
 		}
 	}
+
 	for _, l := range listeners {
 		_ = l.Close()
 	}
@@ -276,8 +315,10 @@ func TestFoundedOnDisk(t *testing.T) {
 // Whoever does not begin with this cluster's greeting never reaches raft.
 func TestForeignConnectionsAreRefused(t *testing.T) {
 	t.Parallel()
+
 	d := newDisks(t, 1, nil)
 	d.leader()
+
 	for name, hello := range map[string]string{
 		"other cluster": greeting + "\x05other\x01x12345678",
 		"other speech":  "GET / HTTP/1.1\r\nHost: silo\r\n\r\n",
@@ -287,6 +328,7 @@ func TestForeignConnectionsAreRefused(t *testing.T) {
 			c, err := net.Dial("tcp", d.founders[0].Addr)
 			require.NoError(t, err)
 			defer func() { _ = c.Close() }()
+
 			_, err = c.Write([]byte(hello))
 			require.NoError(t, err)
 			require.NoError(t, c.SetReadDeadline(time.Now().Add(patienceOfTests)))
@@ -294,15 +336,18 @@ func TestForeignConnectionsAreRefused(t *testing.T) {
 			if err == nil { // a reset is as good
 				require.NotContains(t, string(answer), string(welcome))
 			}
+
 			eventually(t, func() bool { return strings.Contains(d.logs.String(), "raft connection refused") })
 		})
 	}
+
 	require.Contains(t, d.logs.String(), "other")
 	d.propose("still alive")
 }
 
 func TestGroupsOfTwoClustersDoNotMix(t *testing.T) {
 	t.Parallel()
+
 	var network Network
 	founders := []Server{{ID: "a", Addr: "a"}, {ID: "b", Addr: "b"}}
 	var groups []*Group
@@ -315,10 +360,12 @@ func TestGroupsOfTwoClustersDoNotMix(t *testing.T) {
 		t.Cleanup(func() { _ = g.Close() })
 		groups = append(groups, g)
 	}
+
 	_, err := groups[0].net.stream.Dial("b", time.Second)
 	require.ErrorIs(t, err, errForeign)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
+
 	select {
 	case <-groups[0].Ready():
 		require.Fail(t, "a vote crossed the border")
@@ -336,6 +383,7 @@ func BenchmarkPropose(b *testing.B) {
 			work := make(chan struct{})
 			var wg sync.WaitGroup
 			b.ResetTimer()
+
 			for range clients {
 				wg.Go(func() {
 					for range work {
@@ -345,9 +393,11 @@ func BenchmarkPropose(b *testing.B) {
 					}
 				})
 			}
+
 			for range b.N {
 				work <- struct{}{}
 			}
+
 			close(work)
 			wg.Wait()
 			b.StopTimer()

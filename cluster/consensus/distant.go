@@ -39,19 +39,23 @@ func (t *transport) noteDistance(id raft.ServerID, before contact) {
 		c.took = min(c.took, before.took)
 		t.contacts[id] = c
 	}
+
 	distant := false
 	for _, c := range t.contacts {
 		distant = distant || c.took > t.beat/4
 	}
+
 	t.distant.Store(distant && t.mayBeFar) // mayBeFar is Config.Distant
 }
 
 // overlapHeartbeats sends a heartbeat now, and at each beat until one has ended. It returns the outcome of that one.
-func (t *transport) overlapHeartbeats(id raft.ServerID, target raft.ServerAddress, request raft.AppendEntriesRequest, answer *raft.AppendEntriesResponse) error {
+func (t *transport) overlapHeartbeats(id raft.ServerID, target raft.ServerAddress,
+	request raft.AppendEntriesRequest, answer *raft.AppendEntriesResponse) error {
 	type outcome struct {
 		answer raft.AppendEntriesResponse
 		err    error
 	}
+
 	outcomes := make(chan outcome, distantHeartbeats) // one for each: nobody waits to send
 	for sent := 1; ; sent++ {
 		go func() { // ends with the transport's timeout
@@ -59,10 +63,12 @@ func (t *transport) overlapHeartbeats(id raft.ServerID, target raft.ServerAddres
 			o.err = t.heartbeat(id, target, &request, &o.answer)
 			outcomes <- o
 		}()
+
 		var next <-chan time.Time
 		if sent < distantHeartbeats {
 			next = time.After(t.beat)
 		}
+
 		select {
 		case o := <-outcomes:
 			*answer = o.answer
@@ -80,9 +86,11 @@ func (p *pipeline) awaitRoom(sent *raft.AppendEntriesRequest) {
 	for _, entry := range sent.Entries {
 		size += len(entry.Data)
 	}
+
 	if size < piece && p.of.distant.Load() {
 		return
 	}
+
 	for p.unanswered.Load() > 1 { // 1 is the request just sent
 		select {
 		case <-p.answered:

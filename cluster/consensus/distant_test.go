@@ -21,6 +21,7 @@ const distantTrip = 150 * time.Millisecond
 func distantTrio(t *testing.T) (c *trio, leader int, lose func()) {
 	var arrived sync.Map                          // the directions that have nothing to lose
 	t.Cleanup(func() { time.Sleep(time.Minute) }) // after the groups have closed: what is on its way arrives
+
 	c = newTrio(t, 3, func(cfg *Config) {
 		cfg.Distant = true
 		cfg.Network.Delay(func(from, to string) time.Duration {
@@ -30,6 +31,7 @@ func distantTrio(t *testing.T) (c *trio, leader int, lose func()) {
 			return distantTrip / 2
 		})
 	})
+
 	time.Sleep(15 * time.Second)
 	return c, c.leader(), arrived.Clear
 }
@@ -42,6 +44,7 @@ func submitApart(t *testing.T, g *Group, n int) (all []*Pending) {
 		require.NoError(t, err)
 		all = append(all, p)
 	}
+
 	return all
 }
 
@@ -50,10 +53,12 @@ func TestLostPacketsCostADistantLeaderNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, l, lose := distantTrio(t)
 		before, changed := c.groups[l].Leadership()
+
 		for range 10 {
 			lose()
 			time.Sleep(2130 * time.Millisecond)
 		}
+
 		after, still := c.groups[l].Leadership()
 		require.Equal(t, before, after)
 		require.Equal(t, changed, still, "it has led all the time")
@@ -73,11 +78,13 @@ func TestBatchesOverlapBetweenRegions(t *testing.T) {
 			require.Equal(t, before.Applied+uint64(i)+1, p.Position())
 			require.Equal(t, i < distantBatches, time.Since(sent) <= distantTrip, "entry %d takes one round trip", i)
 		}
+
 		require.EqualValues(t, distantBatches+1, c.groups[l].Stats().Batches-before.Batches, "the rest shares a batch")
 
 		all = submitApart(t, c.groups[l], 3)
 		synctest.Wait()
 		c.kill(l)
+
 		for _, p := range all {
 			_, err := p.Wait(t.Context())
 			require.ErrorIs(t, err, ErrInDoubt)
@@ -112,13 +119,16 @@ func TestOnlyTheSettingAndDistanceTogetherChangeALeader(t *testing.T) {
 						return c.trip / 2
 					})
 				})
+
 				time.Sleep(15 * time.Second)
 				g := three.groups[three.leader()]
 				before := g.Stats().Batches
+
 				for _, p := range submitApart(t, g, 5) {
 					_, err := p.Wait(t.Context())
 					require.NoError(t, err)
 				}
+
 				require.EqualValues(t, c.batches, g.Stats().Batches-before)
 
 				connectToAll(t, g)
@@ -140,6 +150,7 @@ func connectToAll(t *testing.T, g *Group) {
 			})
 		}
 	}
+
 	beats.Wait()
 }
 
@@ -148,6 +159,7 @@ func TestReadsThatOverlapTakeOneRoundTripEach(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, l, _ := distantTrio(t)
 		connectToAll(t, c.groups[l])
+
 		readTogether := func(check func(took time.Duration, err error)) {
 			var readers sync.WaitGroup
 			for range 4 {
@@ -156,14 +168,18 @@ func TestReadsThatOverlapTakeOneRoundTripEach(t *testing.T) {
 					_, err := c.groups[l].ReadIndex(t.Context())
 					check(time.Since(began), err)
 				})
+
 				time.Sleep(time.Millisecond)
 			}
+
 			readers.Wait()
 		}
+
 		readTogether(func(took time.Duration, err error) {
 			assert.NoError(t, err)
 			assert.Equal(t, distantTrip, took)
 		})
+
 		c.net.Isolate(c.founders[l].Addr)
 		readTogether(func(_ time.Duration, err error) { assert.ErrorIs(t, err, ErrNotLeader) })
 	})
@@ -178,6 +194,7 @@ func TestADistantLeaderIsCutOffWithBatchesInFlight(t *testing.T) {
 		c.net.Isolate(c.founders[l].Addr)
 		_, err := c.groups[l].ReadIndex(t.Context())
 		require.ErrorIs(t, err, ErrNotLeader)
+
 		for i, p := range all {
 			if _, err := p.Wait(t.Context()); i < distantBatches {
 				require.ErrorIs(t, err, ErrInDoubt)
@@ -192,9 +209,11 @@ func TestADistantLeaderIsCutOffWithBatchesInFlight(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		applied := c.fsms[l].all()
 		require.Contains(t, applied, "last")
+
 		for i := distantBatches; i < len(all); i++ {
 			require.NotContains(t, applied, fmt.Sprint("entry ", i))
 		}
+
 		for _, fsm := range c.fsms {
 			require.Equal(t, applied, fsm.all())
 		}
@@ -205,9 +224,12 @@ func TestAFormerLeaderReachesAVoterThatHasRestarted(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, l, _ := distantTrio(t)
-		former, next, restarted := c.groups[l], (l+1)%3, (l+2)%3
+		former := c.groups[l]
+		next := (l + 1) % 3
+		restarted := (l + 2) % 3
 		connectToAll(t, former)
 		require.NoError(t, former.HandTo(c.founders[next]))
+
 		c.leader(l)
 		c.kill(restarted)
 		c.start(restarted)
@@ -239,16 +261,19 @@ func TestASilentFollowerIsSentFewRequests(t *testing.T) {
 				Stream: silentPeer{dialing{over: make(chan struct{})}}, MaxRPCsInFlight: distantRequests,
 			})}
 			defer leader.NetworkTransport.Close()
+
 			leader.distant.Store(c.distant)
 			p, err := leader.AppendEntriesPipeline("f", "follower")
 			require.NoError(t, err)
 			defer p.Close()
+
 			go func() {
 				for i := range uint64(2 * distantRequests) {
 					entry := &raft.Log{Index: i + 1, Term: 1, Data: make([]byte, c.size)}
 					_, _ = p.AppendEntries(&raft.AppendEntriesRequest{Term: 1, PrevLogEntry: i, Entries: []*raft.Log{entry}}, new(raft.AppendEntriesResponse))
 				}
 			}()
+
 			synctest.Wait()
 			require.EqualValues(t, c.sent, p.(*pipeline).unanswered.Load(), "%+v", c)
 		})

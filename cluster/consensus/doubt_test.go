@@ -32,6 +32,7 @@ func holds(logs []*raft.Log, entry string) bool {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -45,9 +46,11 @@ func TestInDoubtMayBeApplied(t *testing.T) {
 			leader atomic.Int32
 			cut    sync.Once
 		)
+
 		leader.Store(-1)
 		c = newTrio(t, 3, func(cfg *Config) {
-			net, self := cfg.Network, cfg.Self
+			net := cfg.Network
+			self := cfg.Self
 			founders := cfg.Founders
 			cfg.wrapLog = func(log raft.LogStore) raft.LogStore {
 				return &wrappedLog{log, func(logs []*raft.Log) error {
@@ -59,6 +62,7 @@ func TestInDoubtMayBeApplied(t *testing.T) {
 				}}
 			}
 		})
+
 		old := c.leader()
 		c.propose(old, "a")
 		leader.Store(int32(old))
@@ -89,6 +93,7 @@ func TestErrorOfTheLogsStorageIsInDoubt(t *testing.T) {
 				}}
 			}
 		})
+
 		l := c.leader()
 		c.propose(l, "a")
 		broken.Store(true)

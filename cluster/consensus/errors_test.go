@@ -34,9 +34,11 @@ func TestClassification(t *testing.T) {
 		got := classify(c.raft, Server{ID: "b"})
 		require.ErrorIs(t, got, c.want, "%v", c.raft)
 		require.Equal(t, !c.definite, isInDoubt(got), "%v", c.raft)
+
 		if !c.definite {
 			require.ErrorIs(t, got, c.raft, "the cause must stay visible")
 		}
 	}
+
 	require.NoError(t, classify(nil, Server{}))
 }

@@ -14,29 +14,35 @@ import (
 // does that: a second call could depose a leader that is already elected.
 func (g *Group) callFirst() {
 	defer g.tasks.Done()
+
 	founders := sorted(g.cfg.Founders)
 	if len(founders) < 2 || founders[1].ID != g.cfg.Self.ID {
 		return
 	}
+
 	first := founders[0]
 	began := time.Now()
 	leaderless := func() bool { return time.Since(began) < g.cfg.Heartbeat && g.knownLeader() == (Server{}) }
 	for leaderless() {
 		// there: the first founder is reachable. up: how many founders are, this one included.
-		there, up := false, 1
+		there := false
+		up := 1
 		for _, f := range founders {
 			if f.ID != g.cfg.Self.ID && g.reaches(f.Addr) {
 				there = there || f == first
 				up++
 			}
 		}
-		enough := up == len(founders) || up > len(founders)/2 && time.Since(began) > g.cfg.Heartbeat/4 // wait a little for all: a late founder hears of the leader late
-		if there && enough && leaderless() {                                                           // dialling may have taken long
+
+		// wait a little for all: a late founder hears of the leader late
+		enough := up == len(founders) || up > len(founders)/2 && time.Since(began) > g.cfg.Heartbeat/4
+		if there && enough && leaderless() { // dialling may have taken long
 			if err := g.callToStand(raft.ServerID(first.ID), raft.ServerAddress(first.Addr)); err != nil {
 				g.log.Debug("calling the first founder to stand for election", "founder", first.Addr, "error", err)
 			}
 			return
 		}
+
 		select {
 		case <-time.After(callPause):
 		case <-g.closed:
@@ -51,6 +57,7 @@ func (g *Group) standIfAlone() {
 	if members, _ := g.roster.members(); members.Self != Voter || members.Voters() > 1 {
 		return
 	}
+
 	// prod ends the follower's wait for a leader.
 	if err := g.net.prod(g.raft); err != nil {
 		g.log.Debug("standing for election at once", "error", err)

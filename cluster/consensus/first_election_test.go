@@ -17,6 +17,7 @@ func TestAFoundedGroupHasALeaderAtOnce(t *testing.T) {
 		c := newTrio(t, 3, nil)
 		c.leader()
 		require.Less(t, time.Since(began), c.groups[0].cfg.Heartbeat)
+
 		at := c.groups[0].Stats().Leadership.Term
 		time.Sleep(10 * c.groups[0].cfg.Heartbeat)
 		require.Equal(t, at, c.groups[0].Stats().Leadership.Term, "it is called once")

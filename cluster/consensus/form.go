@@ -20,7 +20,8 @@ type NewerBuild struct {
 }
 
 func (e *NewerBuild) Error() string {
-	return fmt.Sprintf("data directory %s was used by a newer build: it holds entries of form %d, and this build knows forms up to %d; start the silo with the build that it had last, or with a later one",
+	return fmt.Sprintf("data directory %s was used by a newer build: it holds entries of form %d, and this build knows forms up to %d; "+
+		"start the silo with the build that it had last, or with a later one",
 		e.Dir, e.Form, e.Knows)
 }
 
@@ -58,16 +59,19 @@ func (l *raftLog) require(entries []*raft.Log) error {
 	if l.form == nil || l.identity == nil || l.identity.now().Format >= newestForm {
 		return nil
 	}
+
 	var room [usualBatch][]byte
 	newest := 0
 	for _, e := range entries {
 		if e.Type != raft.LogCommand {
 			continue
 		}
+
 		batch, _ := appendSplit(room[:0], e.Data) // one that is damaged is found when it is applied
 		for _, entry := range batch {
 			newest = max(newest, l.form(entry))
 		}
 	}
+
 	return l.identity.Require(min(newest, newestForm))
 }

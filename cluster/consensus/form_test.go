@@ -14,18 +14,22 @@ import (
 // the directory alone.
 func TestAStoreSaysWhichFormItHolds(t *testing.T) {
 	t.Parallel()
+
 	dir := t.TempDir()
 	s, err := OpenStore(dir)
 	require.NoError(t, err)
 	l, err := openLog(disk.OS, t.TempDir(), segmentOnOS, hclog.NewNullLogger())
 	require.NoError(t, err)
 	defer l.Close()
-	l.identity, l.form = s, func(entry []byte) int {
+
+	l.identity = s
+	l.form = func(entry []byte) int {
 		last, err := l.LastIndex()
 		require.NoError(t, err)
 		require.Less(t, last, uint64(4), "nobody looks any more")
 		return int(entry[0])
 	}
+
 	for i, form := range []byte{1, 2, 1, newestForm, 1} {
 		batch := appendEntry(appendEntry([]byte{batchVersion}, []byte{1}), []byte{form})
 		require.NoError(t, l.StoreLog(&raft.Log{Index: uint64(i + 1), Term: 1, Data: batch}))
@@ -33,6 +37,7 @@ func TestAStoreSaysWhichFormItHolds(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, []int{1, 2, 2, newestForm, newestForm}[i], state.Format)
 	}
+
 	require.NoError(t, s.Close())
 	s, err = OpenStore(dir)
 	require.NoError(t, err)

@@ -42,6 +42,7 @@ type Answer struct {
 func (s *Store) Answer() Answer {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	return Answer{
 		StoreID: s.state.StoreID, Addrs: slices.Clone(s.addrs), Promise: slices.Clone(s.state.Promise), Joining: s.state.Joining,
 		Founding: Founding{ClusterID: s.state.ClusterID, Founders: slices.Clone(s.state.Founders)}, Settings: s.state.Settings,
@@ -57,6 +58,7 @@ func DecodeAnswer(data []byte) (Answer, error) {
 	if len(data) > storeLimit {
 		return a, fmt.Errorf("consensus: answer of %d bytes", len(data))
 	}
+
 	d := json.NewDecoder(strings.NewReader(string(data)))
 	if err := d.Decode(&a); err != nil {
 		return Answer{}, fmt.Errorf("consensus: answer of a store: %w", err)
@@ -64,6 +66,7 @@ func DecodeAnswer(data []byte) (Answer, error) {
 	if _, err := d.Token(); !errors.Is(err, io.EOF) || a.StoreID == "" {
 		return Answer{}, errors.New("consensus: answer of a store: incomplete, or bytes after its end")
 	}
+
 	return a, nil
 }
 
@@ -78,6 +81,7 @@ func (e *NotFounded) Error() string {
 	for addr, reason := range e.Reasons {
 		parts = append(parts, addr+" "+reason)
 	}
+
 	slices.Sort(parts)
 	return fmt.Sprintf("the cluster is not founded: %s (%v)", strings.Join(parts, "; "), e.Cause)
 }
@@ -126,7 +130,8 @@ const (
 // at any point is safe; call Found again. It is for stores that found: one that
 // is founded already needs no list, see [Store.Founded], and one that joins or
 // joined is refused (*ForeignStore).
-func Found(ctx context.Context, store *Store, self string, addrs []string, ask func(ctx context.Context, addr string) (Answer, error)) ([]Server, string, error) {
+func Found(ctx context.Context, store *Store, self string, addrs []string,
+	ask func(ctx context.Context, addr string) (Answer, error)) ([]Server, string, error) {
 	list, err := normalList(self, addrs)
 	if err != nil {
 		return nil, "", err
@@ -134,13 +139,20 @@ func Found(ctx context.Context, store *Store, self string, addrs []string, ask f
 	if own := store.now(); own.Joining != "" {
 		return nil, "", &ForeignStore{StoreID: own.StoreID, Addr: self, ClusterID: own.Joining, Reason: "it has promised to join that cluster, and founds none"}
 	}
+
 	if f, ok := store.Founded(); ok {
 		if !slices.Equal(list, addressesOf(f.Founders)) {
-			return nil, "", &WrongList{Addrs: list, Reason: fmt.Sprintf("cluster %s was founded with %v; a founder that moved, or whose cluster has other members by now, opens its group without founding again", f.ClusterID, addressesOf(f.Founders))}
+			return nil, "", &WrongList{
+				Addrs: list,
+				Reason: fmt.Sprintf("cluster %s was founded with %v; a founder that moved, or whose cluster has other members by now, "+
+					"opens its group without founding again", f.ClusterID, addressesOf(f.Founders)),
+			}
 		}
+
 		store.announce(list)
 		return f.Founders, f.ClusterID, nil
 	}
+
 	store.announce(list)
 	var last map[string]string // the reasons of the last round that ctx has not cut short, or of the first
 	for {
@@ -149,12 +161,15 @@ func Found(ctx context.Context, store *Store, self string, addrs []string, ask f
 		if err != nil {
 			return nil, "", err
 		}
+
 		for addr, err := range silent {
 			reasons[addr] = fmt.Sprintf("did not answer (%v)", err)
 		}
+
 		if len(last) == 0 || ctx.Err() == nil {
 			last = reasons
 		}
+
 		switch step.kind {
 		case stepPromise:
 			if err := store.promise(step.founders); err != nil {
@@ -168,6 +183,7 @@ func Found(ctx context.Context, store *Store, self string, addrs []string, ask f
 			}
 			return f.Founders, f.ClusterID, nil
 		}
+
 		if !backoff.Sleep(ctx, askPause) {
 			return nil, "", &NotFounded{Reasons: last, Cause: ctx.Err()}
 		}
@@ -192,6 +208,7 @@ func normalList(self string, addrs []string) ([]string, error) {
 	if slices.Contains(list, "") {
 		return nil, &WrongList{Addrs: addrs, Reason: "it holds an empty address"}
 	}
+
 	return list, nil
 }
 
@@ -200,6 +217,7 @@ func addressesOf(servers []Server) []string {
 	for _, s := range servers {
 		out = append(out, s.Addr)
 	}
+
 	slices.Sort(out)
 	return out
 }
@@ -219,30 +237,37 @@ func (s *Store) found(f Founding) error {
 }
 
 // askAll asks all other addresses in parallel. It returns the answers, with the store's own, and the errors, by address.
-func askAll(ctx context.Context, store *Store, self string, list []string, ask func(context.Context, string) (Answer, error)) (map[string]Answer, map[string]error) {
+func askAll(ctx context.Context, store *Store, self string, list []string,
+	ask func(context.Context, string) (Answer, error)) (map[string]Answer, map[string]error) {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
+
 	var (
 		mu      sync.Mutex
 		wg      sync.WaitGroup
 		answers = map[string]Answer{self: store.Answer()}
 		silent  = map[string]error{}
 	)
+
 	for _, addr := range list {
 		if addr == self {
 			continue
 		}
+
 		wg.Go(func() {
 			a, err := ask(ctx, addr)
 			mu.Lock()
 			defer mu.Unlock()
+
 			if err != nil {
 				silent[addr] = err
 				return
 			}
+
 			answers[addr] = a
 		})
 	}
+
 	wg.Wait()
 	return answers, silent
 }
@@ -287,11 +312,17 @@ func (off foundingSwitches) decide(self string, list []string, answers map[strin
 			}
 			continue
 		}
+
 		if other, twice := holder[a.StoreID]; twice {
-			return step{}, nil, &WrongList{Addrs: list, Reason: fmt.Sprintf("%s and %s are the same store %s: one address by two names, or a data directory that was copied", other, addr, a.StoreID)}
+			return step{}, nil, &WrongList{
+				Addrs:  list,
+				Reason: fmt.Sprintf("%s and %s are the same store %s: one address by two names, or a data directory that was copied", other, addr, a.StoreID),
+			}
 		}
+
 		holder[a.StoreID] = addr
 		founders = append(founders, Server{ID: a.StoreID, Addr: addr})
+
 		switch {
 		case a.Joining != "":
 			reasons[addr] = fmt.Sprintf("joins cluster %s and founds none", a.Joining)
@@ -303,32 +334,40 @@ func (off foundingSwitches) decide(self string, list []string, answers map[strin
 			return step{}, nil, &OtherSettings{Addr: addr, Given: own.Settings, Theirs: a.Settings}
 		}
 	}
+
 	if len(reasons) > 0 {
 		return step{}, reasons, nil
 	}
+
 	founders = sorted(founders)
 	if off.promises.On() {
 		return step{kind: stepFound, founders: founders}, reasons, nil
 	}
+
 	for _, addr := range list {
 		if p := answers[addr].Promise; p != nil && !slices.Equal(p, founders) {
-			reasons[addr] = fmt.Sprintf("has promised to found with %s; a data directory was lost since: give all silos new directories, nothing has been stored in these yet", missingFrom(p, founders))
+			reasons[addr] = fmt.Sprintf("has promised to found with %s; a data directory was lost since: give all silos new directories, "+
+				"nothing has been stored in these yet", missingFrom(p, founders))
 		}
 	}
+
 	if len(reasons) > 0 {
 		return step{}, reasons, nil
 	}
 	if own.Promise == nil {
 		return step{kind: stepPromise, founders: founders}, reasons, nil
 	}
+
 	for _, addr := range list {
 		if answers[addr].Promise == nil {
 			reasons[addr] = "has not promised yet"
 		}
 	}
+
 	if len(reasons) > 0 {
 		return step{}, reasons, nil
 	}
+
 	return step{kind: stepFound, founders: founders}, reasons, nil
 }
 
@@ -342,25 +381,31 @@ func foundedElsewhere(self string, own Answer, list []string, answers map[string
 		if !ok || a.ClusterID == "" {
 			continue
 		}
+
 		foreign := &ForeignStore{StoreID: own.StoreID, Addr: addr, ClusterID: a.ClusterID}
 		switch {
 		case a.Joining != "" && own.Promise != nil && a.ClusterID == clusterOf(own.Promise):
 			continue // that store has joined the cluster that this one promised to found; only a founder's answer lists the founders
 		case a.Joining != "":
-			foreign.Reason, foreign.Late = "that cluster is founded already: join it", true
+			foreign.Reason = "that cluster is founded already: join it"
+			foreign.Late = true
 		case a.ClusterID != clusterOf(a.Founders):
 			foreign.Reason = "its id does not fit its founders; the answer is damaged or not genuine"
 		case !slices.Contains(a.Founders, Server{ID: own.StoreID, Addr: self}):
-			foreign.Reason = "this store is not one of its founders. Either this silo's data directory was lost, or its address list names another cluster. To be a member of it, this store must join it"
+			foreign.Reason = "this store is not one of its founders. Either this silo's data directory was lost, " +
+				"or its address list names another cluster. To be a member of it, this store must join it"
 			foreign.Late = true
 		case !slices.Equal(own.Promise, a.Founders):
-			foreign.Reason = "this store is one of its founders but does not remember it: its data directory was restored from an older copy and must not vote; set the copy aside, and use the newest directory"
+			foreign.Reason = "this store is one of its founders but does not remember it: " +
+				"its data directory was restored from an older copy and must not vote; set the copy aside, and use the newest directory"
 		default:
 			founders = a.Founders
 			continue
 		}
+
 		return nil, foreign
 	}
+
 	return founders, nil
 }
 
@@ -371,6 +416,7 @@ func missingFrom(promised, now []Server) string {
 			gone = append(gone, p.ID+" at "+p.Addr)
 		}
 	}
+
 	return strings.Join(gone, ", ")
 }
 

@@ -36,9 +36,11 @@ func newSimulation(n int) *simulation {
 	for i := range n {
 		s.list = append(s.list, fmt.Sprintf("silo-%d", i))
 	}
+
 	for _, addr := range s.list {
 		s.lose(addr)
 	}
+
 	return s
 }
 
@@ -63,11 +65,13 @@ func (s *simulation) act(addr string, rules foundingSwitches) error {
 	if st.state.ClusterID != "" {
 		return nil
 	}
+
 	st.seen[addr] = s.answer(addr)
 	next, _, err := rules.decide(addr, s.list, st.seen)
 	if err != nil {
 		return nil // refused: nothing happens
 	}
+
 	switch next.kind {
 	case stepPromise:
 		if st.state.Promise != nil {
@@ -86,6 +90,7 @@ func (s *simulation) act(addr string, rules foundingSwitches) error {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -98,6 +103,7 @@ func (s *simulation) possible(founders []Server) bool {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -114,6 +120,7 @@ func (s *simulation) stepOnce(pick func(n int) int, rules foundingSwitches) erro
 	default:
 		return s.act(addr, rules)
 	}
+
 	return nil
 }
 
@@ -133,6 +140,7 @@ func TestNeverTwoClusters(t *testing.T) {
 // cluster is founded by who remembers the lost store, and the second can never be.
 func TestPromisesThatCross(t *testing.T) {
 	t.Parallel()
+
 	s := newSimulation(2)
 	a, b := s.list[0], s.list[1]
 	s.ask(a, b)
@@ -160,6 +168,7 @@ func TestPromisesThatCross(t *testing.T) {
 func TestFoundingWithoutARuleSplits(t *testing.T) {
 	t.Parallel()
 	faults.Need(t)
+
 	for name, rules := range map[string]foundingSwitches{
 		"promises": {promises: true},
 		"silence":  {silence: true, promises: true},
@@ -175,6 +184,7 @@ func TestFoundingWithoutARuleSplits(t *testing.T) {
 					}
 				}
 			}
+
 			require.Fail(t, "no run of the simulation split the cluster")
 		})
 	}
@@ -191,15 +201,18 @@ func TestFoundingCompletesAfterCrashes(t *testing.T) {
 				for _, to := range s.list {
 					s.ask(from, to)
 				}
+
 				if len(crashes) > 0 && crashes[0] == i {
 					s.crash(from)
 				}
 				if len(crashes) > 0 {
 					crashes = crashes[1:]
 				}
+
 				require.NoError(t, s.act(from, foundingSwitches{}))
 			}
 		}
+
 		for round := 0; round < 5; round++ {
 			for _, from := range s.list {
 				for _, to := range s.list {
@@ -208,6 +221,7 @@ func TestFoundingCompletesAfterCrashes(t *testing.T) {
 				require.NoError(t, s.act(from, foundingSwitches{}))
 			}
 		}
+
 		for _, st := range s.stores {
 			require.NotEmpty(t, st.state.ClusterID)
 			require.Len(t, st.state.Founders, len(s.list))
@@ -224,26 +238,32 @@ type silos struct {
 func (s *silos) ask(_ context.Context, addr string) (Answer, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	st := s.stores[addr]
 	if st == nil {
 		return Answer{}, errors.New("connection refused")
 	}
+
 	data, err := EncodeAnswer(st.Answer())
 	if err != nil {
 		return Answer{}, err
 	}
+
 	return DecodeAnswer(data)
 }
 
 func (s *silos) up(t *testing.T, addr, dir string) *Store {
 	t.Helper()
+
 	st, err := OpenStore(dir)
 	require.NoError(t, err)
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.stores == nil {
 		s.stores = map[string]*Store{}
 	}
+
 	s.stores[addr] = st
 	t.Cleanup(func() { _ = st.Close() })
 	return st
@@ -287,23 +307,28 @@ func TestFoundAlone(t *testing.T) {
 
 func TestThreeFoundOneCluster(t *testing.T) {
 	t.Parallel()
+
 	var s silos
 	addrs := []string{"a:1", "b:1", "c:1"}
 	dirs := map[string]string{}
 	for _, a := range addrs {
 		dirs[a] = t.TempDir()
 	}
-	a, b := s.up(t, "a:1", dirs["a:1"]), s.up(t, "b:1", dirs["b:1"])
+
+	a := s.up(t, "a:1", dirs["a:1"])
+	b := s.up(t, "b:1", dirs["b:1"])
 
 	// Two of three are not enough, however long they wait.
 	short, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 	defer cancel()
+
 	go func() { _, _, _ = Found(short, b, "b:1", addrs, s.ask) }()
 	_, _, err := Found(short, a, "a:1", addrs, s.ask)
 	var notFounded *NotFounded
 	require.ErrorAs(t, err, &notFounded)
 	require.ErrorIs(t, err, context.DeadlineExceeded)
 	require.Contains(t, notFounded.Reasons["c:1"], "did not answer")
+
 	_, founded := a.Founded()
 	require.False(t, founded)
 
@@ -311,25 +336,30 @@ func TestThreeFoundOneCluster(t *testing.T) {
 	s.down("b:1")
 	s.up(t, "b:1", dirs["b:1"])
 	s.up(t, "c:1", dirs["c:1"])
+
 	type result struct {
 		founders []Server
 		cluster  string
 		err      error
 	}
+
 	results := make(chan result, 3)
 	for i, addr := range addrs {
 		list := append(slices.Clone(addrs[i:]), addrs[:i]...)
 		s.mu.Lock()
 		st := s.stores[addr]
 		s.mu.Unlock()
+
 		go func() {
 			f, c, err := Found(within(t, patienceOfTests), st, addr, list, s.ask)
 			results <- result{f, c, err}
 		}()
 	}
+
 	first := <-results
 	require.NoError(t, first.err)
 	require.Len(t, first.founders, 3)
+
 	for range 2 {
 		r := <-results
 		require.NoError(t, r.err)
@@ -348,11 +378,13 @@ func TestThreeFoundOneCluster(t *testing.T) {
 
 func TestDisagreeingListIsNamed(t *testing.T) {
 	t.Parallel()
+
 	var s silos
 	a, b := s.up(t, "a:1", ""), s.up(t, "b:1", "")
 	b.announce([]string{"b:1", "c:1"})
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
+
 	_, _, err := Found(ctx, a, "a:1", []string{"a:1", "b:1"}, s.ask)
 	var notFounded *NotFounded
 	require.ErrorAs(t, err, &notFounded)
@@ -361,6 +393,7 @@ func TestDisagreeingListIsNamed(t *testing.T) {
 
 func TestCopiedDirectoryIsNoticed(t *testing.T) {
 	t.Parallel()
+
 	var s silos
 	a := s.up(t, "a:1", "")
 	s.stores["b:1"] = a
@@ -370,6 +403,7 @@ func TestCopiedDirectoryIsNoticed(t *testing.T) {
 
 func TestStoreFromAnOlderCopyIsRefused(t *testing.T) {
 	t.Parallel()
+
 	list := []string{"a:1", "b:1"}
 	founders := []Server{{ID: "x", Addr: "a:1"}, {ID: "y", Addr: "b:1"}}
 	_, _, err := decide("a:1", list, map[string]Answer{
@@ -381,6 +415,7 @@ func TestStoreFromAnOlderCopyIsRefused(t *testing.T) {
 
 func TestDamagedDirectories(t *testing.T) {
 	t.Parallel()
+
 	var damaged *Damaged
 	t.Run("identity lost", func(t *testing.T) {
 		dir := t.TempDir()
@@ -389,12 +424,14 @@ func TestDamagedDirectories(t *testing.T) {
 		_, err := OpenStore(dir)
 		require.ErrorAs(t, err, &damaged)
 	})
+
 	for _, junk := range []string{"", "{", `{"format":2,"store":"a"}`, `{"format":1}`, `{"format":1,"store":"a","cluster":"c"}`} {
 		t.Run("identity "+junk, func(t *testing.T) {
 			dir := t.TempDir()
 			require.NoError(t, os.WriteFile(filepath.Join(dir, storeFile), []byte(junk), 0o644))
 			_, err := OpenStore(dir)
 			require.ErrorAs(t, err, &damaged)
+
 			st, err := OpenStore(t.TempDir())
 			require.NoError(t, err)
 			require.NoError(t, st.Close())
@@ -404,31 +441,38 @@ func TestDamagedDirectories(t *testing.T) {
 
 func TestHostileAnswers(t *testing.T) {
 	t.Parallel()
+
 	rapid.Check(t, func(t *rapid.T) {
 		_, _ = DecodeAnswer(rapid.SliceOf(rapid.Byte()).Draw(t, "bytes"))
 	})
+
 	for _, junk := range []string{"", "null", "{}", `{"store":"a"}{"store":"b"}`, `[]`} {
 		_, err := DecodeAnswer([]byte(junk))
 		require.Error(t, err, junk)
 	}
+
 	_, err := DecodeAnswer(make([]byte, storeLimit+1))
 	require.Error(t, err)
 }
 
 func TestTheEndOfTheContextHidesNoReason(t *testing.T) {
 	t.Parallel()
+
 	// refusing refuses once, and ends the context during the second try.
 	refusing := func() (context.Context, func() error) {
 		ctx, cancel := context.WithCancel(t.Context())
 		tries := 0
 		return ctx, func() error {
-			if tries++; tries == 1 {
+			tries++
+			if tries == 1 {
 				return errors.New("connection refused")
 			}
+
 			cancel()
 			return ctx.Err()
 		}
 	}
+
 	var s silos
 	ctx, try := refusing()
 	_, _, err := Found(ctx, s.up(t, "a:1", ""), "a:1", []string{"a:1", "b:1"}, func(context.Context, string) (Answer, error) { return Answer{}, try() })

@@ -133,16 +133,20 @@ func (m *machine) follow(r *roster, snapshots *rosterSnapshots) {
 // Apply implements raft.FSM. Raft sends it commands only, and those are batches.
 func (m *machine) Apply(log *raft.Log) any {
 	m.mu.Lock()
-	at, failed := m.at, m.failed
+	at := m.at
+	failed := m.failed
 	m.mu.Unlock()
+
 	if failed != nil {
 		return outcome{err: failed}
 	}
+
 	// A leader may see its batch committed before its own copy is durable (ahead.go).
 	if err := m.ahead.await(log.Index); err != nil {
 		m.fail(err)
 		return outcome{err: err}
 	}
+
 	var room [usualBatch][]byte
 	entries, err := appendSplit(room[:0], log.Data)
 	if err != nil {
@@ -150,22 +154,27 @@ func (m *machine) Apply(log *raft.Log) any {
 		m.fail(failed)
 		return outcome{err: failed}
 	}
+
 	out := outcome{first: at.position, term: log.Term, index: log.Index}
 	if len(entries) > 0 {
 		out.first++
 		out.results = make([][]byte, len(entries))
 	}
+
 	for i, entry := range entries {
 		out.results[i] = m.fsm.Apply(out.first+uint64(i), entry)
 	}
+
 	if err := m.failIfHalted(); err != nil {
 		return outcome{err: err}
 	}
+
 	m.advance(logPoint{position: at.position + uint64(len(entries)), index: log.Index, term: log.Term})
 	if m.shared == nil && m.checkpoints() { // no checkpoint yet: force one, or a restart would replay all that the FSM's files already hold
 		m.shared = new([]sharedFile)
 		m.due.force()
 	}
+
 	m.due.add(len(log.Data))
 	return out
 }
@@ -173,10 +182,12 @@ func (m *machine) Apply(log *raft.Log) any {
 // failIfHalted fails the replica if its FSM has halted, and returns the reason.
 func (m *machine) failIfHalted() (err error) {
 	if h, ok := m.fsm.(Halter); ok {
-		if err = h.Halted(); err != nil {
+		err = h.Halted()
+		if err != nil {
 			m.fail(err)
 		}
 	}
+
 	return err
 }
 
@@ -185,6 +196,7 @@ func (m *machine) checkpoints() bool { return m.checkpointer != nil && m.checkpo
 func (m *machine) advance(to logPoint) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	m.at = to
 	for w := range m.waiters {
 		if w.position <= to.position {
@@ -192,6 +204,7 @@ func (m *machine) advance(to logPoint) {
 			delete(m.waiters, w)
 		}
 	}
+
 	m.checkCaughtUp()
 }
 
@@ -200,10 +213,12 @@ func (m *machine) advance(to logPoint) {
 func (m *machine) startFrom(target logPoint, restored bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	m.started = true
 	if !restored {
 		m.target = target
 	}
+
 	m.checkCaughtUp()
 }
 
@@ -222,9 +237,11 @@ func (m *machine) configured(index uint64, conf raft.Configuration) {
 	if m.roster == nil {
 		return
 	}
+
 	if err := m.roster.commit(index, conf); err != nil {
 		m.fail(fmt.Errorf("remembering the membership of version %d: %w", index, err))
 	}
+
 	if m.roster.admitted() {
 		m.mu.Lock()
 		defer m.mu.Unlock()
@@ -240,6 +257,7 @@ func (m *machine) checkCaughtUp() {
 	if !m.started || m.waiting || m.at.index < m.target.index && m.at.term <= m.target.term {
 		return
 	}
+
 	select {
 	case <-m.caughtUp:
 	default:
@@ -251,6 +269,7 @@ func (m *machine) checkCaughtUp() {
 func (m *machine) watch(tell func(error)) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	m.tell = tell
 	if m.failed != nil {
 		go tell(m.failed)
@@ -261,13 +280,16 @@ func (m *machine) watch(tell func(error)) {
 func (m *machine) fail(err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	if m.failed != nil {
 		return
 	}
+
 	m.failed = err
 	if m.tell != nil {
 		go m.tell(err)
 	}
+
 	for w := range m.waiters {
 		close(w.done)
 		delete(m.waiters, w)
@@ -301,11 +323,13 @@ func (m *machine) wait(ctx context.Context, position uint64, closed <-chan struc
 	}
 	m.waiters[w] = struct{}{}
 	m.mu.Unlock()
+
 	defer func() {
 		m.mu.Lock()
 		delete(m.waiters, w)
 		m.mu.Unlock()
 	}()
+
 	select {
 	case <-w.done:
 		return m.failure()
@@ -322,43 +346,53 @@ const snapshotMagic = "mraft\x01"
 // Snapshot implements raft.FSM.
 func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
 	m.mu.Lock()
-	at, failed := m.at, m.failed
+	at := m.at
+	failed := m.failed
 	m.mu.Unlock()
+
 	if failed != nil {
 		return nil, failed // the log must stay for a version that can read it
 	}
+
 	// The newest snapshot already covers all that is applied.
 	if m.snapshots != nil && at.index <= m.snapshots.base.get().index {
 		return nil, raft.ErrNothingNewToSnapshot
 	}
+
 	c := &capture{at: at, due: m.due, covers: m.due.now()}
 	var err error
 	if m.checkpoints() {
 		m.shared = cmp.Or(m.shared, new([]sharedFile))
 		c.files, err = m.checkpointer.Checkpoint()
-		c.state, c.shared = c.files, m.shared
+		c.state = c.files
+		c.shared = m.shared
 	} else {
 		c.state, err = m.fsm.Snapshot()
 	}
+
 	if err != nil {
 		return nil, fmt.Errorf("capturing state at position %d: %w", at.position, err)
 	}
+
 	return c, nil
 }
 
 // Restore implements raft.FSM.
 func (m *machine) Restore(rc io.ReadCloser) error {
 	defer func() { _ = rc.Close() }()
+
 	whole := &counted{r: rc}
 	r := bufio.NewReaderSize(whole, 1<<16)
 	on, dir, files, err := filesOf(rc, whole, r)
 	if err != nil {
 		return fmt.Errorf("reading a snapshot's files: %w", err)
 	}
+
 	at, err := readMark(r)
 	if err != nil {
 		return fmt.Errorf("reading a snapshot's head: %w", err)
 	}
+
 	var shared *[]sharedFile
 	if len(files) == 0 {
 		err = m.fsm.Restore(r)
@@ -367,11 +401,14 @@ func (m *machine) Restore(rc io.ReadCloser) error {
 	} else {
 		err = errors.New("it has files, which this state machine does not take")
 	}
+
 	if err != nil {
 		return fmt.Errorf("restoring the state of position %d: %w", at.position, err)
 	}
+
 	m.shared = shared
 	m.restores.Add(1)
+
 	// Raft does not call StoreConfiguration for the configuration that comes with a snapshot.
 	if m.snapshots != nil {
 		index, conf, err := m.snapshots.newest()
@@ -380,9 +417,11 @@ func (m *machine) Restore(rc io.ReadCloser) error {
 		}
 		m.configured(index, conf)
 	}
+
 	if m.failIfHalted() != nil {
 		return nil // the snapshot is intact, so raft must not try an older one
 	}
+
 	m.advance(at)
 	m.due.taken(whole.n, m.due.now())
 	return nil
@@ -393,10 +432,12 @@ func filesOf(snapshot io.ReadCloser, source *counted, r *bufio.Reader) (on disk.
 	if wrapper, ok := snapshot.(raft.ReadCloserWrapper); ok {
 		snapshot = wrapper.WrappedReadCloser()
 	}
+
 	if stored, ok := snapshot.(*snapshotReader); ok && len(stored.about.Files) > 0 {
 		source.r = stored.state
 		return stored.of.on, stored.dir(), stored.about.Files, nil
 	}
+
 	on = disk.NewMemory() // a replica in memory keeps a snapshot as it was sent
 	files, err := (&diskSnapshots{on: on}).receiveFiles(r, filesDir)
 	return on, filesDir, files, err
@@ -411,11 +452,14 @@ func readMark(r *bufio.Reader) (at logPoint, err error) {
 	if string(magic) != snapshotMagic {
 		return at, errors.New("not a snapshot of this package, or one of another version")
 	}
+
 	for _, field := range []*uint64{&at.position, &at.index, &at.term} {
-		if *field, err = binary.ReadUvarint(r); err != nil {
+		*field, err = binary.ReadUvarint(r)
+		if err != nil {
 			return at, err
 		}
 	}
+
 	return at, nil
 }
 
@@ -449,12 +493,14 @@ func (c *capture) Persist(sink raft.SnapshotSink) error {
 		// Only a replica on a disk takes checkpoints, so the sink is a diskSink.
 		err = sink.(*rosterSink).SnapshotSink.(*diskSink).share(c.files, c.shared)
 	}
+
 	if err != nil {
 		return errors.Join(fmt.Errorf("writing the snapshot of position %d: %w", c.at.position, err), sink.Cancel())
 	}
 	if err := sink.Close(); err != nil {
 		return err
 	}
+
 	c.due.taken(whole.n, c.covers)
 	return nil
 }

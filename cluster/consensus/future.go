@@ -17,5 +17,6 @@ func endWith[F raft.Future](future F, over chan struct{}) F {
 			field.Set(reflect.ValueOf(over))
 		}
 	}
+
 	return future
 }

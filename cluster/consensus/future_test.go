@@ -35,6 +35,7 @@ func TestClosedGroupAnswersWhatRaftForgets(t *testing.T) {
 			go func() { answers <- future.Error() }()
 			eventually(t, func() bool { return g.raft.CommitIndex() > end })
 		}
+
 		closed := make(chan error, 1)
 		go func() { closed <- g.Close() }()
 		eventually(t, func() bool { return g.raft.State() == raft.Shutdown })
@@ -51,6 +52,7 @@ func TestClosedGroupAnswersWhatRaftForgets(t *testing.T) {
 				require.FailNow(t, "an answer never comes")
 			}
 		}
+
 		require.Positive(t, forgotten)
 		require.NoError(t, <-closed)
 	})

@@ -143,12 +143,14 @@ func (c Config) withDefaults() Config {
 	if c.Heartbeat == 0 {
 		c.Heartbeat = 400 * time.Millisecond
 	}
+
 	if c.Election == 0 {
 		c.Election = c.Heartbeat
 		if c.Distant {
 			c.Election = max(c.Heartbeat, distantElection)
 		}
 	}
+
 	if c.Beat == 0 {
 		c.Beat = c.Heartbeat / 4
 	}
@@ -173,6 +175,7 @@ func (c Config) withDefaults() Config {
 	if c.FS == nil {
 		c.FS = disk.OS
 	}
+
 	return c
 }
 
@@ -189,19 +192,23 @@ func (c Config) check() error {
 	case c.MaxEntry < 0 || c.MaxEntry > 32<<20:
 		return fmt.Errorf("consensus: Config.MaxEntry of %d is not within 32 MiB", c.MaxEntry)
 	}
+
 	if c.Identity != nil {
 		if own := c.Identity.now(); own.StoreID != c.Self.ID || own.cluster() != c.ClusterID {
-			return fmt.Errorf("consensus: Config.Identity is store %s of cluster %q, this replica is %s of cluster %q", own.StoreID, own.cluster(), c.Self.ID, c.ClusterID)
+			return fmt.Errorf("consensus: Config.Identity is store %s of cluster %q, this replica is %s of cluster %q",
+				own.StoreID, own.cluster(), c.Self.ID, c.ClusterID)
 		} else if own.Removed {
 			return &StoreRemoved{StoreID: own.StoreID, ClusterID: own.ClusterID}
 		}
 	}
+
 	if len(c.Founders) == 0 {
 		return c.checkJoined()
 	}
 	if len(c.Self.ID) > maxStoreID {
 		return fmt.Errorf("consensus: the id of Config.Self has %d bytes, %d are the limit", len(c.Self.ID), maxStoreID)
 	}
+
 	found := false
 	seen := map[string]bool{}
 	for _, s := range c.Founders {
@@ -211,9 +218,11 @@ func (c Config) check() error {
 		seen[s.ID], seen[s.Addr] = true, true
 		found = found || s.ID == c.Self.ID
 	}
+
 	if !found || c.Self.Addr == "" {
 		return fmt.Errorf("consensus: %s at %q is not among the founders %v, or has no address", c.Self.ID, c.Self.Addr, c.Founders)
 	}
+
 	return nil
 }
 
@@ -226,6 +235,7 @@ func (c Config) checkJoined() error {
 	case c.Identity.now().Joining == "":
 		return errors.New("consensus: Config.Identity is a founder's, and Config.Founders is empty")
 	}
+
 	return nil
 }
 
@@ -292,10 +302,12 @@ func Open(ctx context.Context, cfg Config) (_ *Group, err error) {
 		closeListener(cfg)
 		return nil, err
 	}
+
 	if err := ctx.Err(); err != nil {
 		closeListener(cfg)
 		return nil, err
 	}
+
 	log := cfg.Logger.With("store", cfg.Self.ID)
 	bridge := bridgeLogger(log)
 
@@ -305,10 +317,12 @@ func Open(ctx context.Context, cfg Config) (_ *Group, err error) {
 		closeListener(cfg)
 		return nil, err
 	}
+
 	store, err := openStorage(cfg, bridge)
 	if err != nil {
 		return nil, errors.Join(err, trans.Close())
 	}
+
 	g := &Group{
 		cfg: cfg, log: log, storage: store, net: trans,
 		machine: newMachine(cfg.FSM), roster: roster,
@@ -319,28 +333,37 @@ func Open(ctx context.Context, cfg Config) (_ *Group, err error) {
 		halted:   make(chan struct{}),
 		done:     make(chan struct{}),
 	}
+
 	if store.disk != nil {
 		ahead := &aheadLog{LogStore: store.log, net: trans}
-		store.log, store.ahead, trans.ahead, g.machine.ahead = ahead, ahead, ahead, ahead
+		store.log = ahead
+		store.ahead = ahead
+		trans.ahead = ahead
+		g.machine.ahead = ahead
 	}
+
 	if onDisk, ok := store.snapshots.(*diskSnapshots); ok {
 		onDisk.damaged = g.machine.fail
 		trans.snapshots.Store(onDisk)
 		g.machine.checkpointer, _ = cfg.FSM.(Checkpointer)
 	}
+
 	// From here on the roster hears of each configuration that is stored.
 	snapshots, err := store.watch(roster)
 	if err != nil {
 		return nil, errors.Join(err, trans.Close(), store.Close())
 	}
+
 	// The replica is Ready when it has applied up to end. restored says that a snapshot reaches that far.
 	end, restored, err := store.end()
 	if err == nil {
 		err = g.guardSnapshot() // against a leader that was restored from an older copy: see mixed.go
 	}
+
 	if err != nil {
 		return nil, errors.Join(err, trans.Close(), store.Close())
 	}
+
 	g.machine.follow(roster, snapshots)
 	g.machine.due = newSnapshotSchedule(cfg.SnapshotAfter)
 
@@ -361,11 +384,14 @@ func Open(ctx context.Context, cfg Config) (_ *Group, err error) {
 	conf.NoLegacyTelemetry = true
 	conf.ShutdownOnRemove = false // a removed replica stays up, to report its removal
 
-	if g.raft, err = newRaft(conf, g.machine, store, trans); err != nil {
+	g.raft, err = newRaft(conf, g.machine, store, trans)
+	if err != nil {
 		return nil, errors.Join(fmt.Errorf("consensus: starting replica %s: %w", cfg.Self.ID, err), trans.Close(), store.Close())
 	}
+
 	trans.raft.Store(g.raft)
 	g.machine.startFrom(end, restored)
+
 	g.queue = &queue{
 		apply:   g.apply,
 		amend:   cfg.Amend,
@@ -375,15 +401,19 @@ func Open(ctx context.Context, cfg Config) (_ *Group, err error) {
 		wake:    make(chan struct{}, 1),
 		stopped: make(chan struct{}),
 	}
+
 	if cfg.Prompt {
 		g.queue.commits = &trans.commits
 	}
+
 	g.queue.idle.Add(1)
 	go g.queue.run()
 	g.machine.watch(g.fail)
+
 	if cfg.Halt != nil {
 		g.tasks.Go(g.awaitHalt)
 	}
+
 	if store.disk != nil {
 		store.disk.run(g.machine.fail)
 		store.ahead.raft.Store(g.raft)
@@ -397,17 +427,21 @@ func Open(ctx context.Context, cfg Config) (_ *Group, err error) {
 	go g.takeSnapshots()
 	go g.watch(leading, seen)
 	go g.checkMembership()
+
 	if end.index == 1 && !restored && !cfg.uncalled { // the log has only the founders: the group is new, and has no leader to wait for
 		g.tasks.Add(1)
 		go g.callFirst()
 	}
+
 	if cfg.Lull != nil {
 		g.tasks.Go(g.followIdlePeriods)
 	}
+
 	g.tasks.Go(g.watchLeaderPort)
 	if cfg.Crashed {
 		g.tasks.Go(g.callSuccessor)
 	}
+
 	g.standIfAlone()
 	return g, nil
 }
@@ -422,6 +456,7 @@ func newRaft(conf *raft.Config, m *machine, s *storage, trans *transport) (r *ra
 			}
 		}
 	}()
+
 	return raft.NewRaft(conf, m, watchedLog{s.log, trans}, s.stable, s.snapshots, trans)
 }
 
@@ -440,10 +475,12 @@ func (g *Group) fail(err error) {
 		return
 	}
 	defer close(g.failed) // after Fatal, so that the owner learns the cause first
-	g.net.release()       // raft would go on telling the others that it leads
+
+	g.net.release() // raft would go on telling the others that it leads
 	g.queue.abandon(err)
 	g.refresh()
 	g.log.Error("this replica of the log cannot go on", "error", err) // last: it may wait for the same disk
+
 	if g.cfg.Fatal != nil {
 		g.cfg.Fatal(err)
 	}
@@ -465,10 +502,12 @@ func (g *Group) Propose(ctx context.Context, entry []byte) (result []byte, err e
 	if err := ctx.Err(); err != nil {
 		return nil, &NotSubmitted{Cause: err}
 	}
+
 	p, err := g.submit(append([]byte(nil), entry...), false)
 	if err != nil {
 		return nil, err
 	}
+
 	return p.Wait(ctx)
 }
 
@@ -488,10 +527,12 @@ func (g *Group) submit(entry []byte, read bool) (*Pending, error) {
 	if err := g.proposable(); err != nil && !errors.Is(err, errUnconfirmed) {
 		return nil, err
 	}
+
 	p := &Pending{entry: entry, read: read, queue: g.queue, done: make(chan struct{})}
 	if err := g.queue.add(p); err != nil {
 		return nil, err
 	}
+
 	return p, nil
 }
 
@@ -507,10 +548,12 @@ func (g *Group) ReadIndex(ctx context.Context) (uint64, error) {
 	if position, ok := g.confirmIdle(ctx); ok {
 		return position, nil
 	}
+
 	p, err := g.submit(nil, true)
 	if err != nil {
 		return 0, err
 	}
+
 	if _, err := p.Wait(ctx); err != nil {
 		var doubt *InDoubt
 		if errors.As(err, &doubt) { // ctx ended; a read has no effect, so it is never in doubt
@@ -518,6 +561,7 @@ func (g *Group) ReadIndex(ctx context.Context) (uint64, error) {
 		}
 		return 0, err
 	}
+
 	return p.position, nil
 }
 
@@ -550,6 +594,7 @@ func (g *Group) Ready() <-chan struct{} { return g.machine.caughtUp }
 func (g *Group) Snapshot() error {
 	g.stir()
 	taken := make(chan error, 1) // one: the caller may have stopped waiting
+
 	// The goroutine ends with raft at the latest.
 	go func() { taken <- endWith(g.raft.Snapshot(), g.halted).Error() }()
 	select {
@@ -579,7 +624,11 @@ func (g *Group) Stats() Stats {
 	s.Leadership, _ = g.Leadership()
 	g.queue.mu.Lock()
 	defer g.queue.mu.Unlock()
-	s.Batches, s.Entries, s.Waiting = g.queue.batches, g.queue.packed, len(g.queue.waiting)
+
+	s.Batches = g.queue.batches
+	s.Entries = g.queue.packed
+	s.Waiting = len(g.queue.waiting)
+
 	return s
 }
 
@@ -601,9 +650,11 @@ func (g *Group) Close() error {
 		close(g.closed)
 		g.queue.stop()
 		g.net.release() // raft waits for its calls to other replicas
+
 		if g.storage.disk != nil {
 			close(g.storage.disk.over) // ends raft's goroutines that a failed disk has blocked: see raftLog.stop
 		}
+
 		err := g.raft.Shutdown().Error()
 		close(g.halted)
 		g.queue.abandon(raft.ErrRaftShutdown)
@@ -612,6 +663,7 @@ func (g *Group) Close() error {
 		g.err = errors.Join(err, g.net.Close(), g.storage.Close())
 		close(g.done)
 	})
+
 	<-g.done
 	return g.err
 }

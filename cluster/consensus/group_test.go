@@ -70,9 +70,14 @@ func (j *journal) Restore(r io.Reader) error {
 	if err := json.NewDecoder(r).Decode(&s); err != nil {
 		return err
 	}
+
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.entries, j.at, j.restored = s.Entries, s.At, j.restored+1
+
+	j.entries = s.Entries
+	j.at = s.At
+	j.restored = j.restored + 1
+
 	return nil
 }
 
@@ -84,8 +89,10 @@ func (j *journal) all() []string {
 
 func (j *journal) requireDense(t testing.TB) {
 	t.Helper()
+
 	j.mu.Lock()
 	defer j.mu.Unlock()
+
 	for i, at := range j.at {
 		require.Equal(t, uint64(i+1), at, "positions are not 1, 2, 3, …")
 	}
@@ -113,19 +120,23 @@ func newTrio(t testing.TB, n int, tweak func(*Config)) *trio {
 		c.founders = append(c.founders, Server{ID: fmt.Sprintf("store-%d", i), Addr: fmt.Sprintf("silo-%d", i)})
 		c.stores = append(c.stores, NewMemoryStore())
 	}
+
 	for _, f := range c.founders {
 		id := memoryIdentity(f.ID)
 		id.state.Founding = Founding{ClusterID: "test", Founders: c.founders}
 		c.ids = append(c.ids, id)
 	}
+
 	for i := range n {
 		c.start(i)
 	}
+
 	t.Cleanup(func() {
 		for i := range c.groups {
 			c.kill(i)
 		}
 	})
+
 	return c
 }
 
@@ -144,16 +155,19 @@ func (c *trio) open(i int) error {
 		Self: c.founders[i], ClusterID: "test", Store: c.stores[i], Identity: c.ids[i],
 		Network: &c.net, FSM: c.fsms[i], Logger: slog.New(slog.DiscardHandler),
 	}
+
 	if i < c.n {
 		cfg.Founders = foundersOf(c.ids[i])
 	}
 	if c.tweak != nil {
 		c.tweak(&cfg)
 	}
+
 	g, err := Open(c.t.Context(), cfg)
 	if err == nil {
 		c.groups[i] = g
 	}
+
 	return err
 }
 
@@ -166,6 +180,7 @@ func (c *trio) kill(i int) {
 	if c.groups[i] == nil {
 		return
 	}
+
 	c.net.Kill(c.founders[i].Addr)
 	_ = c.groups[i].Close()
 	c.groups[i] = nil
@@ -182,8 +197,10 @@ func (c *trio) leader(except ...int) int {
 				return true
 			}
 		}
+
 		return false
 	})
+
 	return found
 }
 
@@ -193,16 +210,20 @@ func contains(in []int, x int) bool {
 			return true
 		}
 	}
+
 	return false
 }
 
 // eventually polls, because what it waits for shows in several goroutines.
 func eventually(t testing.TB, ok func() bool) {
 	t.Helper()
+
 	tick := time.NewTicker(2 * time.Millisecond)
 	defer tick.Stop()
+
 	late := time.NewTimer(patienceOfTests)
 	defer late.Stop()
+
 	for !ok() {
 		select {
 		case <-tick.C:
@@ -240,6 +261,7 @@ func TestReplicasApplyTheSameInOneOrder(t *testing.T) {
 				}
 			})
 		}
+
 		wg.Wait()
 		for i, g := range c.groups {
 			require.NoError(t, g.WaitApplied(within(t, patienceOfTests), writers*each))
@@ -247,6 +269,7 @@ func TestReplicasApplyTheSameInOneOrder(t *testing.T) {
 			c.fsms[i].requireDense(t)
 			require.EqualValues(t, writers*each, g.AppliedIndex())
 		}
+
 		s := c.groups[l].Stats()
 		require.EqualValues(t, writers*each, s.Entries)
 		require.Less(t, s.Batches, s.Entries, "entries that wait together must share a log entry")
@@ -259,13 +282,19 @@ func TestFollowerNamesTheLeader(t *testing.T) {
 		c := newTrio(t, 3, nil)
 		l := c.leader()
 		f := (l + 1) % 3
-		eventually(t, func() bool { s, ok := c.groups[f].Leader(); return ok && s == c.founders[l] })
+		eventually(t, func() bool {
+			s, ok := c.groups[f].Leader()
+			return ok && s == c.founders[l]
+		})
+
 		_, err := c.groups[f].Propose(t.Context(), []byte("x"))
 		require.ErrorIs(t, err, ErrNotLeader)
 		require.NotErrorIs(t, err, ErrInDoubt)
+
 		var notLeader *NotLeader
 		require.ErrorAs(t, err, &notLeader)
 		require.Equal(t, c.founders[l], notLeader.Leader)
+
 		_, err = c.groups[f].ReadIndex(t.Context())
 		require.ErrorIs(t, err, ErrNotLeader)
 	})
@@ -309,12 +338,15 @@ func TestAllRestartFromTheirStores(t *testing.T) {
 		for k := range 20 {
 			c.propose(l, fmt.Sprint(k))
 		}
+
 		for i := range c.groups {
 			c.kill(i)
 		}
+
 		for i := range c.groups {
 			c.start(i)
 		}
+
 		l = c.leader()
 		waitClosed(t, c.groups[l].Ready())
 		require.Len(t, c.fsms[l].all(), 20, "what was committed is there when the leader says that it leads")
@@ -382,8 +414,10 @@ func TestReadersShareAnEntry(t *testing.T) {
 				require.EqualValues(t, 1, at)
 			})
 		}
+
 		wg.Wait()
 		require.Less(t, c.groups[l].Stats().Batches-before, uint64(readers)/2)
+
 		for i := range c.groups {
 			require.NoError(t, c.groups[i].WaitApplied(within(t, patienceOfTests), 1)) // a follower may be behind
 			require.Equal(t, []string{"a"}, c.fsms[i].all(), "a question leaves no entry behind")
@@ -398,15 +432,18 @@ func TestLaggingFollowerIsGivenASnapshot(t *testing.T) {
 		l := c.leader()
 		f := (l + 1) % 3
 		c.kill(f)
+
 		for k := range 50 {
 			c.propose(l, fmt.Sprint(k))
 		}
+
 		require.NoError(t, c.groups[l].Snapshot())
 		c.propose(l, "tail")
 		c.start(f)
 		require.NoError(t, c.groups[f].WaitApplied(within(t, patienceOfTests), 51))
 		require.Equal(t, c.fsms[l].all(), c.fsms[f].all())
 		require.Equal(t, 1, c.fsms[f].restored, "the follower was meant to need a snapshot")
+
 		c.fsms[f].requireDense(t)
 
 		// A replica that starts from its own snapshot counts on from there.
@@ -414,6 +451,7 @@ func TestLaggingFollowerIsGivenASnapshot(t *testing.T) {
 		c.kill(l)
 		c.start(l)
 		require.Equal(t, 1, c.fsms[l].restored)
+
 		next := c.leader()
 		require.Equal(t, "52", c.propose(next, "after"))
 		require.NoError(t, c.groups[l].WaitApplied(within(t, patienceOfTests), 52))
@@ -431,6 +469,7 @@ func TestEntryOverTheLimit(t *testing.T) {
 		var tooLarge *TooLarge
 		require.ErrorAs(t, err, &tooLarge)
 		require.Equal(t, TooLarge{Size: 101, Limit: 100}, *tooLarge)
+
 		_, err = c.groups[l].Propose(within(t, patienceOfTests), make([]byte, 100))
 		require.NoError(t, err)
 	})
@@ -449,14 +488,17 @@ func TestSubmitKeepsTheOrder(t *testing.T) {
 			e := fmt.Sprintf("%04d%s", k, big)
 			p, err := c.groups[l].Submit([]byte(e))
 			require.NoError(t, err)
-			all, want = append(all, p), append(want, e)
+			all = append(all, p)
+			want = append(want, e)
 		}
+
 		for k, p := range all {
 			result, err := p.Wait(within(t, patienceOfTests))
 			require.NoError(t, err)
 			require.Equal(t, fmt.Sprint(k+1), string(result))
 			require.EqualValues(t, k+1, p.Position())
 		}
+
 		require.Equal(t, want, c.fsms[l].all())
 	})
 }
@@ -470,6 +512,7 @@ func TestStepDownHandsLeadershipOver(t *testing.T) {
 		state, err := c.groups[(l+1)%3].AwaitLeader(within(t, patienceOfTests))
 		require.NoError(t, err)
 		require.Equal(t, c.founders[l], state.Leader)
+
 		_, changed := c.groups[l].Leadership()
 		require.NoError(t, c.groups[l].StepDown())
 		waitClosed(t, changed)
@@ -490,12 +533,15 @@ func TestCloseRefusesWhatFollows(t *testing.T) {
 		c.propose(l, "a")
 		require.NoError(t, g.Close())
 		require.NoError(t, g.Close())
+
 		_, err := g.Propose(t.Context(), []byte("b"))
 		require.ErrorIs(t, err, ErrClosed)
 		require.NotErrorIs(t, err, ErrInDoubt)
+
 		_, err = g.ReadIndex(t.Context())
 		require.ErrorIs(t, err, ErrClosed)
 		require.ErrorIs(t, g.WaitApplied(t.Context(), 99), ErrClosed)
+
 		_, err = g.AwaitLeader(t.Context())
 		require.ErrorIs(t, err, ErrClosed)
 		state, _ := g.Leadership()
@@ -506,6 +552,7 @@ func TestCloseRefusesWhatFollows(t *testing.T) {
 
 func TestOpenRefusesWhatDoesNotFit(t *testing.T) {
 	t.Parallel()
+
 	self := Server{ID: "a", Addr: "x:1"}
 	good := func() Config {
 		return Config{Self: self, Founders: []Server{self}, ClusterID: "c", FSM: &journal{}, Network: &Network{}}
@@ -517,8 +564,11 @@ func TestOpenRefusesWhatDoesNotFit(t *testing.T) {
 		"not a founder":    func(c *Config) { c.Self.ID = "b" },
 		"founder twice":    func(c *Config) { c.Founders = append(c.Founders, Server{ID: "b", Addr: "x:1"}) },
 		"negative beat":    func(c *Config) { c.Beat = -1 },
-		"slow beat":        func(c *Config) { c.Heartbeat, c.Beat = 3*time.Second, time.Second+1 },
-		"limit":            func(c *Config) { c.MaxEntry = 1 << 30 },
+		"slow beat": func(c *Config) {
+			c.Heartbeat = 3 * time.Second
+			c.Beat = time.Second + 1
+		},
+		"limit": func(c *Config) { c.MaxEntry = 1 << 30 },
 	} {
 		t.Run(name, func(t *testing.T) {
 			cfg := good()
@@ -527,6 +577,7 @@ func TestOpenRefusesWhatDoesNotFit(t *testing.T) {
 			require.ErrorContains(t, err, "consensus: ")
 		})
 	}
+
 	t.Run("both networks", func(t *testing.T) {
 		cfg := good()
 		l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -534,6 +585,7 @@ func TestOpenRefusesWhatDoesNotFit(t *testing.T) {
 		cfg.Listener = l
 		_, err = Open(t.Context(), cfg)
 		require.Error(t, err)
+
 		_, err = l.Accept()
 		require.ErrorIs(t, err, net.ErrClosed, "the listener is closed on every path")
 	})

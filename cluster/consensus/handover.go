@@ -37,23 +37,28 @@ func (g *Group) handOver(eligible func(raft.ServerID) bool) error {
 	if !g.leadsIn(term) {
 		return nil
 	}
+
 	g.cfg.Lull.Stir(idle.AfterChange)
 	ctx, cancel := context.WithTimeout(context.Background(), g.cfg.Election)
 	defer cancel()
+
 	select {
 	case g.changing <- struct{}{}:
 		defer func() { <-g.changing }()
 	case <-ctx.Done():
 		return errors.New("a change of the members is under way")
 	}
+
 	voters := slices.DeleteFunc(slices.Clone(g.raft.GetConfiguration().Configuration().Servers), func(s raft.Server) bool {
 		return s.Suffrage != raft.Voter || string(s.ID) == g.cfg.Self.ID || !eligible(s.ID)
 	})
 	if len(voters) == 0 {
 		return errNoSuccessor
 	}
+
 	// No new batch leaves until this function returns, so the log stops growing.
 	defer g.queue.hold()()
+
 	g.drain(ctx)
 
 	ready := make(chan raft.Server, len(voters)) // one for each: nobody waits to send
@@ -66,6 +71,7 @@ func (g *Group) handOver(eligible func(raft.ServerID) bool) error {
 			}
 		}()
 	}
+
 	select {
 	case s := <-ready:
 		cancel()
@@ -75,9 +81,11 @@ func (g *Group) handOver(eligible func(raft.ServerID) bool) error {
 		return ErrClosed
 	case <-ctx.Done():
 	}
+
 	if !g.leadsIn(term) {
 		return nil
 	}
+
 	return fmt.Errorf("%w: none has confirmed the whole log within %v", errNoSuccessor, g.cfg.Election)
 }
 
@@ -106,6 +114,7 @@ func (g *Group) catchesUp(ctx context.Context, s raft.Server, term uint64) bool 
 			break
 		}
 	}
+
 	return false
 }
 
@@ -121,15 +130,18 @@ func (g *Group) has(s raft.Server, entry entryID) bool {
 func (g *Group) yield(to raft.Server, term uint64) error {
 	late := time.NewTimer(g.cfg.Election)
 	defer late.Stop()
+
 	called := make(chan error, 1) // one: nobody may wait for it any more
 	if g.leadsIn(term) {
 		go func() { called <- g.callToStand(to.ID, to.Address) }() // ends with the transport's timeout
 	}
+
 	for {
 		_, changed := g.Leadership()
 		if !g.leadsIn(term) {
 			return nil
 		}
+
 		select {
 		case <-changed:
 		case err := <-called:
@@ -156,6 +168,7 @@ func (q *queue) hold() (release func()) {
 		q.held = held
 		q.poke()
 	}
+
 	set(true)
 	return func() { set(false) }
 }

@@ -17,11 +17,13 @@ func TestFailedHandOversDoNotStopALeader(t *testing.T) {
 		l := c.leader()
 		dead := (l + 1) % 3
 		c.kill(dead)
+
 		for range 3 {
 			c.propose(l, "a")
 			time.Sleep(100 * time.Millisecond)
 			require.Error(t, c.groups[l].HandTo(c.founders[dead]))
 		}
+
 		c.propose(l, "b")
 	})
 }
@@ -38,9 +40,11 @@ func TestAnEntryWaitsForAHandOverThatFails(t *testing.T) {
 		synctest.Wait()
 		p, err := c.groups[l].Submit([]byte("a"))
 		require.NoError(t, err)
+
 		synctest.Wait()
 		require.Equal(t, 1, c.groups[l].Stats().Waiting)
 		require.Error(t, <-failed)
+
 		_, err = p.Wait(within(t, time.Second))
 		require.NoError(t, err)
 	})
@@ -56,6 +60,7 @@ func TestStepDownChoosesAVoterThatAnswers(t *testing.T) {
 			c.kill((l + offset) % 3)
 			began := time.Now()
 			require.NoError(t, c.groups[l].StepDown())
+
 			c.propose(c.leader(l), "a")
 			require.Less(t, time.Since(began), 50*time.Millisecond)
 		})
@@ -77,9 +82,11 @@ func TestTwoStepDownsAtOnceEndTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, 3, nil)
 		g := c.groups[c.leader()]
-		began, other := time.Now(), make(chan error)
+		began := time.Now()
+		other := make(chan error)
 		_, err := g.Submit([]byte("a"))
 		require.NoError(t, err)
+
 		go func() { other <- g.StepDown() }()
 		require.NoError(t, errors.Join(g.StepDown(), <-other))
 		require.Less(t, time.Since(began), 50*time.Millisecond)

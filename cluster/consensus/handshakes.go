@@ -26,13 +26,16 @@ func hostOf(c net.Conn) string {
 func (s *handshakeLimiter) enter(c net.Conn) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	host := hostOf(c)
 	if s.all >= handshakesAtOnce || s.hosts[host] >= handshakesAtOnce/2 {
 		return false
 	}
+
 	if s.hosts == nil {
 		s.hosts = map[string]int{}
 	}
+
 	s.all++
 	s.hosts[host]++
 	return true
@@ -41,9 +44,12 @@ func (s *handshakeLimiter) enter(c net.Conn) bool {
 func (s *handshakeLimiter) leave(c net.Conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	host := hostOf(c)
 	s.all--
-	if s.hosts[host]--; s.hosts[host] == 0 {
+	s.hosts[host]--
+
+	if s.hosts[host] == 0 {
 		delete(s.hosts, host)
 	}
 }

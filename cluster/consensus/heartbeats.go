@@ -24,6 +24,7 @@ func (t *transport) receive() {
 			if _, standIn := rpc.Command.(*raft.TimeoutNowRequest); standIn {
 				t.CloseStreams() // raft asks for each vote once, and an idle connection may lead to a process that has ended
 			}
+
 			t.acceptAnyCandidate(rpc)
 			if refuses := t.refuses.Load(); refuses != nil && (*refuses)(rpc) {
 				rpc.Respond(&raft.AppendEntriesResponse{}, ErrClosed)
@@ -48,15 +49,18 @@ func (t *transport) hand(rpc raft.RPC) {
 // heartbeat's term. That is safe: raft raises its term before it votes, so an equal term shows that it has voted for no
 // later leader.
 func (t *transport) hear(rpc raft.RPC) {
-	r, beat := t.raft.Load(), rpc.Command.(*raft.AppendEntriesRequest)
+	r := t.raft.Load()
+	beat := rpc.Command.(*raft.AppendEntriesRequest)
 	if r == nil || r.State() != raft.Follower || r.CurrentTerm() != beat.Term {
 		t.hand(rpc)
 		return
 	}
+
 	select {
 	case t.requests <- raft.RPC{Command: beat, RespChan: make(chan raft.RPCResponse, 1)}: // it postpones an election; nobody reads the answer
 	default: // the loop is busy, and will take another request next
 	}
+
 	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}
 	rpc.Respond(&raft.AppendEntriesResponse{RPCHeader: header, Term: beat.Term, LastLog: r.LastIndex(), Success: true}, nil)
 }

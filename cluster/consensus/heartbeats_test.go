@@ -46,10 +46,12 @@ func TestFollowersWithSlowDisksKeepTheirLeader(t *testing.T) {
 				}}
 			}
 		})
+
 		l := c.leader()
 		leader.Store(c.founders[l])
 		_, changed := c.groups[l].Leadership()
 		c.propose(l, "slow")
+
 		select {
 		case <-changed:
 			require.Fail(t, "the leader has changed")

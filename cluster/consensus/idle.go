@@ -47,10 +47,12 @@ func (t *transport) awaitBeat(id raft.ServerID) {
 func (t *transport) prod(r *raft.Raft) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	usual := r.ReloadableConfig()
 	longer := usual
 	longer.HeartbeatTimeout++
 	longer.ElectionTimeout++
+
 	return errors.Join(r.ReloadConfig(longer), r.ReloadConfig(usual))
 }
 
@@ -69,10 +71,13 @@ func (p *pipeline) repeats(r *raft.AppendEntriesRequest) bool {
 	if len(r.Entries) > 0 {
 		return false
 	}
-	tells, now := p.tells(r), time.Now()
+
+	tells := p.tells(r)
+	now := time.Now()
 	if tells == p.told && now.Before(p.again) {
 		return true
 	}
+
 	// Repeat after 2.5 times Config.Heartbeat, at a moment when the process wakes for a heartbeat anyway.
 	untilBeat := now.Add(p.of.repeat).Round(p.of.beat).Sub(now)
 	p.told, p.again = tells, now.Add(untilBeat) // with the monotonic clock
@@ -87,15 +92,20 @@ func (p *pipeline) waitWhileIdle(r *raft.AppendEntriesRequest) (send bool) {
 	if len(r.Entries) > 0 || r.LeaderCommitIndex != r.PrevLogEntry || p.stored.Load() != r.PrevLogEntry {
 		return true
 	}
+
 	news := p.of.end.await(r.PrevLogEntry) // first, so that no failure is missed
 	p.sending <- struct{}{}
-	known, again := p.tells(r) == p.told, p.again
+	known := p.tells(r) == p.told
+	again := p.again
 	<-p.sending
+
 	if news == nil || !known { // the log has grown, or the follower has not been told this yet
 		return true
 	}
+
 	timer := time.NewTimer(time.Until(again))
 	defer timer.Stop()
+
 	select {
 	case <-timer.C:
 		own := p.of.raft.Load() // a replica that has stepped down must not delay the election
@@ -104,6 +114,7 @@ func (p *pipeline) waitWhileIdle(r *raft.AppendEntriesRequest) (send bool) {
 	case <-p.closed:
 	case <-p.of.quit:
 	}
+
 	return false
 }
 
@@ -117,6 +128,7 @@ type logEnd struct {
 func (e *logEnd) wake() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+
 	if e.news != nil {
 		close(e.news)
 		e.news = nil
@@ -127,12 +139,15 @@ func (e *logEnd) wake() {
 func (e *logEnd) await(index uint64) <-chan struct{} {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+
 	if e.index.Load() != index {
 		return nil
 	}
+
 	if e.news == nil {
 		e.news = make(chan struct{})
 	}
+
 	return e.news
 }
 

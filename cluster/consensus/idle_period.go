@@ -19,11 +19,13 @@ func (g *Group) followIdlePeriods() {
 		case <-g.closed:
 			return
 		}
+
 		if g.raft.State() == raft.Leader {
 			g.holdLoop()
 		} else {
 			g.postponeElection()
 		}
+
 		if g.isClosed() {
 			return
 		}
@@ -36,6 +38,7 @@ func (g *Group) holdLoop() {
 	refusal := make(chan raft.RPCResponse) // unbuffered: raft waits for the reader
 	g.net.hand(raft.RPC{RespChan: refusal})
 	g.cfg.Lull.Await(g.closed)
+
 	select {
 	case <-refusal:
 	case <-g.halted:
@@ -46,7 +49,8 @@ func (g *Group) holdLoop() {
 func (g *Group) postponeElection() {
 	usual := g.raft.ReloadableConfig()
 	patient := usual
-	patient.HeartbeatTimeout, patient.ElectionTimeout = 2*idle.Longest, 2*idle.Longest
+	patient.HeartbeatTimeout = 2 * idle.Longest
+	patient.ElectionTimeout = 2 * idle.Longest
 	_ = g.raft.ReloadConfig(patient) // both are valid
 	g.cfg.Lull.Await(g.closed)
 	_ = g.raft.ReloadConfig(usual)

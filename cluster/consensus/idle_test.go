@@ -33,7 +33,8 @@ func TestAnIdleLeaderSendsLittle(t *testing.T) {
 		var sent requests
 		c := newTrio(t, 3, func(cfg *Config) { cfg.Guard = &sent })
 		l := c.leader()
-		follower, before := (l+1)%3, c.groups[l].Stats().Leadership
+		follower := (l + 1) % 3
+		before := c.groups[l].Stats().Leadership
 		c.propose(l, "first")
 		time.Sleep(time.Second)
 		sent.Store(0)
@@ -88,6 +89,7 @@ func TestAnIdleLeaderRests(t *testing.T) {
 			began := time.Now()
 			c.propose(l, "entry")
 			require.Zero(t, time.Since(began), "an entry ends the rest")
+
 			for _, g := range c.groups {
 				require.NoError(t, g.WaitApplied(within(t, 41*time.Millisecond), i+2), "twice CommitLag")
 			}
@@ -97,17 +99,20 @@ func TestAnIdleLeaderRests(t *testing.T) {
 
 func TestAPortClosesBesideASilentConnection(t *testing.T) {
 	t.Parallel()
+
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	p := NewPort(patientListener{l})
 	c, err := net.Dial("tcp", l.Addr().String())
 	require.NoError(t, err)
 	defer c.Close()
+
 	require.Eventually(t, func() bool {
 		p.nameless.mu.Lock()
 		defer p.nameless.mu.Unlock()
 		return p.nameless.all == 1
 	}, patienceOfTests, time.Millisecond)
+
 	require.NoError(t, p.Close())
 }
 

@@ -54,6 +54,7 @@ func (r Run) follows(known Run) bool {
 	case r.ServedBefore != 0 && known.Served != 0 && r.ServedBefore != known.Served:
 		return r.ServedBefore > known.Served
 	}
+
 	return r.After >= known.Mark
 }
 
@@ -69,8 +70,10 @@ func (e *OldCopy) Error() string {
 	if e.Dir != "" {
 		where = "data directory " + e.Dir + " of the silo at " + e.Copy.Addr
 	}
+
 	return fmt.Sprintf("%s is an older or second copy of store %s, which has run at %s since (until %s or later): "+
-		"use the newest directory and set this copy aside; if the newest is lost, remove the store (siloctl remove %s), then start this silo with a new directory, to join as a new one",
+		"use the newest directory and set this copy aside; if the newest is lost, remove the store (siloctl remove %s), "+
+		"then start this silo with a new directory, to join as a new one",
 		where, e.Copy.Store, e.Known.Addr, time.Unix(0, int64(e.Known.Mark)).UTC().Format(time.DateTime), e.Copy.Store)
 }
 
@@ -121,20 +124,25 @@ func loadIncarnations(on disk.FS, dir, id string) (*incarnations, error) {
 	if err != nil {
 		return nil, fmt.Errorf("consensus: %w", err)
 	}
+
 	var saved savedIncarnations
-	if data, err = disk.WithoutSum(data, "}\n"); err == nil {
+	data, err = disk.WithoutSum(data, "}\n")
+	if err == nil {
 		err = json.Unmarshal(data, &saved)
 	}
+
 	if err != nil {
 		return nil, &Damaged{Dir: dir, Cause: fmt.Errorf("%s: %w", incarnationsFile, err)}
 	}
 	if saved.Self.Store != id {
 		return nil, &Damaged{Dir: dir, Cause: fmt.Errorf("%s is of store %q, the directory of %q", incarnationsFile, saved.Self.Store, id)}
 	}
+
 	r.self, r.witnesses = saved.Self, saved.Witnesses
 	for _, o := range saved.Others {
 		r.others[o.Store] = o
 	}
+
 	return r, nil
 }
 
@@ -151,18 +159,21 @@ func (r *incarnations) save(self Run) error {
 		if r.closed {
 			return fmt.Errorf("consensus: saving the runs of the store: %w", fs.ErrClosed)
 		}
+
 		others := slices.SortedFunc(maps.Values(r.others), func(a, b Run) int { return compareIDs(Server{ID: a.Store}, Server{ID: b.Store}) })
 		data, err := json.MarshalIndent(savedIncarnations{self, others, r.witnesses}, "", "\t")
 		if err != nil {
 			return fmt.Errorf("consensus: %w", err)
 		}
 		r.mu.Unlock()
+
 		err = disk.Replace(r.on, r.on.PathJoin(r.dir, incarnationsFile), disk.WithSum(append(data, '\n')))
 		r.mu.Lock()
 		if err != nil {
 			return fmt.Errorf("consensus: saving the runs of the store: %w", DiskError(r.dir, err))
 		}
 	}
+
 	r.self = self
 	return nil
 }
@@ -174,19 +185,24 @@ func (s *Store) Begin(number, after uint64, addr string) (Run, error) {
 	r := s.incarnations
 	r.saving <- struct{}{}
 	defer func() { <-r.saving }()
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	after = max(after, r.self.Mark)
 	number = max(number, after+1)
 	served := r.self.Served
+
 	// A new directory, or one of an older build, has no Served. Take the last incarnation's newest mark, unless that
 	// incarnation made none after its start: it may have been a refused copy. Then take the mark that it began with.
 	if served == 0 {
-		if served = r.self.After; r.self.Mark > r.self.Number {
+		served = r.self.After
+		if r.self.Mark > r.self.Number {
 			served = r.self.Mark
 		}
 		served = max(served, 1) // from now on it is noted
 	}
+
 	err := r.save(Run{Store: s.id, Number: number, After: after, Mark: number, Served: served, ServedBefore: served, Addr: addr, KnowsZones: true})
 	return r.self, DiskError(r.dir, err)
 }
@@ -201,13 +217,16 @@ func (s *Store) AdvanceWaiting(now time.Time) (Run, error) { return s.incarnatio
 func (r *incarnations) advance(now time.Time, serves bool) (Run, error) {
 	r.saving <- struct{}{}
 	defer func() { <-r.saving }()
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	next := r.self
 	next.Mark = max(uint64(now.UnixNano()), next.Mark+1)
 	if serves && r.old == nil {
 		next.Served = next.Mark
 	}
+
 	err := r.save(next)
 	return r.self, err
 }
@@ -231,6 +250,7 @@ func (s *Store) Meet(other Run) error {
 		defer r.mu.Unlock()
 		_ = r.save(r.self) // or else the next mark does
 	}
+
 	return err
 }
 
@@ -239,28 +259,37 @@ func (s *Store) Meet(other Run) error {
 func (r *incarnations) meet(other Run) (news bool, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if other.Store == "" || len(other.Store) > maxStoreID {
 		return false, nil
 	}
+
 	if other.Store == r.self.Store {
 		if other.Number == r.self.Number {
 			return false, nil
 		}
+
 		known := r.self
+
 		// This store is running here, so the other is a copy whatever it remembers. With these values, follows fails there.
-		known.Mark, known.Served = max(known.Mark, other.After+1), 0
+		known.Mark = max(known.Mark, other.After+1)
+		known.Served = 0
 		return false, &OldCopy{Copy: other, Known: known}
 	}
+
 	known, met := r.others[other.Store]
 	if met && !other.follows(known) {
 		return false, &OldCopy{Copy: other, Known: known}
 	}
+
 	if other.Number == known.Number { // what it says may arrive out of order
 		other.Mark, other.Served = max(other.Mark, known.Mark), max(other.Served, known.Served)
 	}
+
 	if other == known {
 		return false, nil
 	}
+
 	r.note(other)
 	return !met || other.Number != known.Number, nil
 }
@@ -270,8 +299,10 @@ func (s *Store) Seen(id, addr string) {
 	r := s.incarnations
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if known := r.others[id]; id != s.id && id != "" && len(id) <= maxStoreID && known.Addr != addr {
-		known.Store, known.Addr = id, addr
+		known.Store = id
+		known.Addr = addr
 		r.note(known) // the next mark saves it
 	}
 }
@@ -287,6 +318,7 @@ func (r *incarnations) note(other Run) {
 				oldest = o
 			}
 		}
+
 		delete(r.others, oldest.Store)
 	}
 }
@@ -310,15 +342,18 @@ func (s *Store) Places(n int) (addrs []string) {
 	r := s.incarnations
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	ids := r.witnesses
 	if len(ids) == 0 {
 		ids = slices.SortedFunc(maps.Keys(r.others), func(a, b string) int { return cmp.Compare(r.others[b].Mark, r.others[a].Mark) })
 	}
+
 	for _, id := range ids {
 		if addr := r.others[id].Addr; addr != "" && len(addrs) < n && !slices.Contains(addrs, addr) {
 			addrs = append(addrs, addr)
 		}
 	}
+
 	return addrs
 }
 
@@ -328,13 +363,16 @@ func (s *Store) Outdate(known Run) error {
 	r := s.incarnations
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if known.Store != s.id || r.self.follows(known) {
 		return nil
 	}
+
 	if r.old == nil {
 		r.old = &OldCopy{Dir: r.dir, Copy: r.self, Known: known}
 		close(r.outdated)
 	}
+
 	return r.old
 }
 
@@ -345,8 +383,10 @@ func (s *Store) Outdated() <-chan struct{} { return s.incarnations.outdated }
 func (s *Store) OldCopy() error {
 	s.incarnations.mu.Lock()
 	defer s.incarnations.mu.Unlock()
+
 	if s.incarnations.old == nil {
 		return nil
 	}
+
 	return s.incarnations.old
 }

@@ -109,7 +109,9 @@ func TestTheStartsOfACopyDoNotCount(t *testing.T) {
 		require.NoError(t, err)
 		return run
 	}
-	told, away, s := open(""), open(""), open(dir)
+	told := open("")
+	away := open("")
+	s := open(dir)
 	begin(s, 10)
 	require.NoError(t, away.Meet(advance(s, 20)))
 	require.NoError(t, os.CopyFS(copied, os.DirFS(dir)))
@@ -162,12 +164,14 @@ func TestARefusedRunMakesNoServedMark(t *testing.T) {
 
 func TestMarksOfACopyThatHasNeverServedDoNotCount(t *testing.T) {
 	t.Parallel()
+
 	s, err := OpenStore("")
 	require.NoError(t, err)
 	_, err = s.Begin(40, 0, "d:1")
 	require.NoError(t, err)
 	_, err = s.AdvanceWaiting(time.Unix(0, 50))
 	require.NoError(t, err)
+
 	again, err := s.Begin(60, 0, "d:1")
 	require.NoError(t, err)
 	require.False(t, again.follows(Run{Store: s.ID(), Number: 10, Mark: 30, Served: 30}))
@@ -194,6 +198,7 @@ func TestTheFirstServedMarkOfAnUpgradedDirectory(t *testing.T) {
 // Directories of builds that did not note runs go on, and what is damaged is not guessed.
 func TestRunsOfOtherBuilds(t *testing.T) {
 	t.Parallel()
+
 	dir := t.TempDir()
 	s, err := OpenStore(dir)
 	require.NoError(t, err)
@@ -202,6 +207,7 @@ func TestRunsOfOtherBuilds(t *testing.T) {
 	require.EqualValues(t, 6, run.After)
 	require.NoError(t, s.Close())
 	require.NoError(t, os.WriteFile(filepath.Join(dir, incarnationsFile), []byte("{"), 0o600))
+
 	_, err = OpenStore(dir)
 	require.ErrorAs(t, err, new(*Damaged))
 }
@@ -227,10 +233,12 @@ func receive(c net.Conn) (i introduction, err error) {
 	if _, err := io.ReadFull(c, head); err != nil {
 		return i, err
 	}
+
 	b := make([]byte, binary.BigEndian.Uint16(head))
 	if _, err := io.ReadFull(c, b); err != nil {
 		return i, err
 	}
+
 	return i, json.Unmarshal(b, &i)
 }
 
@@ -238,6 +246,7 @@ func (g runsGuard) Dial(c net.Conn, _, _ string) (net.Conn, error) {
 	if err := send(c, introduction{Run: g.store.Run()}); err != nil {
 		return nil, err
 	}
+
 	answer, err := receive(c)
 	if err == nil && answer.Known != nil {
 		err = errors.Join(errors.New("refused"), g.store.Outdate(*answer.Known))
@@ -245,6 +254,7 @@ func (g runsGuard) Dial(c net.Conn, _, _ string) (net.Conn, error) {
 	if err == nil {
 		err = g.store.Meet(answer.Run)
 	}
+
 	return c, err
 }
 
@@ -253,11 +263,13 @@ func (g runsGuard) Accept(c net.Conn) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	answer := introduction{Run: g.store.Run()}
 	err = g.store.Meet(other.Run)
 	if old := (*OldCopy)(nil); errors.As(err, &old) {
 		answer.Known = &old.Known
 	}
+
 	return c, errors.Join(err, send(c, answer))
 }
 
@@ -268,19 +280,23 @@ func (m *MemoryStore) copied(t *testing.T) *MemoryStore {
 	require.NoError(t, err)
 	last, err := m.log.LastIndex()
 	require.NoError(t, err)
+
 	for i := first; i <= last && i > 0; i++ {
 		var entry raft.Log
 		require.NoError(t, m.log.GetLog(i, &entry))
 		require.NoError(t, out.log.StoreLog(&entry))
 	}
+
 	for _, key := range []string{"CurrentTerm", "LastVoteTerm"} {
 		if n, err := m.log.GetUint64([]byte(key)); err == nil {
 			require.NoError(t, out.log.SetUint64([]byte(key), n))
 		}
 	}
+
 	if v, err := m.log.Get([]byte("LastVoteCand")); err == nil {
 		require.NoError(t, out.log.Set([]byte("LastVoteCand"), v))
 	}
+
 	out.snapshots.newest = m.snapshots.newest
 	return out
 }
@@ -310,11 +326,14 @@ func TestOldCopyDoesNotVote(t *testing.T) {
 						cfg.Guard = runsGuard{cfg.Identity}
 					}
 				})
+
 				lead := c.leader()
 				away, victim := (lead+1)%3, (lead+2)%3
 				c.kill(victim)
-				log, id := c.stores[victim].copied(t), c.ids[victim].copied()
+				log := c.stores[victim].copied(t)
+				id := c.ids[victim].copied()
 				c.start(victim)
+
 				for _, i := range []int{lead, away} { // have heard that it runs again
 					eventually(t, func() bool {
 						c.ids[i].incarnations.mu.Lock()
@@ -322,31 +341,40 @@ func TestOldCopyDoesNotVote(t *testing.T) {
 						return unguarded || c.ids[i].incarnations.others[c.founders[victim].ID].Number == c.ids[victim].Run().Number
 					})
 				}
+
 				c.kill(away)
 				lead = c.leader()
 				c.propose(lead, "paid")
+
 				for _, i := range []int{lead, victim} {
 					require.NoError(t, c.groups[i].WaitApplied(within(t, patienceOfTests), 1))
 				}
+
 				c.kill(victim)
 				c.kill(slices.IndexFunc(c.groups, func(g *Group) bool { return g != nil }))
-				newest, known := c.stores[victim], c.ids[victim]
-				c.stores[victim], c.ids[victim] = log, id
+				newest := c.stores[victim]
+				known := c.ids[victim]
+				c.stores[victim] = log
+				c.ids[victim] = id
 				c.start(victim)
 				c.start(away)
+
 				if unguarded {
 					l := c.leader()
 					require.Equal(t, "1", c.propose(l, "spent"), "an acknowledged entry is lost: that is what the check is for")
 					return
 				}
+
 				select {
 				case <-id.Outdated():
 				case <-time.After(patienceOfTests):
 					require.Fail(t, "the copy was not refused")
 				}
+
 				require.ErrorAs(t, id.OldCopy(), new(*OldCopy))
 				c.kill(victim)
-				c.stores[victim], c.ids[victim] = newest, known
+				c.stores[victim] = newest
+				c.ids[victim] = known
 				c.start(victim) // the newest directory was not lost after all
 				require.Equal(t, "2", c.propose(c.leader(), "spent"))
 			})

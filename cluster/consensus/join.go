@@ -65,6 +65,7 @@ func DecodeApplication(data []byte) (Application, error) {
 	if a.ID == "" || len(a.ID) > maxStoreID || a.Addr == "" {
 		return Application{}, fmt.Errorf("consensus: application of a store: no id of at most %d bytes, or no address", maxStoreID)
 	}
+
 	return a, nil
 }
 
@@ -80,6 +81,7 @@ func DecodeAdmission(data []byte) (Admission, error) {
 	if a.ClusterID == "" || len(a.ClusterID) > maxClusterID || a.Standing > Removed {
 		return Admission{}, errors.New("consensus: admission of a store: no cluster id, or an unknown standing")
 	}
+
 	return a, nil
 }
 
@@ -87,6 +89,7 @@ func decodeMessage(data []byte, into any) error {
 	if len(data) > storeLimit {
 		return fmt.Errorf("%d bytes", len(data))
 	}
+
 	d := json.NewDecoder(strings.NewReader(string(data)))
 	if err := d.Decode(into); err != nil {
 		return err
@@ -94,6 +97,7 @@ func decodeMessage(data []byte, into any) error {
 	if _, err := d.Token(); !errors.Is(err, io.EOF) {
 		return errors.New("bytes after its end")
 	}
+
 	return nil
 }
 
@@ -108,6 +112,7 @@ func (e *NotJoined) Error() string {
 	for seed, reason := range e.Reasons {
 		parts = append(parts, seed+" "+reason)
 	}
+
 	slices.Sort(parts)
 	return fmt.Sprintf("no cluster has been joined: %s (%v)", strings.Join(parts, "; "), e.Cause)
 }
@@ -128,20 +133,24 @@ func (e *NotJoined) Unwrap() error { return e.Cause }
 // *StoreRemoved of a store that is a member no more, *AddressTaken and
 // *BadChange where apply returns them. A crash at any point is safe; call Join
 // again.
-func Join(ctx context.Context, store *Store, addr string, seeds []string, apply func(ctx context.Context, seed string, a Application) (Admission, error)) (string, error) {
+func Join(ctx context.Context, store *Store, addr string, seeds []string,
+	apply func(ctx context.Context, seed string, a Application) (Admission, error)) (string, error) {
 	if len(seeds) == 0 {
 		return "", errors.New("consensus: no seeds to join a cluster by")
 	}
+
 	for reasons := map[string]string{}; ; {
 		for _, seed := range seeds {
 			cluster, reason, err := store.applyAt(ctx, seed, addr, apply)
 			if cluster != "" || err != nil {
 				return cluster, err
 			}
+
 			if reasons[seed] == "" || ctx.Err() == nil { // a try that ctx has cut short hides the real reason
 				reasons[seed] = reason
 			}
 		}
+
 		if !backoff.Sleep(ctx, askPause) {
 			return "", &NotJoined{Reasons: reasons, Cause: ctx.Err()}
 		}
@@ -150,7 +159,8 @@ func Join(ctx context.Context, store *Store, addr string, seeds []string, apply 
 
 // applyAt applies through one seed, and takes the steps that the answers allow. It returns one of three things: the
 // cluster's id, a reason to try elsewhere or again, or a final error.
-func (s *Store) applyAt(ctx context.Context, seed, addr string, apply func(context.Context, string, Application) (Admission, error)) (cluster, reason string, err error) {
+func (s *Store) applyAt(ctx context.Context, seed, addr string,
+	apply func(context.Context, string, Application) (Admission, error)) (cluster, reason string, err error) {
 	for {
 		own := s.now()
 		switch {
@@ -159,25 +169,30 @@ func (s *Store) applyAt(ctx context.Context, seed, addr string, apply func(conte
 		case own.ClusterID != "":
 			return own.ClusterID, "", nil
 		}
+
 		limited, cancel := context.WithTimeout(ctx, applyTimeout)
 		admission, err := apply(limited, seed, s.Application(addr))
 		cancel()
+
 		if errors.As(err, new(*AddressTaken)) || errors.As(err, new(*BadChange)) {
 			return "", "", err
 		}
 		if err != nil {
 			return "", fmt.Sprintf("did not admit it (%v)", err), nil
 		}
+
 		next, err := accept(own, seed, admission)
 		if err != nil {
 			return "", "", err
 		}
+
 		switch next {
 		case joinOpen:
 			return admission.ClusterID, "", nil
 		case joinWait:
 			return "", "has not added it yet", nil
 		}
+
 		if err := s.change(func(st *storeState) { st.Joining = admission.ClusterID }); err != nil {
 			return "", "", err
 		}
@@ -192,7 +207,13 @@ const applyTimeout = 5 * time.Second
 // now. Send it to [Group.Admit] when a member has moved.
 func (s *Store) Application(addr string) Application {
 	own := s.now()
-	return Application{Server: Server{ID: own.StoreID, Addr: addr}, ClusterID: own.cluster(), Begun: own.Begun, Joined: own.ClusterID != "", Settings: own.Settings}
+	return Application{
+		Server:    Server{ID: own.StoreID, Addr: addr},
+		ClusterID: own.cluster(),
+		Begun:     own.Begun,
+		Joined:    own.ClusterID != "",
+		Settings:  own.Settings,
+	}
 }
 
 type joinKind int
@@ -215,7 +236,9 @@ func accept(own storeState, seed string, a Admission) (joinKind, error) {
 
 func (off joinSwitches) accept(own storeState, seed string, a Admission) (joinKind, error) {
 	foreign := &ForeignStore{StoreID: own.StoreID, Addr: seed, ClusterID: a.ClusterID}
-	const forgotten = "it is a member there and does not remember it: its data directory was restored from an older copy and must not vote; set the copy aside, remove the member (siloctl remove), and join with a new directory"
+	const forgotten = "it is a member there and does not remember it: " +
+		"its data directory was restored from an older copy and must not vote; set the copy aside, remove the member (siloctl remove), " +
+		"and join with a new directory"
 	switch {
 	case own.Promise != nil:
 		foreign.Reason = "it has promised to found another"
@@ -236,6 +259,7 @@ func (off joinSwitches) accept(own storeState, seed string, a Admission) (joinKi
 	default:
 		return joinOpen, nil
 	}
+
 	return joinWait, foreign
 }
 
@@ -250,10 +274,12 @@ func (g *Group) Admit(ctx context.Context, a Application) (Admission, error) {
 	if g.cfg.Identity != nil {
 		settings = g.cfg.Identity.now().Settings
 	}
+
 	for {
 		if err := g.Barrier(ctx); err != nil {
 			return Admission{}, err
 		}
+
 		members, _ := g.Members()
 		standing, add := judge(a, g.cfg.ClusterID, members)
 		if add && a.Settings == settings {
@@ -265,6 +291,7 @@ func (g *Group) Admit(ctx context.Context, a Application) (Admission, error) {
 				return Admission{}, err
 			}
 		}
+
 		return Admission{ClusterID: g.cfg.ClusterID, Standing: standing, Settings: settings}, nil
 	}
 }
@@ -284,5 +311,6 @@ func judge(a Application, cluster string, members Members) (standing Standing, a
 	case m.Voter && !a.Begun: // it was restored from an older copy, and its accept will refuse
 		return standing, false
 	}
+
 	return standing, m.Addr != a.Addr
 }

@@ -70,14 +70,17 @@ func (s *joining) step(pick func(int) int) error {
 		if add {
 			s.clusters[cluster][id] = standing == Voter
 		}
+
 		j.heard = append(j.heard, Admission{ClusterID: cluster, Standing: standing})
 	case k < 10: // hears
 		if len(j.heard) == 0 || j.state.ClusterID != "" {
 			return nil
 		}
+
 		n := pick(len(j.heard))
 		a := j.heard[n]
 		j.heard = slices.Delete(j.heard, n, n+1)
+
 		next, err := s.rules.accept(j.state, "seed", a)
 		switch {
 		case err != nil:
@@ -98,7 +101,8 @@ func (s *joining) step(pick func(int) int) error {
 			s.clusters[cluster][id] = true
 		}
 	case k == 13:
-		j.heard, j.open = nil, ""
+		j.heard = nil
+		j.open = ""
 	case k == 14:
 		if !j.state.Begun {
 			j.copies = append(j.copies, j.state)
@@ -106,14 +110,18 @@ func (s *joining) step(pick func(int) int) error {
 	default:
 		if len(j.copies) > 0 {
 			j.state = j.copies[pick(len(j.copies))]
-			j.heard, j.open, j.restored = nil, "", true
+			j.heard = nil
+			j.open = ""
+			j.restored = true
 		}
 	}
+
 	_, x := s.clusters["x"][id]
 	_, y := s.clusters["y"][id]
 	if x && y && !j.restored { // a copy of before the promise is another store with the same name
 		return fmt.Errorf("%s is a member of two clusters", id)
 	}
+
 	return j.state.check()
 }
 
@@ -131,6 +139,7 @@ func TestNeverInTwoClusters(t *testing.T) {
 func TestJoiningWithoutARuleGoesWrong(t *testing.T) {
 	t.Parallel()
 	faults.Need(t)
+
 	for name, rules := range map[string]joinRules{
 		"promises":   {joinSwitches: joinSwitches{promises: true}},
 		"copies":     {joinSwitches: joinSwitches{copies: true}},
@@ -147,6 +156,7 @@ func TestJoiningWithoutARuleGoesWrong(t *testing.T) {
 					}
 				}
 			}
+
 			require.Fail(t, "no run of the simulation saw it")
 		})
 	}
@@ -222,26 +232,41 @@ func TestForeignStoresAreRefused(t *testing.T) {
 // A store that joined must be opened as what it is.
 func TestOpenRefusesWhatDidNotJoin(t *testing.T) {
 	t.Parallel()
+
 	good := func() Config {
 		id := memoryIdentity("a")
 		id.state.Joining = "c"
-		return Config{Self: Server{ID: "a", Addr: "x:1"}, Identity: id, ClusterID: "c", FSM: &journal{}, Network: &Network{}, Logger: slog.New(slog.DiscardHandler)}
+
+		return Config{
+			Self:      Server{ID: "a", Addr: "x:1"},
+			Identity:  id,
+			ClusterID: "c",
+			FSM:       &journal{},
+			Network:   &Network{},
+			Logger:    slog.New(slog.DiscardHandler),
+		}
 	}
+
 	g, err := Open(t.Context(), good())
 	require.NoError(t, err)
 	m, _ := g.Members()
 	require.Equal(t, Members{List: m.List}, m)
 	require.Equal(t, Waiting, m.Self)
+
 	_, err = g.Propose(t.Context(), []byte("x"))
 	require.ErrorIs(t, err, ErrNotLeader)
 	require.NoError(t, g.Close())
+
 	for name, spoil := range map[string]func(*Config){
 		"no identity":     func(c *Config) { c.Identity = nil },
 		"another store":   func(c *Config) { c.Self.ID = "b" },
 		"another cluster": func(c *Config) { c.ClusterID = "d" },
 		"no promise":      func(c *Config) { c.Identity = memoryIdentity("a") },
 		"no address":      func(c *Config) { c.Self.Addr = "" },
-		"long id":         func(c *Config) { c.Self.ID = string(make([]byte, 300)); c.Identity = nil },
+		"long id": func(c *Config) {
+			c.Self.ID = string(make([]byte, 300))
+			c.Identity = nil
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			cfg := good()
@@ -271,31 +296,38 @@ func TestJoinSurvivesACrashAtEveryStep(t *testing.T) {
 					store, err := OpenStore(dir)
 					require.NoError(t, err)
 					defer func() { _ = store.Close() }()
+
 					calls := 0
 					ctx, cancel := context.WithTimeout(t.Context(), patienceOfTests)
 					defer cancel()
+
 					cluster, err := Join(ctx, store, "new", []string{"seed"}, func(ctx context.Context, seed string, a Application) (Admission, error) {
 						calls++
 						if crash == 0 || crash == 2 && calls == 2 { // before the leader hears
 							cancel()
 							return Admission{}, death
 						}
+
 						answer, err := c.apply(ctx, seed, a)
 						if crash == 1 || crash == 3 && calls == 2 { // after it has answered
 							cancel()
 							return Admission{}, death
 						}
+
 						return answer, err
 					})
+
 					if crash < 4 {
 						require.ErrorIs(t, err, context.Canceled)
 						require.Equal(t, map[bool]string{false: "", true: "test"}[crash > 1], store.now().Joining)
 						return death
 					}
+
 					require.NoError(t, err)
 					if crash == 4 { // before it listens
 						return death
 					}
+
 					died := make(chan struct{})
 					fsm := &journal{}
 					g, err := Open(t.Context(), Config{
@@ -309,40 +341,49 @@ func TestJoinSurvivesACrashAtEveryStep(t *testing.T) {
 									default:
 										close(died)
 									}
+
 									return death
 								}
+
 								return nil
 							}}
 						},
 					})
 					require.NoError(t, err)
 					defer func() { _ = g.Close() }()
+
 					if crash == 5 {
 						waitClosed(t, died)
 						require.Empty(t, store.now().ClusterID)
 						return death
 					}
+
 					waitClosed(t, g.Ready())
 					require.NoError(t, g.WaitApplied(within(t, patienceOfTests), 1))
 					require.Equal(t, []string{"a"}, fsm.all())
+
 					if crash == 6 {
 						return death
 					}
+
 					eventually(t, func() bool { return membersOn(g).Self == Nonvoter })
 					require.Equal(t, storeState{
 						Format: storeFormat, StoreID: store.ID(), Joining: "test", Founding: Founding{ClusterID: "test"},
 						JoinedAt: store.now().JoinedAt, Begun: true,
 					}, store.now())
+
 					require.NotZero(t, store.now().JoinedAt)
 					eventually(t, func() bool {
 						l := c.groups[0]
 						err := l.Promote(within(t, patienceOfTests), store.ID(), membersOn(l).Version)
 						return err == nil
 					})
+
 					c.propose(0, "b") // needs it
 					return nil
 				}
 				require.ErrorIs(t, life(crash), death)
+
 				c.net.Kill("new")
 				require.NoError(t, life(steps))
 				require.Len(t, membersOn(c.groups[0]).List, 2)
@@ -360,16 +401,19 @@ func TestJoinOnDisk(t *testing.T) {
 		for k := range 20 {
 			d.propose(fmt.Sprint(k))
 		}
+
 		require.NoError(t, d.groups[d.leader()].Snapshot())
 		dir := t.TempDir()
 		apply := func(ctx context.Context, _ string, a Application) (Admission, error) {
 			return applyTo(ctx, a, d.groups)
 		}
+
 		var (
 			fsm   *journal
 			group *Group
 			store *Store
 		)
+
 		up := func(addr string) {
 			var err error
 			store, err = OpenStore(dir)
@@ -377,6 +421,7 @@ func TestJoinOnDisk(t *testing.T) {
 			cluster, err := Join(within(t, patienceOfTests), store, addr, []string{"seed"}, apply)
 			require.NoError(t, err)
 			require.Equal(t, d.cluster, cluster)
+
 			fsm = &journal{}
 			group, err = Open(t.Context(), Config{
 				Self: Server{ID: store.ID(), Addr: addr}, ClusterID: cluster, Dir: dir, Identity: store, Network: d.net,
@@ -384,10 +429,12 @@ func TestJoinOnDisk(t *testing.T) {
 			})
 			require.NoError(t, err)
 		}
+
 		down := func() {
 			require.NoError(t, group.Close())
 			require.NoError(t, store.Close())
 		}
+
 		up("joins")
 		waitClosed(t, group.Ready())
 		require.NoError(t, group.WaitApplied(within(t, patienceOfTests), 20))
@@ -396,19 +443,23 @@ func TestJoinOnDisk(t *testing.T) {
 		const moved = "moved"
 		up(moved)
 		require.NotEqual(t, moved, membersOn(group).List[slices.IndexFunc(membersOn(group).List, func(m Member) bool { return m.ID == store.ID() })].Addr)
+
 		eventually(t, func() bool {
 			_, err := apply(within(t, patienceOfTests), "", store.Application(moved))
 			return err == nil
 		})
+
 		eventually(t, func() bool {
 			g := d.groups[d.leader()]
 			return g.Promote(within(t, patienceOfTests), store.ID(), membersOn(g).Version) == nil
 		})
+
 		d.propose("with a vote")
 		require.NoError(t, group.WaitApplied(within(t, patienceOfTests), 21))
 		require.Len(t, fsm.all(), 21)
 		require.NoError(t, group.Snapshot())
 		down()
+
 		for i := range d.groups {
 			d.close(i)
 		}
@@ -416,15 +467,18 @@ func TestJoinOnDisk(t *testing.T) {
 		// Two of the founders and the one who joined are three of four.
 		up(moved)
 		defer down()
+
 		require.Equal(t, Voter, membersOn(group).Self)
 		d.open(0)
 		d.open(1)
+
 		eventually(t, func() bool {
 			for _, g := range []*Group{d.groups[0], d.groups[1], group} {
 				if _, err := g.Propose(within(t, patienceOfTests), []byte("again")); err == nil {
 					return true
 				}
 			}
+
 			return false
 		})
 
@@ -442,17 +496,20 @@ func TestJoinOnDisk(t *testing.T) {
 
 func TestHostileApplications(t *testing.T) {
 	t.Parallel()
+
 	rapid.Check(t, func(t *rapid.T) {
 		data := rapid.SliceOf(rapid.Byte()).Draw(t, "bytes")
 		_, _ = DecodeApplication(data)
 		_, _ = DecodeAdmission(data)
 	})
+
 	for _, junk := range []string{"", "null", "{}", `{"id":"a"}`, `{"id":"a","addr":"b"}{}`, `{"cluster":"c","standing":9}`, `[]`} {
 		_, err := DecodeApplication([]byte(junk))
 		require.Error(t, err, junk)
 		_, err = DecodeAdmission([]byte(junk))
 		require.Error(t, err, junk)
 	}
+
 	_, err := DecodeApplication(make([]byte, storeLimit+1))
 	require.Error(t, err)
 }

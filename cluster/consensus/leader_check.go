@@ -37,21 +37,25 @@ func (g *Group) confirmIdle(ctx context.Context) (position uint64, ok bool) {
 	if tuning.Get().QuestionTime == 0 || g.isClosed() || g.proposable() != nil || !g.queue.empty() {
 		return 0, false
 	}
+
 	q := &g.leaderChecks
 	q.mu.Lock()
 	if q.running && g.net.distant.Load() { // the next round would begin up to a round trip later, and a batch leaves now
 		q.mu.Unlock()
 		return 0, false
 	}
+
 	if q.next == nil {
 		q.next = &checkRound{done: make(chan struct{})}
 	}
+
 	r := q.next
 	if !q.running {
 		q.running = true
 		go g.runCheckRounds()
 	}
 	q.mu.Unlock()
+
 	select {
 	case <-r.done:
 		return g.AppliedIndex(), r.term != 0 && r.term == term
@@ -66,14 +70,18 @@ func (g *Group) runCheckRounds() {
 	for {
 		q.mu.Lock()
 		r := q.next
-		q.next, q.running = nil, r != nil
+		q.next = nil
+		q.running = r != nil
 		q.mu.Unlock()
+
 		if r == nil {
 			return
 		}
+
 		if term := g.confirmed.Load(); g.proposable() == nil && g.majorityFollows(term) {
 			r.term = term
 		}
+
 		close(r.done)
 	}
 }
@@ -84,6 +92,7 @@ func (g *Group) majorityFollows(term uint64) bool {
 	if configuration.Error() != nil {
 		return false
 	}
+
 	servers := configuration.Configuration().Servers
 	answers := make(chan bool, len(servers)) // one for each: nobody waits to send
 	voters := 0
@@ -93,12 +102,15 @@ func (g *Group) majorityFollows(term uint64) bool {
 			go func() { answers <- g.follows(s, term) }() // ends with the transport's timeout
 		}
 	}
+
 	limit := tuning.Get().QuestionTime
 	if g.net.distant.Load() {
 		limit *= distantCheckFactor
 	}
+
 	late := time.NewTimer(limit)
 	defer late.Stop()
+
 	for yes, heard := 0, 0; heard < voters; heard++ {
 		select {
 		case follows := <-answers:
@@ -108,10 +120,12 @@ func (g *Group) majorityFollows(term uint64) bool {
 		case <-late.C:
 			return false
 		}
+
 		if yes > voters/2 {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -122,6 +136,7 @@ func (g *Group) follows(s raft.Server, term uint64) bool {
 	if s.ID == self {
 		return g.raft.CurrentTerm() == term
 	}
+
 	q := &g.leaderChecks
 	q.mu.Lock()
 	owes := q.busy[s.ID]
@@ -130,13 +145,16 @@ func (g *Group) follows(s raft.Server, term uint64) bool {
 	}
 	q.busy[s.ID] = true
 	q.mu.Unlock()
+
 	if owes {
 		return false
 	}
+
 	answer, err := g.beat(s.ID, s.Address, term)
 	q.mu.Lock()
 	delete(q.busy, s.ID)
 	q.mu.Unlock()
+
 	return err == nil && answer.Success && answer.Term == term
 }
 

@@ -12,6 +12,7 @@ import (
 // was submitted after it.
 func TestQuestionIsNotAnsweredByWhatWasSubmittedBefore(t *testing.T) {
 	t.Parallel()
+
 	q := newTestQueue(t)
 	before := q.put(t, "before")
 	q.waitTaken(t)
@@ -22,11 +23,13 @@ func TestQuestionIsNotAnsweredByWhatWasSubmittedBefore(t *testing.T) {
 	_, err := before.Wait(within(t, patienceOfTests))
 	require.NoError(t, err)
 	q.waitTaken(t) // an entry of its own, empty
+
 	select {
 	case <-question.done:
 		require.Fail(t, "settled by an answer to what was asked before")
 	default:
 	}
+
 	require.Equal(t, []int{1, 0}, q.raft.sizes())
 	q.raft.answer(1, nil)
 	_, err = question.Wait(within(t, patienceOfTests))
@@ -41,6 +44,7 @@ func TestAHeartbeatOfAnEarlierTermConfirmsNothing(t *testing.T) {
 		g := c.groups[c.leader()]
 		term := g.confirmed.Load()
 		require.True(t, g.majorityFollows(term))
+
 		synctest.Wait() // until nobody owes an answer
 		require.False(t, g.majorityFollows(term-1))
 	})

@@ -44,6 +44,7 @@ func (g *Group) AwaitLeader(ctx context.Context) (Leadership, error) {
 		if g.roster.standing() == Removed {
 			return state, g.removed()
 		}
+
 		select {
 		case <-changed:
 		case <-ctx.Done():
@@ -64,6 +65,7 @@ func (g *Group) knownLeader() Server {
 	case string(id) == g.cfg.Self.ID:
 		return g.cfg.Self
 	}
+
 	return Server{ID: string(id), Addr: addressOf(id, addr)}
 }
 
@@ -88,6 +90,7 @@ func (g *Group) proposable() error {
 	case g.confirmed.Load() != g.raft.CurrentTerm():
 		return errUnconfirmed
 	}
+
 	return nil
 }
 
@@ -110,6 +113,7 @@ func observed(o *raft.Observation) bool {
 // not block: raft waits for it at every change of leadership.
 func (g *Group) watch(leading <-chan bool, seen <-chan raft.Observation) {
 	defer g.tasks.Done()
+
 	was, members := g.roster.members()
 	for {
 		select {
@@ -121,6 +125,7 @@ func (g *Group) watch(leading <-chan bool, seen <-chan raft.Observation) {
 					g.net.answered(raft.ServerID(m.ID), contact{})
 				}
 			}
+
 			was = now
 		case lead := <-leading:
 			if lead {
@@ -133,6 +138,7 @@ func (g *Group) watch(leading <-chan bool, seen <-chan raft.Observation) {
 			// channel when it does.
 			return
 		}
+
 		g.refresh()
 		g.queue.poke()
 	}
@@ -142,6 +148,7 @@ func (g *Group) watch(leading <-chan bool, seen <-chan raft.Observation) {
 // everything that was committed before.
 func (g *Group) confirm() {
 	defer g.tasks.Done()
+
 	for g.raft.State() == raft.Leader && !g.isClosed() {
 		future := g.apply([]byte{batchVersion}, enqueueTimeout) // a batch without entries
 		if future.Error() == nil {
@@ -150,6 +157,7 @@ func (g *Group) confirm() {
 			}
 			break
 		}
+
 		// The disk has failed, or raft is busy: it steps down or goes on, and either takes a moment.
 		select {
 		case <-time.After(20 * time.Millisecond):
@@ -157,6 +165,7 @@ func (g *Group) confirm() {
 			return
 		}
 	}
+
 	g.refresh()
 	g.queue.poke()
 }
@@ -174,13 +183,17 @@ func (g *Group) confirmTerm(term uint64) {
 func (g *Group) refresh() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	now := Leadership{Leader: g.knownLeader(), Self: g.IsLeader(), Term: g.raft.CurrentTerm()}
 	if g.isClosed() {
-		now.Leader, now.Self = Server{}, false
+		now.Leader = Server{}
+		now.Self = false
 	}
+
 	if now == g.state {
 		return
 	}
+
 	g.state = now
 	close(g.changed)
 	g.changed = make(chan struct{})

@@ -22,6 +22,7 @@ func TestAnOldLookDoesNotHideTheLeader(t *testing.T) {
 			runtime.Gosched()
 			g.confirmed.Store(term)
 			g.mu.Unlock()
+
 			synctest.Wait()
 			state, _ := g.Leadership()
 			require.True(t, state.Self)

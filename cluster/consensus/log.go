@@ -55,6 +55,7 @@ func (s *slogSink) Accept(name string, level hclog.Level, msg string, args ...an
 	if level < hclog.Warn || routine[msg] {
 		return
 	}
+
 	message := msg
 	if len(args) > 1 && (args[0] == "peer" || args[0] == "server-id" || args[0] == "target") {
 		message += fmt.Sprint(args[1])
@@ -89,24 +90,31 @@ const (
 func (r *logThrottle) due(message string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	now := time.Now()
 	ended := func(_ string, o throttledMessage) bool { return now.Sub(o.came) > endedAfter }
 	if r.all == nil {
 		r.all = map[string]throttledMessage{}
 	}
+
 	if _, known := r.all[message]; !known {
-		if maps.DeleteFunc(r.all, ended); len(r.all) >= maxThrottled {
+		maps.DeleteFunc(r.all, ended)
+		if len(r.all) >= maxThrottled {
 			message = "" // all further messages share one throttle
 		}
 	}
+
 	this := r.all[message]
 	if ended(message, this) {
 		this = throttledMessage{}
 	}
+
 	due := now.Sub(this.said) >= this.pause
-	if this.came = now; due {
+	this.came = now
+	if due {
 		this.said, this.pause = now, min(max(4*this.pause, sayAgain), sayAtLeast)
 	}
+
 	r.all[message] = this
 	return due
 }

@@ -26,6 +26,7 @@ func TestOneFailingPeerHidesNoOther(t *testing.T) {
 		}
 		require.Equal(t, 6, fails("a", 1500), "at 0, 10, 50, 210, 810 and 1,410 seconds")
 		require.Equal(t, 1, fails("b", 1))
+
 		time.Sleep(endedAfter)
 		require.Equal(t, 7, fails("a", 1), "it fails anew")
 	})

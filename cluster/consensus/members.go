@@ -46,6 +46,7 @@ func (s Standing) String() string {
 	case Removed:
 		return "removed"
 	}
+
 	return fmt.Sprintf("Standing(%d)", uint8(s))
 }
 
@@ -57,7 +58,8 @@ var ErrRemoved = errors.New("store was removed from its cluster")
 type StoreRemoved struct{ StoreID, ClusterID string }
 
 func (e *StoreRemoved) Error() string {
-	return fmt.Sprintf("store %s was removed from cluster %s and cannot come back: start this silo with a new data directory, to join as a new store. Keep the old one: it may have writes that no other silo has", e.StoreID, e.ClusterID)
+	return fmt.Sprintf("store %s was removed from cluster %s and cannot come back: start this silo with a new data directory, "+
+		"to join as a new store. Keep the old one: it may have writes that no other silo has", e.StoreID, e.ClusterID)
 }
 
 // Is makes errors.Is(err, ErrRemoved) hold.
@@ -94,6 +96,7 @@ func (m Members) Find(id string) (Member, bool) {
 			return member, true
 		}
 	}
+
 	return Member{}, false
 }
 
@@ -105,6 +108,7 @@ func (m Members) Voters() int {
 			n++
 		}
 	}
+
 	return n
 }
 
@@ -126,12 +130,14 @@ func (g *Group) Members() (Members, <-chan struct{}) {
 			if c.end < end {
 				member.Behind = end - c.end
 			}
+
 			// The member must have stored the entry that added it: by that entry it remembers that its log has begun.
 			member.CaughtUp = time.Since(c.at) < 4*g.cfg.Heartbeat && member.Behind <= promotable && c.end >= m.Version
 		case member.ID == string(leader):
 			member.LastContact = g.raft.LastContact()
 		}
 	}
+
 	return m, changed
 }
 
@@ -142,12 +148,15 @@ func (g *Group) Members() (Members, <-chan struct{}) {
 // recognise an old copy of this store.
 func (g *Group) checkMembership() {
 	defer g.tasks.Done()
+
 	if g.cfg.Guard != nil {
 		members, _ := g.roster.members()
 		g.greet(slices.DeleteFunc(members.List, func(m Member) bool { return !m.Voter }))
 	}
+
 	tick := time.NewTicker(5 * g.cfg.Heartbeat)
 	defer tick.Stop()
+
 	for {
 		g.cfg.Lull.Await(g.closed)
 		select {
@@ -156,13 +165,16 @@ func (g *Group) checkMembership() {
 		case <-g.closed:
 			return
 		}
+
 		if g.knownLeader() != (Server{}) {
 			continue
 		}
+
 		members, _ := g.roster.members()
 		if members.Self == Removed || !g.roster.admitted() {
 			continue
 		}
+
 		g.greet(members.List)
 	}
 }
@@ -173,6 +185,7 @@ func (g *Group) greet(members []Member) {
 		if m.ID == g.cfg.Self.ID || g.isClosed() {
 			continue
 		}
+
 		if c, err := g.net.stream.Dial(raft.ServerAddress(m.Addr), g.cfg.Heartbeat); err == nil {
 			_ = c.Close()
 		}
@@ -202,8 +215,10 @@ func newRoster(cfg Config) *roster {
 	r.joined = len(cfg.Founders) > 0
 	if !r.joined || r.returns {
 		st := r.store.now()
-		r.joined, r.joinedAt = st.ClusterID != "", st.JoinedAt
+		r.joined = st.ClusterID != ""
+		r.joinedAt = st.JoinedAt
 	}
+
 	return r
 }
 
@@ -211,9 +226,11 @@ func newRoster(cfg Config) *roster {
 func (r *roster) open(index uint64, conf raft.Configuration, named uint64) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	r.named = named
 	r.opened = Members{Version: index, List: membersOf(conf)}
 	r.opened.Self = standingIn(r.opened, r.self)
+
 	return r.begun()
 }
 
@@ -225,6 +242,7 @@ func standingIn(m Members, id string) Standing {
 	case member:
 		return Nonvoter
 	}
+
 	return Waiting
 }
 
@@ -246,6 +264,7 @@ func (r *roster) shown() Members {
 	if r.removed {
 		m.Self = Removed
 	}
+
 	return m
 }
 
@@ -267,9 +286,11 @@ func (r *roster) admitted() bool {
 func (r *roster) member() uint64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if r.returns {
 		return max(r.named, r.joinedAt)
 	}
+
 	return r.named
 }
 
@@ -278,9 +299,11 @@ func (r *roster) member() uint64 {
 func (r *roster) logged(index uint64, conf raft.Configuration) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if !names(conf, r.self) {
 		return nil
 	}
+
 	r.named = max(r.named, index)
 	return r.begun()
 }
@@ -297,9 +320,11 @@ func (r *roster) begun() error {
 func (r *roster) cut(index uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if r.named >= index {
 		r.named = r.committed.Version // raft has one uncommitted configuration at most, so the one before is committed
 	}
+
 	if r.opened.Version >= index {
 		r.opened = Members{}
 		r.notify()
@@ -311,24 +336,29 @@ func (r *roster) cut(index uint64) {
 func (r *roster) commit(index uint64, conf raft.Configuration) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if index <= r.committed.Version {
 		return nil
 	}
+
 	next := Members{Version: index, List: membersOf(conf)}
 	next.Self = standingIn(next, r.self)
 	var err error
 	switch {
 	case next.Self != Waiting && !r.joined:
-		r.joined, r.joinedAt = true, max(r.joinedAt, index)
+		r.joined = true
+		r.joinedAt = max(r.joinedAt, index)
 		err = r.save(func(st *storeState) { st.ClusterID, st.JoinedAt, st.Begun = st.Joining, r.joinedAt, true })
 	// A replay also passes the configurations from before this store joined. Those lack it too, and are no removal.
 	case next.Self == Waiting && r.joined && index > r.joinedAt && (!r.returns || index > r.named):
 		err = r.remove()
 	}
+
 	r.committed = next
 	if r.opened.Version <= index {
 		r.opened = Members{}
 	}
+
 	r.notify()
 	return err
 }
@@ -337,10 +367,12 @@ func (r *roster) commit(index uint64, conf raft.Configuration) error {
 func (r *roster) told() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if !r.joined || r.removed {
 		return nil
 	}
 	defer r.notify()
+
 	return r.remove()
 }
 
@@ -381,6 +413,7 @@ func membersOf(conf raft.Configuration) []Member {
 	for _, s := range conf.Servers {
 		out = append(out, Member{Server: Server{ID: string(s.ID), Addr: string(s.Address)}, Voter: s.Suffrage == raft.Voter})
 	}
+
 	slices.SortFunc(out, func(a, b Member) int { return compareIDs(a.Server, b.Server) })
 	return out
 }
@@ -406,6 +439,7 @@ func (l *rosterLog) StoreLogs(logs []*raft.Log) error {
 	if err := l.LogStore.StoreLogs(logs); err != nil {
 		return err
 	}
+
 	for _, log := range logs {
 		if log.Type == raft.LogConfiguration {
 			if err := l.roster.logged(log.Index, raft.DecodeConfiguration(log.Data)); err != nil {
@@ -413,6 +447,7 @@ func (l *rosterLog) StoreLogs(logs []*raft.Log) error {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -424,21 +459,25 @@ func (l *rosterLog) DeleteRange(first, last uint64) error {
 	if err != nil {
 		return err
 	}
+
 	switch base := l.base.get().index; {
 	case last >= end && first <= base && base < end: // a snapshot was installed: what follows it stays, see snapshotBase
 		last = base
 	case last < end && l.keep != nil: // a snapshot was taken: keep enough log to start from either of the two newest
 		last = min(last, l.keep())
 	}
+
 	if first > last {
 		return nil
 	}
 	if err := l.LogStore.DeleteRange(first, last); err != nil {
 		return err
 	}
+
 	if last >= end { // the log's end was deleted; a deletion at its front takes only committed entries
 		l.roster.cut(first)
 	}
+
 	return nil
 }
 
@@ -451,10 +490,12 @@ func (l *rosterLog) GetLog(index uint64, entry *raft.Log) error {
 			return raft.ErrLogNotFound
 		}
 	}
+
 	err := l.LogStore.GetLog(index, entry)
 	if errors.Is(err, raft.ErrLogNotFound) && l.base.standIn(index, entry) {
 		return nil
 	}
+
 	return err
 }
 
@@ -471,7 +512,8 @@ type rosterSnapshots struct {
 }
 
 // Create implements raft.SnapshotStore.
-func (s *rosterSnapshots) Create(version raft.SnapshotVersion, index, term uint64, conf raft.Configuration, confIndex uint64, trans raft.Transport) (raft.SnapshotSink, error) {
+func (s *rosterSnapshots) Create(version raft.SnapshotVersion, index, term uint64,
+	conf raft.Configuration, confIndex uint64, trans raft.Transport) (raft.SnapshotSink, error) {
 	end, err := s.end()
 	if err != nil {
 		return nil, err
@@ -479,10 +521,12 @@ func (s *rosterSnapshots) Create(version raft.SnapshotVersion, index, term uint6
 	if s.base.supersedes(index, end) {
 		return nil, errSuperseded
 	}
+
 	sink, err := s.SnapshotStore.Create(version, index, term, conf, confIndex, trans)
 	if err != nil {
 		return nil, err
 	}
+
 	return &rosterSink{SnapshotSink: sink, roster: s.roster, conf: conf, index: confIndex, base: s.base, last: entryID{index, term}}, nil
 }
 

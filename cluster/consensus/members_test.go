@@ -24,6 +24,7 @@ func (c *trio) spare() int {
 	c.stores = append(c.stores, NewMemoryStore())
 	c.ids = append(c.ids, memoryIdentity(c.founders[i].ID))
 	c.groups, c.fsms = append(c.groups, nil), append(c.fsms, nil)
+
 	return i
 }
 
@@ -37,22 +38,30 @@ func applyTo(ctx context.Context, a Application, groups []*Group) (Admission, er
 	if err != nil {
 		return Admission{}, err
 	}
-	if a, err = DecodeApplication(data); err != nil {
+
+	a, err = DecodeApplication(data)
+	if err != nil {
 		return Admission{}, err
 	}
+
 	for _, g := range groups {
 		if g == nil || !g.IsLeader() {
 			continue
 		}
+
 		answer, err := g.Admit(ctx, a)
 		if err != nil {
 			return Admission{}, err
 		}
-		if data, err = EncodeAdmission(answer); err != nil {
+
+		data, err = EncodeAdmission(answer)
+		if err != nil {
 			return Admission{}, err
 		}
+
 		return DecodeAdmission(data)
 	}
+
 	return Admission{}, &NotLeader{}
 }
 
@@ -104,15 +113,18 @@ func TestTwoStoresJoinAtOnceUnderLoad(t *testing.T) {
 		l := c.leader()
 		d, e := c.spare(), c.spare()
 		g := c.groups[l]
+
 		var (
 			stop  atomic.Bool
 			wg    sync.WaitGroup
 			total atomic.Uint64
 		)
+
 		for w := range 4 {
 			wg.Go(func() {
 				pause := time.NewTicker(time.Millisecond) // or no time would pass
 				defer pause.Stop()
+
 				for k := 0; !stop.Load(); k++ {
 					<-pause.C
 					_, err := g.Propose(t.Context(), fmt.Appendf(nil, "%d/%d", w, k))
@@ -120,39 +132,46 @@ func TestTwoStoresJoinAtOnceUnderLoad(t *testing.T) {
 						t.Errorf("a proposal failed while stores joined: %v", err)
 						return
 					}
+
 					total.Add(1)
 				}
 			})
 		}
+
 		leader := []*Group{c.groups[l]}
 		var joins sync.WaitGroup
 		for _, i := range []int{d, e} {
 			joins.Go(func() {
-				_, err := Join(within(t, patienceOfTests), c.ids[i], c.founders[i].Addr, []string{"nobody", "any"}, func(ctx context.Context, seed string, a Application) (Admission, error) {
-					if seed == "nobody" {
-						return Admission{}, errors.New("connection refused")
-					}
-					return applyTo(ctx, a, leader)
-				})
+				_, err := Join(within(t, patienceOfTests), c.ids[i], c.founders[i].Addr, []string{"nobody", "any"},
+					func(ctx context.Context, seed string, a Application) (Admission, error) {
+						if seed == "nobody" {
+							return Admission{}, errors.New("connection refused")
+						}
+						return applyTo(ctx, a, leader)
+					})
 				if err != nil {
 					t.Error(err)
 				}
 			})
 		}
+
 		joins.Wait()
 		require.False(t, t.Failed())
+
 		for _, i := range []int{d, e} {
 			c.start(i)
 			waitClosed(t, c.groups[i].Ready())
 			require.Equal(t, Nonvoter, c.standing(i))
 			c.promote(i)
 		}
+
 		from := total.Load()
 		eventually(t, func() bool { return total.Load() > from+100 })
 		stop.Store(true)
 		wg.Wait()
 		require.EqualValues(t, 5, membersOn(c.groups[l]).Voters())
 		require.Equal(t, l, c.leader())
+
 		for i, g := range c.groups {
 			require.NoError(t, g.WaitApplied(within(t, patienceOfTests), total.Load()))
 			require.Equal(t, c.fsms[l].all(), c.fsms[i].all())
@@ -175,6 +194,7 @@ func TestJoiningStoreIsGivenASnapshot(t *testing.T) {
 		for k := range 50 {
 			c.propose(l, fmt.Sprint(k))
 		}
+
 		require.NoError(t, c.groups[l].Snapshot())
 		c.propose(l, "tail")
 		d := c.spare()
@@ -184,6 +204,7 @@ func TestJoiningStoreIsGivenASnapshot(t *testing.T) {
 		require.Equal(t, 1, c.fsms[d].restored)
 		require.Equal(t, c.fsms[l].all(), c.fsms[d].all())
 		require.Equal(t, Nonvoter, c.standing(d))
+
 		f, founded := c.ids[d].Founded()
 		require.True(t, founded)
 		require.Equal(t, Founding{ClusterID: "test"}, f)
@@ -199,6 +220,7 @@ func TestJoiningStoreIsGivenASnapshot(t *testing.T) {
 		c.join(e)
 		waitClosed(t, c.groups[e].Ready())
 		require.Len(t, membersOn(c.groups[e]).List, 5)
+
 		_, ok := membersOn(c.groups[e]).Find(c.founders[d].ID)
 		require.True(t, ok)
 
@@ -207,6 +229,7 @@ func TestJoiningStoreIsGivenASnapshot(t *testing.T) {
 		for i := range 3 {
 			c.kill(i)
 		}
+
 		c.start(e)
 		require.Len(t, membersOn(c.groups[e]).List, 5)
 		require.Equal(t, Nonvoter, c.standing(e))
@@ -226,6 +249,7 @@ func TestDeadVoterIsReplacedAndTheGroupGoesOn(t *testing.T) {
 		c.promote(d)
 		c.remove(dead)
 		require.EqualValues(t, 3, membersOn(c.groups[c.leader()]).Voters())
+
 		c.kill(other) // two of the three of now are left, of the founders one
 		c.propose(c.leader(), "b")
 		next := c.leader()
@@ -281,15 +305,18 @@ func TestStoreRemovedWhileItWasAwayIsToldSo(t *testing.T) {
 				d := c.spare()
 				c.join(d)
 				waitClosed(t, c.groups[d].Ready())
+
 				if was.vote {
 					c.promote(d)
 					eventually(t, func() bool { return c.standing(d) == Voter })
 				}
+
 				if was.cut {
 					c.net.Isolate(c.founders[d].Addr)
 				} else {
 					c.kill(d)
 				}
+
 				c.remove(d)
 				reign, _ := c.groups[c.leader()].Leadership()
 				if was.cut {
@@ -297,10 +324,12 @@ func TestStoreRemovedWhileItWasAwayIsToldSo(t *testing.T) {
 				} else {
 					c.start(d)
 				}
+
 				eventually(t, func() bool { return c.standing(d) == Removed })
 				require.True(t, c.ids[d].Removed())
 				now, _ := c.groups[c.leader()].Leadership()
 				require.Equal(t, reign.Term, now.Term, "it disturbed the others")
+
 				_, err := c.groups[d].net.stream.Dial(raft.ServerAddress(c.founders[0].Addr), time.Second)
 				require.ErrorIs(t, err, ErrRemoved, "it is silent now")
 				c.kill(d)
@@ -315,6 +344,7 @@ func TestStoreRemovedWhileItWasAwayIsToldSo(t *testing.T) {
 func TestMemberThatLagsDismissesNobody(t *testing.T) {
 	t.Parallel()
 	faults.Need(t)
+
 	for name, off := range map[string]switches{"guarded": {}, "unguarded": {dismissals: true}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -326,22 +356,26 @@ func TestMemberThatLagsDismissesNobody(t *testing.T) {
 				lag.mu.Lock()
 				lag.off = off
 				lag.mu.Unlock()
+
 				for i := range 3 {
 					if i != lags {
 						c.net.Cut(c.founders[i].Addr, c.founders[lags].Addr)
 					}
 				}
+
 				d := c.spare()
 				c.join(d)
 				waitClosed(t, c.groups[d].Ready())
 				_, knows := membersOn(c.groups[lags]).Find(c.founders[d].ID)
 				require.False(t, knows)
+
 				conn, err := c.groups[d].net.stream.Dial(raft.ServerAddress(c.founders[lags].Addr), patienceOfTests)
 				if off.dismissals {
 					require.ErrorIs(t, err, ErrRemoved, "the switch is there to go wrong")
 					require.Equal(t, Removed, c.standing(d))
 					return
 				}
+
 				require.NoError(t, err)
 				require.NoError(t, conn.Close())
 				require.Equal(t, Nonvoter, c.standing(d))
@@ -363,16 +397,19 @@ func TestMemberMoves(t *testing.T) {
 		admission, err := c.apply(within(t, patienceOfTests), "", c.ids[f].Application("elsewhere"))
 		require.NoError(t, err)
 		require.Equal(t, Admission{ClusterID: "test", Standing: Voter}, admission)
+
 		m, _ := membersOn(c.groups[l]).Find(c.founders[f].ID)
 		require.Equal(t, c.founders[f], m.Server)
 		require.True(t, m.Voter)
 		require.NoError(t, c.groups[f].WaitApplied(within(t, patienceOfTests), 1))
+
 		for _, g := range c.groups {
 			eventually(t, func() bool {
 				m, _ := membersOn(g).Find(c.founders[f].ID)
 				return m.Addr == "elsewhere"
 			})
 		}
+
 		// It is reached there by whoever leads next, and may lead itself.
 		c.kill(l)
 		c.propose(c.leader(), "b")
@@ -394,21 +431,26 @@ func TestMembersAreKnownEverywhere(t *testing.T) {
 		c.join(d)
 		waitClosed(t, changed)
 		waitClosed(t, c.groups[d].Ready())
+
 		for _, g := range c.groups {
 			eventually(t, func() bool { return len(membersOn(g).List) == 4 })
 		}
+
 		eventually(t, func() bool {
 			for _, m := range membersOn(c.groups[c.leader()]).List {
 				if m.ID != c.founders[c.leader()].ID && (time.Since(m.LastContact) > time.Second || !m.CaughtUp) {
 					return false
 				}
 			}
+
 			return true
 		})
+
 		eventually(t, func() bool {
 			m, _ := membersOn(c.groups[d]).Find(c.founders[c.leader()].ID)
 			return time.Since(m.LastContact) < time.Second
 		})
+
 		require.Equal(t, 3, membersOn(c.groups[d]).Voters())
 		require.Equal(t, "nonvoter", c.standing(d).String())
 	})
@@ -419,6 +461,7 @@ func TestMembersAreKnownEverywhere(t *testing.T) {
 func TestStoreWhoseLogIsLostDoesNotVote(t *testing.T) {
 	t.Parallel()
 	faults.Need(t)
+
 	for name, off := range map[string]switches{"guarded": {}, "unguarded": {votes: true}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -438,6 +481,7 @@ func TestStoreWhoseLogIsLostDoesNotVote(t *testing.T) {
 					require.Empty(t, c.fsms[c.leader()].all(), "an acknowledged entry is gone: the switch is there to go wrong")
 					return
 				}
+
 				var damaged *Damaged
 				require.ErrorAs(t, err, &damaged)
 				require.ErrorContains(t, err, "lost")
@@ -452,6 +496,7 @@ func TestVoteIsForAStore(t *testing.T) {
 	for name, plain := range map[string]bool{"store": false, "address": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			var network Network
 			founders := []Server{{ID: "g", Addr: "g"}, {ID: "p", Addr: "p"}, {ID: "q", Addr: "q"}}
 			g, err := Open(t.Context(), Config{
@@ -464,17 +509,20 @@ func TestVoteIsForAStore(t *testing.T) {
 			trans, err := newTransport(cfg, newRoster(cfg), slog.New(slog.DiscardHandler), bridgeLogger(slog.New(slog.DiscardHandler)))
 			require.NoError(t, err)
 			t.Cleanup(func() { _ = trans.Close() })
+
 			ask := func(id string) bool {
 				addr := trans.EncodePeer(raft.ServerID(id), "shared")
 				if plain {
 					addr = []byte("shared")
 				}
+
 				var answer raft.RequestVoteResponse
 				err := trans.RequestVote("g", "g", &raft.RequestVoteRequest{
 					RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(id), Addr: addr},
 					Term:      1000, LastLogIndex: 1, LastLogTerm: 1,
 				}, &answer)
 				require.NoError(t, err)
+
 				return answer.Granted
 			}
 			require.True(t, ask("p"))

@@ -55,14 +55,17 @@ type metaStore struct {
 func (m *metaStore) Load(dir string) (state types.PersistentState, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	m.path = m.on.PathJoin(dir, metaFile)
 	m.held, m.change, err = m.read()
 	if err != nil {
 		return state, err
 	}
+
 	if b := m.held[stateBucket][stateKey]; b != nil {
 		err = json.Unmarshal(b, &state)
 	}
+
 	return state, err
 }
 
@@ -75,9 +78,11 @@ func (m *metaStore) read() (buckets, uint64, error) {
 		}
 		return buckets{stateBucket: {}, voteBucket: {}}, 0, err
 	}
+
 	if err != nil {
 		return nil, 0, err
 	}
+
 	return readMeta(file)
 }
 
@@ -93,6 +98,7 @@ func readMeta(file []byte) (buckets, uint64, error) {
 	if sum := held[sumBucket][sumKey]; len(sum) == 16 && order.Uint64(sum) == change && order.Uint64(sum[8:]) != sumOf(held) {
 		return nil, 0, fmt.Errorf("%s does not hold what was written: its checksum is wrong", metaFile)
 	}
+
 	return held, change, nil
 }
 
@@ -104,6 +110,7 @@ func sumOf(held buckets) uint64 {
 			_, _ = fmt.Fprintf(h, "%s %q %x\n", name, key, held[name][key])
 		}
 	}
+
 	return h.Sum64()
 }
 
@@ -111,6 +118,7 @@ func sumOf(held buckets) uint64 {
 func (m *metaStore) set(bucket string, values map[string][]byte) error {
 	next := maps.Clone(m.held)
 	next[bucket] = maps.Clone(next[bucket])
+
 	for key, value := range values {
 		if value == nil {
 			delete(next[bucket], key)
@@ -118,16 +126,20 @@ func (m *metaStore) set(bucket string, values map[string][]byte) error {
 			next[bucket][key] = slices.Clone(value)
 		}
 	}
+
 	change := m.change + 1
 	sum := order.AppendUint64(order.AppendUint64(nil, change), sumOf(next))
 	next[sumBucket] = map[string][]byte{sumKey: sum}
+
 	if err := disk.Replace(m.on, m.path, encodeBolt(next, change)); err != nil {
 		if m.failed != nil {
 			m.failed(err)
 		}
 		return err
 	}
-	m.held, m.change = next, change
+
+	m.held = next
+	m.change = change
 	return nil
 }
 
@@ -137,8 +149,10 @@ func (m *metaStore) CommitState(state types.PersistentState) error {
 	if err != nil {
 		return err
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	return m.set(stateBucket, map[string][]byte{stateKey: b})
 }
 
@@ -155,14 +169,17 @@ func (m *metaStore) GetStable(key []byte) ([]byte, error) {
 func (m *metaStore) SetStable(key, value []byte) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	values := map[string][]byte{string(key): value}
 	switch {
 	case string(key) == voteTermKey:
 		m.term = slices.Clone(value)
 		return nil
 	case string(key) == candidateKey && m.term != nil:
-		values[voteTermKey], m.term = m.term, nil
+		values[voteTermKey] = m.term
+		m.term = nil
 	}
+
 	return m.set(voteBucket, values)
 }
 

@@ -19,6 +19,7 @@ func manySegments(n int) types.PersistentState {
 	for i := range n {
 		s.Segments = append(s.Segments, types.SegmentInfo{ID: uint64(i), BaseIndex: uint64(i*1000 + 1), MinIndex: 1, CreateTime: at, SizeLimit: 1 << 20})
 	}
+
 	return s
 }
 
@@ -36,10 +37,12 @@ func TestMetadataIsBoltsToo(t *testing.T) {
 			vote, err := ours.GetStable([]byte("vote"))
 			require.NoError(t, err)
 			require.Equal(t, "bolt "+fmt.Sprint(round), string(vote))
+
 			gone, err := ours.GetStable([]byte("ours"))
 			require.NoError(t, err)
 			require.Nil(t, gone)
 		}
+
 		require.NoError(t, ours.CommitState(manySegments(n)))
 		require.NoError(t, ours.SetStable([]byte("ours"), []byte(strings.Repeat("x", 5000*round+1))))
 		require.NoError(t, ours.Close())
@@ -48,6 +51,7 @@ func TestMetadataIsBoltsToo(t *testing.T) {
 		state, err := theirs.Load(dir)
 		require.NoError(t, err)
 		require.Equal(t, manySegments(n), state)
+
 		got, err := theirs.GetStable([]byte("ours"))
 		require.NoError(t, err)
 		require.Len(t, got, 5000*round+1)
@@ -61,12 +65,14 @@ func TestMetadataIsBoltsToo(t *testing.T) {
 // Whichever byte is wrong, the file says what it said, or that it is damaged.
 func TestMetadataWithAWrongByte(t *testing.T) {
 	t.Parallel()
+
 	dir := t.TempDir()
 	ours := &metaStore{on: disk.OS}
 	_, err := ours.Load(dir)
 	require.NoError(t, err)
 	require.NoError(t, ours.CommitState(manySegments(3)))
 	require.NoError(t, ours.SetStable([]byte("CurrentTerm"), order.AppendUint64(nil, 7)))
+
 	whole, err := disk.Read(disk.OS, ours.path, metaLimit)
 	require.NoError(t, err)
 	refused := 0
@@ -75,19 +81,23 @@ func TestMetadataWithAWrongByte(t *testing.T) {
 			whole[i] ^= flip
 			held, _, err := readMeta(whole)
 			whole[i] ^= flip
+
 			if err != nil {
 				refused++
 				continue
 			}
+
 			require.Equal(t, ours.held[stateBucket], held[stateBucket], "byte %d", i)
 			require.Equal(t, ours.held[voteBucket], held[voteBucket], "byte %d", i)
 		}
 	}
+
 	require.Greater(t, refused, 500)
 }
 
 func TestAVoteIsStoredWholeOrNotAtAll(t *testing.T) {
 	t.Parallel()
+
 	dir := t.TempDir()
 	open := func() *metaStore {
 		m := &metaStore{on: disk.OS}
@@ -95,6 +105,7 @@ func TestAVoteIsStoredWholeOrNotAtAll(t *testing.T) {
 		require.NoError(t, err)
 		return m
 	}
+
 	m := open()
 	for _, step := range []struct{ key, value, afterCrash string }{
 		{"LastVoteTerm", "1", ""}, {"LastVoteCand", "a", "1a"}, {"LastVoteTerm", "3", "1a"}, {"LastVoteCand", "c", "3c"},

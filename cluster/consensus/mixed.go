@@ -20,7 +20,8 @@ type MixedCopies struct {
 }
 
 func (e *MixedCopies) Error() string {
-	return fmt.Sprintf("data directory %s does not fit those of the other silos, because they are copies of different ages: %s. %s", cmp.Or(e.Dir, "in memory"), e.Proof, e.Advice)
+	return fmt.Sprintf("data directory %s does not fit those of the other silos, because they are copies of different ages: %s. %s",
+		cmp.Or(e.Dir, "in memory"), e.Proof, e.Advice)
 }
 
 // NewerCopy returns the error of a directory that has something which the running cluster has lost.
@@ -34,7 +35,9 @@ func NewerCopy(dir, proof string) *MixedCopies {
 // It refuses a deposed leader by itself, whose term is below this replica's.
 func (snapshot logPoint) overwrites(rpc raft.RPC, term uint64) bool {
 	request, appends := rpc.Command.(*raft.AppendEntriesRequest)
-	return appends && request.Term >= term && slices.ContainsFunc(request.Entries, func(e *raft.Log) bool { return e.Index <= snapshot.index && e.Term > snapshot.term })
+	return appends && request.Term >= term && slices.ContainsFunc(request.Entries, func(e *raft.Log) bool {
+		return e.Index <= snapshot.index && e.Term > snapshot.term
+	})
 }
 
 // guardSnapshot ends the replica if a leader lacks its newest snapshot. Call it before raft runs.
@@ -43,6 +46,7 @@ func (g *Group) guardSnapshot() error {
 	if err != nil {
 		return fmt.Errorf("consensus: listing snapshots: %w", err)
 	}
+
 	if len(all) > 0 {
 		term, _ := g.storage.stable.GetUint64([]byte("CurrentTerm")) // raft reads it next, and reports an error
 		newest := logPoint{index: all[0].Index, term: all[0].Term}
@@ -54,5 +58,6 @@ func (g *Group) guardSnapshot() error {
 			return true
 		}))
 	}
+
 	return nil
 }

@@ -40,6 +40,7 @@ func (n *Network) Cut(a, b string) {
 	}
 	n.cuts[pair(a, b)] = true
 	n.mu.Unlock()
+
 	n.sever(func(l *link) bool { return pair(l.from, l.to) == pair(a, b) })
 }
 
@@ -74,6 +75,7 @@ func (n *Network) Isolate(addr string) {
 func (n *Network) Heal(addr string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	for p := range n.cuts {
 		if p[0] == addr || p[1] == addr {
 			delete(n.cuts, p)
@@ -89,6 +91,7 @@ func (n *Network) Pause(addr string) {
 	}
 	n.paused[addr] = true
 	n.mu.Unlock()
+
 	n.sever(func(l *link) bool { return l.from == addr || l.to == addr })
 }
 
@@ -112,21 +115,25 @@ func (n *Network) Kill(addr string) {
 		}
 	}
 	n.mu.Unlock()
+
 	for _, l := range dead {
 		l.stop()
 	}
+
 	n.sever(func(l *link) bool { return l.from == addr || l.to == addr })
 }
 
 func (n *Network) others(addr string) []string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	var out []string
 	for at := range n.nodes {
 		if at.addr != addr {
 			out = append(out, at.addr)
 		}
 	}
+
 	return out
 }
 
@@ -139,6 +146,7 @@ func (n *Network) sever(which func(*link) bool) {
 		}
 	}
 	n.mu.Unlock()
+
 	for _, l := range hit {
 		_ = l.Close()
 	}
@@ -154,13 +162,16 @@ func pair(a, b string) [2]string {
 func (n *Network) listen(addr string, group byte) (net.Listener, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	if n.nodes == nil {
 		n.nodes = map[endpoint]*memoryListener{}
 	}
+
 	at := endpoint{addr, group}
 	if n.nodes[at] != nil {
 		return nil, fmt.Errorf("consensus: %s is in use on this network", addr)
 	}
+
 	l := &memoryListener{net: n, at: at, conns: make(chan net.Conn), closed: make(chan struct{})}
 	n.nodes[at] = l
 	return l, nil
@@ -174,23 +185,29 @@ func (n *Network) dial(from, to string, group byte) (net.Conn, error) {
 		n.mu.Unlock()
 		return nil, fmt.Errorf("%s from %s: %w", to, from, errUnreachable)
 	}
+
 	if l == nil {
 		n.mu.Unlock()
 		return nil, fmt.Errorf("%s from %s: %w", to, from, syscall.ECONNREFUSED)
 	}
+
 	near, far := n.pipe(from, to)
 	out := &link{Conn: near, net: n, from: from, to: to}
 	in := &link{Conn: far, net: n, from: from, to: to}
+
 	if n.links == nil {
 		n.links = map[*link]struct{}{}
 	}
+
 	n.links[out], n.links[in] = struct{}{}, struct{}{}
 	n.mu.Unlock()
+
 	select {
 	case l.conns <- in:
 		return out, nil
 	case <-l.closed:
-		_, _ = out.Close(), in.Close()
+		_ = out.Close()
+		_ = in.Close()
 		return nil, fmt.Errorf("%s from %s: %w", to, from, errUnreachable)
 	}
 }
@@ -234,6 +251,7 @@ func (l *memoryListener) Close() error {
 		delete(l.net.nodes, l.at)
 	}
 	l.net.mu.Unlock()
+
 	l.stop()
 	return nil
 }

@@ -25,13 +25,16 @@ func (n *Network) shakeHands(ctx context.Context, from, to string, timeout time.
 	n.mu.Lock()
 	delay := n.delay
 	n.mu.Unlock()
+
 	if delay == nil {
 		return nil
 	}
+
 	trip := delay(from, to) + delay(to, from)
 	if !backoff.Sleep(ctx, min(trip, timeout)) || trip > timeout {
 		return os.ErrDeadlineExceeded
 	}
+
 	return nil
 }
 
@@ -41,10 +44,12 @@ func (n *Network) pipe(from, to string) (near, far net.Conn) {
 	if delay == nil {
 		return net.Pipe()
 	}
+
 	near, fromNear := net.Pipe()
 	far, fromFar := net.Pipe()
 	go carry(fromNear, fromFar, func() time.Duration { return delay(from, to) })
 	go carry(fromFar, fromNear, func() time.Duration { return delay(to, from) })
+
 	return near, far
 }
 
@@ -54,9 +59,11 @@ func carry(from, to net.Conn, delay func() time.Duration) {
 		due  time.Time
 		data []byte
 	}
+
 	packets := make(chan packet, 64) // with the buffer below 2 MiB, as TCP's window: then the writer waits
 	go func() {
 		defer close(packets)
+
 		buffer := make([]byte, 32<<10)
 		for {
 			size, err := from.Read(buffer)
@@ -66,9 +73,11 @@ func carry(from, to net.Conn, delay func() time.Duration) {
 			packets <- packet{time.Now().Add(delay()), bytes.Clone(buffer[:size])}
 		}
 	}()
+
 	for p := range packets {
 		time.Sleep(time.Until(p.due))
 		_, _ = to.Write(p.data) // if the receiver is gone, the other direction ends and closes from
 	}
+
 	_ = to.Close()
 }

@@ -33,24 +33,31 @@ func lead(t *testing.T, onDisk bool, f func(p *puppet)) {
 			c     *trio
 			disks []*fullDisk
 		)
+
 		if onDisk {
 			c, disks, _ = onDisks(t, 3, idle)
 		} else {
 			c = newTrio(t, 3, idle)
 		}
+
 		c.kill(0)
 		log := slog.New(slog.DiscardHandler)
 		cfg := Config{Self: c.founders[0], Founders: c.founders, ClusterID: "test", Network: &c.net, Heartbeat: time.Hour}.withDefaults()
 		trans, err := newTransport(cfg, newRoster(cfg), log, bridgeLogger(log))
 		require.NoError(t, err)
 		defer trans.Close()
+
 		f(&puppet{t, c, disks, trans, 2})
 	})
 }
 
 func (p *puppet) header() raft.RPCHeader {
 	self := p.c.founders[0]
-	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(self.ID), Addr: p.trans.EncodePeer(raft.ServerID(self.ID), raft.ServerAddress(self.Addr))}
+	return raft.RPCHeader{
+		ProtocolVersion: raft.ProtocolVersionMax,
+		ID:              []byte(self.ID),
+		Addr:            p.trans.EncodePeer(raft.ServerID(self.ID), raft.ServerAddress(self.Addr)),
+	}
 }
 
 func (p *puppet) to() (raft.ServerID, raft.ServerAddress) {
@@ -65,6 +72,7 @@ func (p *puppet) append(after, term, last, committed uint64) bool {
 	for i := after + 1; i <= last; i++ {
 		args.Entries = append(args.Entries, &raft.Log{Index: i, Term: p.term, Type: raft.LogCommand, Data: appendEntry([]byte{batchVersion}, p.entry(i))})
 	}
+
 	var resp raft.AppendEntriesResponse
 	id, addr := p.to()
 	require.NoError(p.t, p.trans.NetworkTransport.AppendEntries(id, addr, args, &resp))
@@ -88,6 +96,7 @@ func (p *puppet) save(index uint64, to raft.SnapshotStore) {
 	for i := uint64(2); i <= index; i++ {
 		state.Apply(i-1, p.entry(i))
 	}
+
 	captured, err := state.Snapshot()
 	require.NoError(p.t, err)
 	sink, err := to.Create(raft.SnapshotVersionMax, index, p.term, p.members(), 1, nil)
@@ -104,9 +113,11 @@ func (p *puppet) install(index uint64) bool {
 		RPCHeader: p.header(), SnapshotVersion: raft.SnapshotVersionMax, Term: p.term, LastLogIndex: index, LastLogTerm: p.term,
 		Configuration: raft.EncodeConfiguration(p.members()), ConfigurationIndex: 1, Size: own.newest.meta.Size,
 	}
+
 	var resp raft.InstallSnapshotResponse
 	id, addr := p.to()
 	err := p.trans.InstallSnapshot(id, addr, args, &resp, bytes.NewReader(own.newest.data))
+
 	return err == nil && resp.Success
 }
 
@@ -115,6 +126,7 @@ func (p *puppet) restart(meanwhile func(raft.SnapshotStore)) {
 	p.t.Helper()
 	p.c.kill(follower)
 	p.trans.CloseStreams()
+
 	if meanwhile != nil {
 		var stored raft.SnapshotStore = p.c.stores[follower].snapshots
 		if p.disks != nil {
@@ -122,8 +134,10 @@ func (p *puppet) restart(meanwhile func(raft.SnapshotStore)) {
 			stored, err = openSnapshots(p.disks[follower], "data", slog.New(slog.DiscardHandler))
 			require.NoError(p.t, err)
 		}
+
 		meanwhile(stored)
 	}
+
 	p.c.start(follower)
 }
 
@@ -153,10 +167,12 @@ func TestLateCopyOfASnapshotTakesNothingBack(t *testing.T) {
 		require.NoError(p.t, p.c.groups[follower].storage.log.GetLog(151, &raft.Log{}), "it was acknowledged")
 		require.NoError(p.t, p.c.groups[follower].Snapshot(), "there is nothing new to take one of")
 		require.True(p.t, p.append(151, 2, 152, 152))
+
 		p.requireApplied(152)
 		require.False(p.t, p.install(150))
 		p.requireApplied(152)
 		require.True(p.t, p.install(160), "it is new")
+
 		p.requireApplied(160)
 	})
 }
@@ -170,9 +186,11 @@ func TestSnapshotReplacesEntriesThatConflict(t *testing.T) {
 		require.True(p.t, p.install(150))
 		require.ErrorIs(p.t, p.c.groups[follower].storage.log.GetLog(149, &raft.Log{}), raft.ErrLogNotFound, "nobody may be sent it")
 		require.True(p.t, p.append(150, 3, 151, 151))
+
 		p.requireApplied(151)
 		p.restart(nil)
 		require.True(p.t, p.append(151, 3, 152, 152))
+
 		p.requireApplied(152)
 	})
 }
@@ -202,16 +220,22 @@ func TestEntriesBehindASnapshotAreReplaced(t *testing.T) {
 // A snapshot that this replica takes itself counts for nothing if a newer one is installed while it is written.
 func TestOwnSnapshotIsOutrun(t *testing.T) {
 	t.Parallel()
+
 	s, err := openSnapshots(newFullDisk(), "data", slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
+
 	create := func(index uint64) raft.SnapshotSink {
 		sink, err := s.Create(raft.SnapshotVersionMax, index, 2, raft.Configuration{}, 1, nil)
 		require.NoError(t, err)
 		return sink
 	}
-	b, own, installed := &snapshotBase{}, create(120), create(150)
+
+	b := &snapshotBase{}
+	own := create(120)
+	installed := create(150)
 	require.NoError(t, b.move(entryID{150, 2}, installed))
 	require.ErrorIs(t, b.move(entryID{120, 2}, own), errSuperseded)
+
 	all, err := s.List()
 	require.NoError(t, err)
 	require.Len(t, all, 1)
@@ -244,10 +268,19 @@ func TestALeaderThatLacksTheSnapshotEndsTheReplica(t *testing.T) {
 		require.True(p.t, p.append(1, 1, 200, 1))
 		p.term = 4
 		require.True(p.t, p.append(200, 2, 200, 1))
+
 		p.term = 2
 		p.restart(func(stored raft.SnapshotStore) { p.save(150, stored) })
+
 		send := func(term uint64) error {
-			args := &raft.AppendEntriesRequest{RPCHeader: p.header(), Term: term, PrevLogEntry: 99, PrevLogTerm: 2, Entries: []*raft.Log{{Index: 100, Term: term, Type: raft.LogNoop}}}
+			args := &raft.AppendEntriesRequest{
+				RPCHeader:    p.header(),
+				Term:         term,
+				PrevLogEntry: 99,
+				PrevLogTerm:  2,
+				Entries:      []*raft.Log{{Index: 100, Term: term, Type: raft.LogNoop}},
+			}
+
 			id, addr := p.to()
 			return p.trans.NetworkTransport.AppendEntries(id, addr, args, &raft.AppendEntriesResponse{})
 		}

@@ -34,11 +34,13 @@ const (
 func shorten(r *raft.AppendEntriesRequest) {
 	size := 0
 	for i, entry := range r.Entries {
-		if size += len(entry.Data); size > appendLimit && i > 0 {
+		size += len(entry.Data)
+		if size > appendLimit && i > 0 {
 			r.Entries = r.Entries[:i]
 			break
 		}
 	}
+
 	r.LeaderCommitIndex = min(r.LeaderCommitIndex, r.PrevLogEntry+uint64(len(r.Entries)))
 }
 
@@ -48,13 +50,16 @@ func (t *transport) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAd
 	if err != nil {
 		return nil, err
 	}
+
 	q := &pipeline{
 		AppendPipeline: p, of: t, ready: make(chan raft.AppendFuture), failed: make(chan raft.AppendFuture, 1),
 		closed: make(chan struct{}), sending: make(chan struct{}, 1), answered: make(chan struct{}, 1),
 	}
+
 	t.pipelines.Add(1)
 	go q.pass()
 	go q.tell(t.commits.last())
+
 	return q, nil
 }
 
@@ -96,15 +101,18 @@ func (p *pipeline) pass() {
 		case <-p.closed:
 			return
 		}
+
 		select {
 		case p.ready <- f:
 		case <-p.closed:
 			return
 		}
+
 		if r := f.Response(); !r.Success || r.Term > f.Request().Term {
 			_ = p.Close() // whoever sends waits no longer
 			return
 		}
+
 		p.stored.Store(emptyAfter(*f.Request()).PrevLogEntry)
 	}
 }
@@ -120,11 +128,13 @@ func (p *pipeline) AppendEntries(r *raft.AppendEntriesRequest, answer *raft.Appe
 	if !p.waitWhileIdle(r) {
 		return nil, nil
 	}
+
 	p.of.idleClock.AwaitBeat(p.of.quit)
 	shorten(r)
 	p.of.ahead.limit(r)
 	p.sending <- struct{}{}
 	defer func() { <-p.sending }()
+
 	p.of.commits.last().raise(r) // it may have come since raft has made the request
 	p.send(r, answer)
 	return nil, nil // raft takes futures from Consumer alone
@@ -132,9 +142,11 @@ func (p *pipeline) AppendEntries(r *raft.AppendEntriesRequest, answer *raft.Appe
 
 // send is called under p.sending.
 func (p *pipeline) send(r *raft.AppendEntriesRequest, answer *raft.AppendEntriesResponse) {
-	if p.next = emptyAfter(*r); p.repeats(r) {
+	p.next = emptyAfter(*r)
+	if p.repeats(r) {
 		return
 	}
+
 	p.unanswered.Add(1)
 	if _, err := p.AppendPipeline.AppendEntries(r, answer); err != nil {
 		select {
@@ -143,6 +155,7 @@ func (p *pipeline) send(r *raft.AppendEntriesRequest, answer *raft.AppendEntries
 		}
 		return
 	}
+
 	p.awaitRoom(r)
 }
 
@@ -169,6 +182,7 @@ func (p *pipeline) Close() (err error) {
 		p.of.pipelines.Add(-1)
 		err = p.AppendPipeline.Close()
 	})
+
 	return err
 }
 
@@ -189,12 +203,16 @@ const piece = 64 << 10
 func (p *pacedConn) Write(b []byte) (n int, err error) {
 	for {
 		part := b[:min(len(b), piece)]
-		if err = p.extendDeadlines(len(part)); err != nil {
+		err = p.extendDeadlines(len(part))
+		if err != nil {
 			return n, err
 		}
+
 		var written int
 		written, err = p.Conn.Write(part)
-		if n, b = n+written, b[written:]; err != nil || len(b) == 0 {
+		n = n + written
+		b = b[written:]
+		if err != nil || len(b) == 0 {
 			return n, err
 		}
 	}
@@ -204,9 +222,12 @@ func (p *pacedConn) Write(b []byte) (n int, err error) {
 func (p *pacedConn) extendDeadlines(size int) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.unanswered += size; p.unanswered < piece { // small requests keep the deadlines that raft has set
+
+	p.unanswered += size
+	if p.unanswered < piece { // small requests keep the deadlines that raft has set
 		return nil
 	}
+
 	at := time.Now().Add(p.timeout + time.Duration(p.unanswered)*time.Second/slowest)
 	if !p.write.IsZero() && at.After(p.write) {
 		p.write = at
@@ -214,10 +235,12 @@ func (p *pacedConn) extendDeadlines(size int) error {
 			return err
 		}
 	}
+
 	if !p.read.IsZero() && at.After(p.read) {
 		p.read = at
 		return p.Conn.SetReadDeadline(at)
 	}
+
 	return nil
 }
 
@@ -247,9 +270,11 @@ func (p *pacedConn) SetWriteDeadline(at time.Time) error {
 func (p *pacedConn) SetReadDeadline(at time.Time) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if !at.IsZero() && p.unanswered >= piece {
 		at = at.Add(time.Duration(p.unanswered) * time.Second / slowest)
 	}
+
 	p.read = at
 	return p.Conn.SetReadDeadline(at)
 }

@@ -35,14 +35,19 @@ func TestCatchingUpOverASlowLink(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const heartbeat, rate, entries, size = 100 * time.Millisecond, 4 << 20, 100, 64 << 10
 		c := newTrio(t, 3, func(cfg *Config) {
-			cfg.Guard, cfg.Heartbeat, cfg.Election = slowLink(rate), heartbeat, 10*heartbeat
+			cfg.Guard = slowLink(rate)
+			cfg.Heartbeat = heartbeat
+			cfg.Election = 10 * heartbeat
 		})
+
 		l := c.leader()
 		away := (l + 1) % 3
 		c.kill(away)
+
 		for range entries {
 			c.propose(l, string(make([]byte, size)))
 		}
+
 		c.start(away)
 		require.NoError(t, c.groups[away].WaitApplied(within(t, patienceOfTests), entries))
 	})
@@ -57,6 +62,7 @@ func TestRequestsAreCutByBytes(t *testing.T) {
 		}
 		return r
 	}
+
 	for _, c := range []struct {
 		sizes []int
 		left  int
@@ -78,11 +84,13 @@ func pipelineTo(t *testing.T, answer raft.AppendEntriesResponse) *pipeline {
 	follower, err := raft.NewTCPTransport("127.0.0.1:0", nil, 3, time.Second, io.Discard)
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = follower.Close() })
+
 	go func() {
 		for call := range follower.Consumer() {
 			call.Respond(&answer, nil)
 		}
 	}()
+
 	leader, err := raft.NewTCPTransportWithConfig("127.0.0.1:0", nil, &raft.NetworkTransportConfig{
 		Timeout: time.Minute, MaxRPCsInFlight: distantRequests, ServerAddressProvider: onlyPeer(follower.LocalAddr()),
 	})
@@ -90,6 +98,7 @@ func pipelineTo(t *testing.T, answer raft.AppendEntriesResponse) *pipeline {
 	t.Cleanup(func() { _ = leader.Close() })
 	p, err := (&transport{NetworkTransport: leader}).AppendEntriesPipeline("f", follower.LocalAddr())
 	require.NoError(t, err)
+
 	return p.(*pipeline)
 }
 
@@ -100,6 +109,7 @@ func sendMany(p *pipeline) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -107,10 +117,12 @@ func sendMany(p *pipeline) error {
 // on, and waits for them before it sends more.
 func TestASenderIsNotLeftWaiting(t *testing.T) {
 	t.Parallel()
+
 	p := pipelineTo(t, raft.AppendEntriesResponse{Term: 2})
 	stopped := make(chan error, 1)
 	go func() { stopped <- sendMany(p) }()
 	require.EqualValues(t, 2, (<-p.Consumer()).Response().Term) // raft takes this one, and no other
+
 	select {
 	case err := <-stopped:
 		require.NoError(t, err)
@@ -121,12 +133,14 @@ func TestASenderIsNotLeftWaiting(t *testing.T) {
 
 func TestARequestThatCannotBeSentEndsThePipelineByItsAnswer(t *testing.T) {
 	t.Parallel()
+
 	p := pipelineTo(t, raft.AppendEntriesResponse{Term: 1, Success: true})
 	require.NoError(t, p.AppendPipeline.Close())
 	require.NoError(t, sendMany(p), "raft would read the follower's address without its lock")
 	answer := <-p.Consumer()
 	require.Error(t, answer.Error())
 	require.False(t, answer.Response().Success)
+
 	<-p.closed
 }
 
@@ -142,6 +156,7 @@ func TestAFollowerCommitsNoEntryThatWasNotCompared(t *testing.T) {
 		c.net.Isolate(c.founders[l].Addr)
 		_, err := old.Submit([]byte("lost"))
 		require.NoError(t, err)
+
 		synctest.Wait()
 		require.Equal(t, end+1, old.raft.LastIndex())
 
@@ -149,10 +164,12 @@ func TestAFollowerCommitsNoEntryThatWasNotCompared(t *testing.T) {
 			RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(next.cfg.Self.ID), Addr: []byte(next.cfg.Self.Addr)},
 			Term:      term + 1, PrevLogEntry: end, PrevLogTerm: term, LeaderCommitIndex: end + 1,
 		}
+
 		shorten(request)
 		answers := make(chan raft.RPCResponse, 1)
 		old.net.hand(raft.RPC{Command: request, RespChan: answers})
 		require.True(t, (<-answers).Response.(*raft.AppendEntriesResponse).Success)
+
 		synctest.Wait()
 		require.Equal(t, []string{"a"}, c.fsms[l].all())
 	})

@@ -15,9 +15,11 @@ import (
 func (s *Store) Part(name string) (*Store, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if p := s.parts[name]; p != nil {
 		return p, nil
 	}
+
 	p := &Store{on: s.on, id: s.id, incarnations: s.incarnations, unlock: func() error { return nil }}
 	fresh := storeState{Format: storeFormat, StoreID: s.id}
 	if s.dir == "" {
@@ -34,9 +36,11 @@ func (s *Store) Part(name string) (*Store, error) {
 			return nil, &Damaged{Dir: p.dir, Cause: fmt.Errorf("it belongs to store %s, not to %s", p.state.StoreID, s.id)}
 		}
 	}
+
 	if s.parts == nil {
 		s.parts = map[string]*Store{}
 	}
+
 	s.parts[name] = p
 	return p, nil
 }
@@ -48,16 +52,19 @@ func (s *Store) FoundPart(name string, founders []Server) (*Store, string, error
 	if !founded || len(first.Founders) == 0 {
 		return nil, "", errors.New("consensus: only founders of the first group found another")
 	}
+
 	p, err := s.Part(name)
 	if err != nil {
 		return nil, "", err
 	}
+
 	id := PartOf(first.ClusterID, name)
 	if own := p.now(); own.ClusterID == "" && own.Joining == "" {
 		if err := p.change(func(st *storeState) { st.Founding = Founding{ClusterID: id, Founders: sorted(founders)} }); err != nil {
 			return nil, "", err
 		}
 	}
+
 	return p, id, nil
 }
 
@@ -71,11 +78,13 @@ func (s *Store) load(fresh storeState) error {
 		s.state = state
 		return nil
 	}
+
 	if !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	if err := s.empty(); err != nil {
 		return err
 	}
+
 	return s.save(fresh)
 }

@@ -71,11 +71,13 @@ func TestPartsThatAreDamaged(t *testing.T) {
 // Connections go to the group that they name; those that name none, or say nothing, to nobody.
 func TestPortIsShared(t *testing.T) {
 	t.Parallel()
+
 	l, err := net.Listen("tcp", porttest.Addr(t))
 	require.NoError(t, err)
 	port := NewPort(l)
 	one, two := port.Group(1), port.Group(2)
 	require.Equal(t, l.Addr(), one.Addr())
+
 	dial := func(group byte, text string) net.Conn {
 		c, err := net.Dial("tcp", l.Addr().String())
 		require.NoError(t, err)
@@ -84,16 +86,19 @@ func TestPortIsShared(t *testing.T) {
 		require.NoError(t, err)
 		return c
 	}
+
 	heard := func(l net.Listener) string {
 		c, err := l.Accept()
 		require.NoError(t, err)
 		defer c.Close()
+
 		require.NoError(t, c.SetReadDeadline(time.Now().Add(10*time.Second)))
 		b := make([]byte, 5)
 		_, err = io.ReadFull(c, b)
 		require.NoError(t, err)
 		return string(b)
 	}
+
 	dial(2, "to two")
 	dial(1, "to one")
 	require.Equal(t, "to on", heard(one))
@@ -107,6 +112,7 @@ func TestPortIsShared(t *testing.T) {
 	require.NoError(t, one.Close())
 	_, err = one.Accept()
 	require.ErrorIs(t, err, net.ErrClosed)
+
 	dial(2, "later")
 	require.Equal(t, "later", heard(two), "the other group has the port still")
 	require.NoError(t, two.Close())
@@ -117,25 +123,30 @@ func TestPortIsShared(t *testing.T) {
 // Whoever connects and says nothing keeps no silo out of the port.
 func TestSilentStrangersKeepNobodyOut(t *testing.T) {
 	t.Parallel()
+
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	port := NewPort(l)
 	group := port.Group(1)
 	defer group.Close()
+
 	for range handshakesAtOnce + 1 {
 		c, err := net.Dial("tcp", l.Addr().String())
 		require.NoError(t, err)
 		defer c.Close()
 	}
+
 	port.nameless.mu.Lock()
 	require.LessOrEqual(t, port.nameless.all, handshakesAtOnce/2)
 	port.nameless.mu.Unlock()
+
 	far := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 9)}}
 	c, err := far.Dial("tcp", l.Addr().String())
 	if err != nil {
 		t.Skip("this machine has one loopback address")
 	}
 	defer c.Close()
+
 	_, err = c.Write([]byte{1})
 	require.NoError(t, err)
 	in, err := group.Accept()

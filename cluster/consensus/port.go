@@ -40,9 +40,11 @@ func NewPort(l net.Listener) *Port {
 func (p *Port) Group(n byte) net.Listener {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	l := &groupListener{port: p, n: n, conns: make(chan net.Conn), closed: make(chan struct{})}
 	p.groups[n] = l
 	p.open++
+
 	return l
 }
 
@@ -52,12 +54,14 @@ func (p *Port) Close() error {
 		p.end()
 		p.failed = p.listener.Close()
 	})
+
 	p.tasks.Wait()
 	return p.failed
 }
 
 func (p *Port) serve() {
 	defer p.tasks.Done()
+
 	for {
 		c, err := p.listener.Accept()
 		if err != nil {
@@ -67,12 +71,15 @@ func (p *Port) serve() {
 			if !backoff.Sleep(p.life, 20*time.Millisecond) { // out of descriptors, mostly
 				return
 			}
+
 			continue
 		}
+
 		if !p.nameless.enter(c) {
 			_ = c.Close()
 			continue
 		}
+
 		p.tasks.Add(1)
 		go p.sort(c)
 	}
@@ -81,19 +88,23 @@ func (p *Port) serve() {
 // sort hands a connection to the group that it names.
 func (p *Port) sort(c net.Conn) {
 	defer p.tasks.Done()
+
 	n := make([]byte, 1)
 	_ = c.SetDeadline(time.Now().Add(handshakeTimeout))
 	keep := context.AfterFunc(p.life, func() { _ = c.Close() }) // Close does not wait for one that says nothing
 	_, err := c.Read(n)
 	keep()
 	p.nameless.leave(c)
+
 	p.mu.Lock()
 	l := p.groups[n[0]]
 	p.mu.Unlock()
+
 	if err != nil || l == nil || c.SetDeadline(time.Time{}) != nil {
 		_ = c.Close()
 		return
 	}
+
 	select {
 	case l.conns <- c:
 	case <-l.closed:
@@ -119,6 +130,7 @@ func (l *groupListener) Accept() (net.Conn, error) {
 	case <-l.closed:
 	case <-l.port.life.Done():
 	}
+
 	return nil, net.ErrClosed
 }
 
@@ -132,9 +144,11 @@ func (l *groupListener) Close() (err error) {
 		l.port.open--
 		last := l.port.open == 0
 		l.port.mu.Unlock()
+
 		if last {
 			err = l.port.Close()
 		}
 	})
+
 	return err
 }

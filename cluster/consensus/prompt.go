@@ -67,12 +67,16 @@ func (p *pipeline) tell(c *commit) {
 		case <-p.closed:
 			return
 		}
+
 		p.sending <- struct{}{}
 		c = p.of.commits.last()
 		r := p.next
-		if c.raise(&r); r.LeaderCommitIndex > p.next.LeaderCommitIndex {
+		c.raise(&r)
+
+		if r.LeaderCommitIndex > p.next.LeaderCommitIndex {
 			p.send(&r, new(raft.AppendEntriesResponse))
 		}
+
 		<-p.sending
 	}
 }

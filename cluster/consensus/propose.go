@@ -55,9 +55,11 @@ func (p *Pending) Wait(ctx context.Context) ([]byte, error) {
 		return p.result, p.err
 	case <-ctx.Done():
 	}
+
 	if p.queue.withdraw(p, ctx.Err()) {
 		return nil, p.err
 	}
+
 	select {
 	case <-p.done: // both ended at once: the outcome is worth more
 		return p.result, p.err
@@ -73,11 +75,16 @@ func (p *Pending) Position() uint64 {
 }
 
 func (p *Pending) resolve(result []byte, position uint64, err error) {
-	p.result, p.position, p.err = result, position, err
-	if p.resolved.Store(true); p.bundle != nil {
+	p.result = result
+	p.position = position
+	p.err = err
+	p.resolved.Store(true)
+
+	if p.bundle != nil {
 		p.bundle.resolved(p)
 		return
 	}
+
 	close(p.done)
 }
 
@@ -124,9 +131,11 @@ var errUnconfirmed = errors.New("leader's first entry is not applied yet")
 func (q *queue) add(p *Pending) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	if q.closed {
 		return ErrClosed
 	}
+
 	q.waiting = append(q.waiting, p)
 	q.offer()
 	return nil
@@ -155,12 +164,15 @@ func (q *queue) poke() {
 func (q *queue) withdraw(p *Pending, cause error) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	if p.sent || p.resolved.Load() {
 		return false
 	}
+
 	if i := slices.Index(q.waiting, p); i >= 0 { // else it is of a bundle, and not queued yet
 		q.waiting = slices.Delete(q.waiting, i, i+1)
 	}
+
 	p.resolve(nil, 0, &NotSubmitted{Cause: cause})
 	return true
 }
@@ -168,6 +180,7 @@ func (q *queue) withdraw(p *Pending, cause error) bool {
 // run submits until the queue is closed.
 func (q *queue) run() {
 	defer q.idle.Done()
+
 	for {
 		select {
 		case <-q.wake:
@@ -197,15 +210,18 @@ func (q *queue) step() bool {
 		q.mu.Unlock()
 		return false
 	}
+
 	var ahead []*batch
 	if q.amend != nil {
 		ahead = slices.Clone(q.inFlight)
 	}
+
 	b := q.pack()
 	q.mu.Unlock()
 	if q.amend != nil {
 		q.amendBatch(b, ahead)
 	}
+
 	future := q.apply(b.data, enqueueTimeout)
 	go q.finish(b, future) // ends with raft at the latest, see endWith
 	return true
@@ -218,8 +234,10 @@ func (q *queue) pack() *batch {
 		size += batchSize(q.waiting[n].entry)
 		n++
 	}
+
 	b := &batch{data: make([]byte, 1, size), members: q.waiting[:n:n]}
 	b.data[0] = batchVersion
+
 	for _, p := range b.members {
 		p.sent = true
 		if !p.read {
@@ -227,14 +245,17 @@ func (q *queue) pack() *batch {
 		}
 		p.entry = nil
 	}
+
 	q.waiting = q.waiting[n:]
 	if len(q.waiting) == 0 {
 		q.waiting = nil
 	}
+
 	q.inFlight = append(q.inFlight, b)
 	q.busy.Store(n > 1)
 	q.batches++
 	q.packed += uint64(n)
+
 	return b
 }
 
@@ -244,6 +265,7 @@ func (q *queue) amendBatch(b *batch, ahead []*batch) {
 	for _, earlier := range ahead {
 		entries, _ = appendSplit(entries, earlier.data) // pack has made the batch, so it is valid
 	}
+
 	first := len(entries)
 	entries, _ = appendSplit(entries, b.data)
 	if q.amend(entries, first) {
@@ -252,6 +274,7 @@ func (q *queue) amendBatch(b *batch, ahead []*batch) {
 			b.data = appendEntry(b.data, entry)
 		}
 	}
+
 	clear(entries)
 	q.entries = entries
 }
@@ -269,6 +292,7 @@ func (q *queue) finish(b *batch, future raft.ApplyFuture) {
 			err = &InDoubt{Cause: errors.New("raft returned no answer")}
 		}
 	}
+
 	q.settle(b, out, err)
 	q.yield()
 	q.poke()
@@ -291,11 +315,13 @@ func (q *queue) settle(b *batch, out outcome, err error) {
 		return
 	}
 	q.inFlight = slices.Delete(q.inFlight, at, at+1)
+
 	// No further batch will carry this commit to the followers, so tell them now (prompt.go).
 	if err == nil && len(q.waiting) == 0 && q.commits != nil && !q.commits.isBatchComing() && tuning.Get().TellCommits {
 		q.commits.announce(out.term, out.index)
 	}
 	q.mu.Unlock()
+
 	next := 0
 	for _, p := range b.members {
 		switch {
@@ -323,12 +349,14 @@ func (q *queue) readError(err error) error {
 	if !errors.As(err, &doubt) {
 		return err
 	}
+
 	switch {
 	case errors.Is(doubt.Cause, raft.ErrLeadershipLost):
 		return &NotLeader{Leader: q.leader()}
 	case errors.Is(doubt.Cause, raft.ErrRaftShutdown):
 		return ErrClosed
 	}
+
 	return &NotSubmitted{Cause: doubt.Cause}
 }
 
@@ -350,6 +378,7 @@ func (q *queue) stop() {
 	q.closed = true
 	q.failWaiting(ErrClosed)
 	q.mu.Unlock()
+
 	close(q.stopped)
 	q.idle.Wait()
 }
@@ -359,6 +388,7 @@ func (q *queue) abandon(cause error) {
 	q.mu.Lock()
 	batches := slices.Clone(q.inFlight)
 	q.mu.Unlock()
+
 	for _, b := range batches {
 		q.settle(b, outcome{}, &InDoubt{Cause: cause})
 	}

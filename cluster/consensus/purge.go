@@ -29,10 +29,13 @@ func (w *checkedWriter) sealIfWanted() error {
 	if !w.sealing.wanted.Load() {
 		return nil
 	}
+
 	_, err := w.ForceSeal()
-	if w.sealing.wanted.Store(false); err == nil {
+	w.sealing.wanted.Store(false)
+	if err == nil {
 		w.sealing.last.Store(w.LastIndex())
 	}
+
 	return err
 }
 
@@ -46,7 +49,10 @@ func (g *Group) Purge(ctx context.Context, advance func(context.Context) error) 
 	if log == nil {
 		return g.purgeMemory(ctx, advance)
 	}
-	sealing, snapshots := &log.files.sealing, g.machine.snapshots.SnapshotStore.(*diskSnapshots)
+
+	sealing := &log.files.sealing
+	snapshots := g.machine.snapshots.SnapshotStore.(*diskSnapshots)
+
 	// Have the last file sealed. Every entry so far is then in a file that can be deleted whole.
 	sealing.last.Store(0)
 	for sealing.wanted.Store(true); sealing.last.Load() == 0; {
@@ -54,6 +60,7 @@ func (g *Group) Purge(ctx context.Context, advance func(context.Context) error) 
 			return err
 		}
 	}
+
 	// Each round takes a snapshot, and the two newest are kept. The new entry is needed because raft takes no snapshot of an
 	// unchanged state.
 	for round := range purgeRounds {
@@ -63,13 +70,18 @@ func (g *Group) Purge(ctx context.Context, advance func(context.Context) error) 
 		if err := advance(ctx); err != nil {
 			return err
 		}
-		if err = g.Snapshot(); err != nil { // raft refuses while the members change
+
+		err = g.Snapshot()
+		if err != nil { // raft refuses while the members change
 			continue
 		}
-		if err = log.purge(snapshots, sealing.last.Load()); err == nil {
+
+		err = log.purge(snapshots, sealing.last.Load())
+		if err == nil {
 			break
 		}
 	}
+
 	return err
 }
 
@@ -82,10 +94,12 @@ func (g *Group) purgeMemory(ctx context.Context, advance func(context.Context) e
 	if err := g.Snapshot(); err != nil {
 		return err
 	}
+
 	first, err := g.storage.log.FirstIndex()
 	if err != nil || first == 0 || first > upTo {
 		return err
 	}
+
 	return g.storage.log.DeleteRange(first, upTo)
 }
 
@@ -98,6 +112,7 @@ func (l *raftLog) purge(snapshots *diskSnapshots, upTo uint64) error {
 	if err := l.DeleteRange(1, upTo); err != nil {
 		return err
 	}
+
 	on := snapshots.on
 	taken, err := on.List(snapshots.dir)
 	for _, name := range taken {
@@ -105,6 +120,7 @@ func (l *raftLog) purge(snapshots *diskSnapshots, upTo uint64) error {
 			return fmt.Errorf("snapshot %s is still in use", name)
 		}
 	}
+
 	files, unlisted := on.List(l.dir)
 	for _, name := range files {
 		first, _, _ := strings.Cut(name, "-") // a file is named after its first index
@@ -112,6 +128,7 @@ func (l *raftLog) purge(snapshots *diskSnapshots, upTo uint64) error {
 			return fmt.Errorf("the file %s of the log is still in use", name)
 		}
 	}
+
 	return cmp.Or(err, unlisted, disk.SyncDir(on, snapshots.dir), disk.SyncDir(on, l.dir))
 }
 

@@ -18,7 +18,11 @@ func TestPurgedEntriesLeaveTheCache(t *testing.T) {
 		g := c.groups[l]
 		purged, err := g.storage.log.LastIndex()
 		require.NoError(t, err)
-		require.NoError(t, g.Purge(t.Context(), func(context.Context) error { c.propose(l, "advance"); return nil }))
+		require.NoError(t, g.Purge(t.Context(), func(context.Context) error {
+			c.propose(l, "advance")
+			return nil
+		}))
+
 		var e raft.Log
 		_ = g.storage.log.GetLog(purged, &e) // it may be missing, or stand for the snapshot
 		require.NotContains(t, string(e.Data), "secret")

@@ -28,7 +28,10 @@ type fakeFuture struct {
 	out  outcome
 }
 
-func (f *fakeFuture) Error() error  { <-f.done; return f.err }
+func (f *fakeFuture) Error() error {
+	<-f.done
+	return f.err
+}
 func (f *fakeFuture) Response() any { return f.out }
 func (f *fakeFuture) Index() uint64 { return 0 }
 
@@ -37,29 +40,36 @@ func (f *fakeRaft) apply(data []byte, _ time.Duration) raft.ApplyFuture {
 	if err != nil {
 		panic(err)
 	}
+
 	future := &fakeFuture{done: make(chan struct{})}
 	f.mu.Lock()
 	f.batches, f.answers = append(f.batches, entries), append(f.answers, future)
 	f.mu.Unlock()
+
 	f.took <- struct{}{}
 	return future
 }
 
 func (f *fakeRaft) answer(i int, err error) {
 	f.mu.Lock()
-	future, entries := f.answers[i], f.batches[i]
+	future := f.answers[i]
+	entries := f.batches[i]
 	f.mu.Unlock()
-	future.err, future.out = err, outcome{first: 1, term: 1, results: entries}
+
+	future.err = err
+	future.out = outcome{first: 1, term: 1, results: entries}
 	close(future.done)
 }
 
 func (f *fakeRaft) sizes() []int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	var out []int
 	for _, b := range f.batches {
 		out = append(out, len(b))
 	}
+
 	return out
 }
 
@@ -84,9 +94,11 @@ func newTestQueue(t *testing.T) *testQueue {
 		wake:    make(chan struct{}, 1),
 		stopped: make(chan struct{}),
 	}
+
 	q.idle.Add(1)
 	go q.run()
 	t.Cleanup(q.stop)
+
 	return q
 }
 
@@ -115,33 +127,41 @@ func (q *testQueue) waitTaken(t *testing.T) {
 
 func TestWhatWaitsTogetherGoesTogether(t *testing.T) {
 	t.Parallel()
+
 	q := newTestQueue(t)
 	first := q.put(t, "first")
 	q.waitTaken(t)
+
 	var rest []*Pending
 	for range 10 {
 		rest = append(rest, q.put(t, "x"))
 	}
+
 	q.raft.answer(0, nil)
 	q.waitTaken(t)
 	q.raft.answer(1, nil)
+
 	for _, p := range append(rest, first) {
 		_, err := p.Wait(within(t, patienceOfTests))
 		require.NoError(t, err)
 	}
+
 	require.Equal(t, []int{1, 10}, q.raft.sizes())
 }
 
 func TestBatchesAreBounded(t *testing.T) {
 	t.Parallel()
+
 	q := newTestQueue(t)
 	q.set(errUnconfirmed)
 	big := string(make([]byte, batchLimit/3))
 	for range 7 {
 		q.put(t, big)
 	}
+
 	q.put(t, string(make([]byte, 2*batchLimit))) // alone, but not stuck
 	q.set(nil)
+
 	for i := range 5 {
 		q.waitTaken(t)
 		q.raft.answer(i, nil)
@@ -149,6 +169,7 @@ func TestBatchesAreBounded(t *testing.T) {
 			break
 		}
 	}
+
 	require.Equal(t, []int{2, 2, 2, 1}, q.raft.sizes()[:4])
 }
 
@@ -225,12 +246,14 @@ func TestShutdownWithAPendingApplyIsInDoubt(t *testing.T) {
 
 func TestOneBatchOneOutcome(t *testing.T) {
 	t.Parallel()
+
 	q := newTestQueue(t)
 	q.set(errUnconfirmed)
 	a, b := q.put(t, "a"), q.put(t, "b")
 	q.set(nil)
 	q.waitTaken(t)
 	q.raft.answer(0, raft.ErrLeadershipLost)
+
 	for _, p := range []*Pending{a, b} {
 		_, err := p.Wait(within(t, patienceOfTests))
 		require.ErrorIs(t, err, ErrInDoubt)
@@ -245,9 +268,11 @@ func TestBatchRoundTrip(t *testing.T) {
 		for _, e := range entries {
 			data = appendEntry(data, e)
 		}
+
 		got, err := splitBatch(data)
 		require.NoError(t, err)
 		require.Len(t, got, len(entries))
+
 		for i := range got {
 			require.Equal(t, string(entries[i]), string(got[i]))
 		}
@@ -267,6 +292,7 @@ func TestHostileBatches(t *testing.T) {
 			require.LessOrEqual(t, total, len(data))
 		}
 	})
+
 	for _, junk := range [][]byte{nil, {}, {2}, {1, 5, 'a'}, {1, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01}} {
 		_, err := splitBatch(junk)
 		require.Error(t, err, "%v", junk)
@@ -276,6 +302,7 @@ func TestHostileBatches(t *testing.T) {
 // A log that this version cannot read must stop the replica, not be skipped.
 func TestUnreadableLogStopsTheReplica(t *testing.T) {
 	t.Parallel()
+
 	j := &journal{}
 	m := newMachine(j)
 	good := appendEntry([]byte{batchVersion}, []byte("a"))
@@ -283,9 +310,11 @@ func TestUnreadableLogStopsTheReplica(t *testing.T) {
 	out := m.Apply(&raft.Log{Index: 3, Term: 1, Data: []byte{9}}).(outcome)
 	var corrupt *Corrupt
 	require.ErrorAs(t, out.err, &corrupt)
+
 	out = m.Apply(&raft.Log{Index: 4, Term: 1, Data: good}).(outcome)
 	require.ErrorAs(t, out.err, &corrupt)
 	require.Equal(t, []string{"a"}, j.all())
+
 	_, err := m.Snapshot()
 	require.ErrorAs(t, err, &corrupt)
 	require.ErrorAs(t, m.wait(t.Context(), 2, nil), &corrupt)
@@ -296,6 +325,7 @@ var errDisk = errors.New("the disk failed")
 
 func TestProposalsInOneBatchKeepTheirResults(t *testing.T) {
 	t.Parallel()
+
 	q := newTestQueue(t)
 	q.set(errUnconfirmed)
 	var all []*Pending
@@ -304,9 +334,11 @@ func TestProposalsInOneBatchKeepTheirResults(t *testing.T) {
 		require.NoError(t, q.add(p))
 		all = append(all, p)
 	}
+
 	q.set(nil)
 	q.waitTaken(t)
 	q.raft.answer(0, nil)
+
 	for k, p := range all {
 		result, err := p.Wait(within(t, patienceOfTests))
 		require.NoError(t, err)
@@ -321,6 +353,7 @@ func TestProposalsInOneBatchKeepTheirResults(t *testing.T) {
 
 func TestAmendSeesTheBatchesInFlight(t *testing.T) {
 	t.Parallel()
+
 	q := newTestQueue(t)
 	q.distant = new(atomic.Bool)
 	q.distant.Store(true)
@@ -328,6 +361,7 @@ func TestAmendSeesTheBatchesInFlight(t *testing.T) {
 		entries[first] = fmt.Appendf(nil, "%s after %s", entries[first], entries[:first])
 		return true
 	}
+
 	a := q.put(t, "a")
 	q.waitTaken(t)
 	b := q.put(t, "b")

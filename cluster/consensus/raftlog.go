@@ -56,6 +56,7 @@ func diskError(dir string, err error) error {
 	if refused(err) && !errors.Is(err, types.ErrCorrupt) {
 		return &DiskFailed{Dir: dir, Cause: err}
 	}
+
 	return &Damaged{Dir: dir, Cause: err}
 }
 
@@ -90,18 +91,24 @@ func openLog(on disk.FS, dir string, size int, logger hclog.Logger) (*raftLog, e
 	if err := disk.MakeDir(on, dir); err != nil {
 		return nil, err
 	}
+
 	if !disk.IsOS(on) {
 		size = min(size, segmentOnOther)
 	}
-	meta, files := &metaStore{on: on}, newSegments(on, dir)
+
+	meta := &metaStore{on: on}
+	files := newSegments(on, dir)
 	if err := finishFile(meta, files.files, dir, size); err != nil {
 		return nil, err
 	}
+
 	log, err := wal.Open(dir, wal.WithLogger(logger.Named("wal")), wal.WithMetaStore(meta), wal.WithSegmentFiler(files), wal.WithSegmentSize(size))
 	if err != nil {
 		return nil, err
 	}
+
 	l := &raftLog{WAL: log, dir: dir, files: files.files, over: make(chan struct{})}
+
 	// Raft-wal begins a new file beside its callers, and only logs that it could not.
 	files.files.failed = func(err error) { _ = l.fail(err) }
 	meta.failed = files.files.failed
@@ -115,10 +122,12 @@ func finishFile(meta *metaStore, files *logFiles, dir string, size int) error {
 	if err != nil || len(state.Segments) == 0 {
 		return err
 	}
+
 	last := &state.Segments[len(state.Segments)-1]
 	if !last.SealTime.IsZero() {
 		return nil
 	}
+
 	// held is what the file has up to its last whole append. held.index is 0 unless the file ends with an index, and so is
 	// full.
 	held, err := files.check(*last)
@@ -128,16 +137,21 @@ func finishFile(meta *metaStore, files *logFiles, dir string, size int) error {
 	if err != nil || held.index == 0 {
 		return err
 	}
+
 	// settle erases what follows that append, and syncs the file.
 	if _, err := files.settle(segment.FileName(*last), held.end); err != nil {
 		return err
 	}
-	last.MaxIndex, last.IndexStart, last.SealTime = held.next(*last)-1, uint64(held.index), time.Now()
+
+	last.MaxIndex = held.next(*last) - 1
+	last.IndexStart = uint64(held.index)
+	last.SealTime = time.Now()
 	next := last.MaxIndex + 1
 	state.Segments = append(state.Segments, types.SegmentInfo{
 		ID: state.NextSegmentID, BaseIndex: next, MinIndex: next, Codec: last.Codec, CreateTime: time.Now(), SizeLimit: uint32(size),
 	})
 	state.NextSegmentID++
+
 	return meta.CommitState(state)
 }
 
@@ -148,14 +162,17 @@ func (l *raftLog) follow(snapshots *diskSnapshots) error {
 	if err != nil || len(all) == 0 {
 		return err
 	}
+
 	first, err := l.FirstIndex()
 	if err != nil {
 		return err
 	}
+
 	last, err := l.LastIndex()
 	if err != nil || last == 0 || last >= all[0].Index {
 		return err
 	}
+
 	return l.DeleteRange(first, last)
 }
 
@@ -163,12 +180,14 @@ func (l *raftLog) follow(snapshots *diskSnapshots) error {
 func (l *raftLog) fail(err error) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if l.failed == nil {
 		l.failed = diskError(l.dir, err)
 		if l.tell != nil {
 			go l.tell(l.failed)
 		}
 	}
+
 	return l.failed
 }
 
@@ -185,10 +204,12 @@ func (l *raftLog) stop(err error) error {
 	l.mu.Lock()
 	running := l.tell != nil
 	l.mu.Unlock()
+
 	if running {
 		<-l.over
 		runtime.Goexit()
 	}
+
 	return err
 }
 
@@ -196,6 +217,7 @@ func (l *raftLog) stop(err error) error {
 func (l *raftLog) run(tell func(error)) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	l.tell = tell
 	if l.failed != nil {
 		go tell(l.failed)
@@ -207,17 +229,21 @@ func (l *raftLog) GetLog(index uint64, entry *raft.Log) error {
 	if first, err := l.FirstIndex(); err == nil && index < first {
 		return raft.ErrLogNotFound // raft-wal goes on showing what was dropped from its last file
 	}
+
 	if cached := l.slotOf(index).Load(); cached != nil && cached.Index == index {
 		*entry = *cached
 		return nil
 	}
+
 	err := l.WAL.GetLog(index, entry)
 	if errors.Is(err, fs.ErrClosed) { // raft-wal has dropped the file meanwhile
 		err = l.WAL.GetLog(index, entry)
 	}
+
 	if err == nil || errors.Is(err, wal.ErrNotFound) || errors.Is(err, wal.ErrClosed) {
 		return err
 	}
+
 	return l.stop(err)
 }
 
@@ -237,9 +263,11 @@ func (l *raftLog) StoreLogs(entries []*raft.Log) error {
 		if err := l.WAL.StoreLogs(entries); err != nil {
 			return err
 		}
+
 		for _, entry := range entries {
 			l.slotOf(entry.Index).Store(entry)
 		}
+
 		return nil
 	})
 }
@@ -256,10 +284,12 @@ func (l *raftLog) write(write func() error) error {
 	if err := l.failure(); err != nil {
 		return err
 	}
+
 	err := write()
 	if err == nil || errors.Is(err, wal.ErrClosed) {
 		return err
 	}
+
 	return l.fail(err)
 }
 

@@ -17,9 +17,11 @@ type openReads struct {
 func (r *openReads) begin() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if r.closer != nil {
 		return false
 	}
+
 	r.count++
 	return true
 }
@@ -27,8 +29,10 @@ func (r *openReads) begin() bool {
 func (r *openReads) end() {
 	r.mu.Lock()
 	r.count--
-	last, closer := r.count == 0, r.closer
+	last := r.count == 0
+	closer := r.closer
 	r.mu.Unlock()
+
 	if last && closer != nil {
 		_ = closer() // all that the file holds was synced
 	}
@@ -40,8 +44,10 @@ func (r *openReads) close(closer func() error) error {
 	idle := r.count == 0 && r.closer == nil
 	r.closer = closer
 	r.mu.Unlock()
+
 	if !idle {
 		return nil
 	}
+
 	return closer()
 }

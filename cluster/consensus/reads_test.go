@@ -23,11 +23,14 @@ func TestAFileIsClosedWhileItIsRead(t *testing.T) {
 			return nil
 		}))
 		require.NoError(t, on.MkdirAll("log", 0o700))
-		files, info := newSegments(on, "log"), types.SegmentInfo{ID: 1, BaseIndex: 1, MinIndex: 1, MaxIndex: 1, SizeLimit: 1 << 10}
+
+		files := newSegments(on, "log")
+		info := types.SegmentInfo{ID: 1, BaseIndex: 1, MinIndex: 1, MaxIndex: 1, SizeLimit: 1 << 10}
 		w, err := files.Create(info)
 		require.NoError(t, err)
 		require.NoError(t, w.Append([]types.LogEntry{{Index: 1, Data: []byte("entry")}}))
-		if file = w; reopened {
+		file = w
+		if reopened {
 			info.IndexStart, err = w.ForceSeal()
 			require.NoError(t, err)
 			require.NoError(t, w.Close())
@@ -39,6 +42,7 @@ func TestAFileIsClosedWhileItIsRead(t *testing.T) {
 		got, err := file.GetLog(1)
 		require.NoError(t, err)
 		require.Equal(t, "entry", string(got.Bs))
+
 		_, err = file.GetLog(1)
 		require.ErrorIs(t, err, fs.ErrClosed)
 	}

@@ -34,23 +34,31 @@ func TestNobodyServesBeforeTheLogIsApplied(t *testing.T) {
 		fsm.open()
 		c := newTrio(t, 1, func(cfg *Config) { cfg.FSM = fsm })
 		c.leader()
+
 		for range 3 {
 			c.propose(0, "x")
 		}
+
 		c.kill(0)
 
 		fsm = &gated{gate: make(chan struct{})}
 		t.Cleanup(fsm.open)
 		c.start(0)
 		g := c.groups[0]
-		eventually(t, func() bool { s, ok := g.Leader(); return ok && s == c.founders[0] })
+		eventually(t, func() bool {
+			s, ok := g.Leader()
+			return ok && s == c.founders[0]
+		})
+
 		require.False(t, g.IsLeader())
 		short, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 		defer cancel()
+
 		_, err := g.ReadIndex(short)
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 		_, err = g.Propose(short, []byte("y"))
 		require.ErrorIs(t, err, ErrNotSubmitted, "an entry must wait outside the log")
+
 		select {
 		case <-g.Ready():
 			require.Fail(t, "ready with nothing applied")
@@ -119,6 +127,8 @@ func (r *shortReader) Read(p []byte) (int, error) {
 	if r.s == "" {
 		return 0, io.EOF
 	}
-	p[0], r.s = r.s[0], r.s[1:]
+
+	p[0] = r.s[0]
+	r.s = r.s[1:]
 	return 1, nil
 }

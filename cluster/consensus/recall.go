@@ -19,10 +19,12 @@ func (s *Store) KeptPart(name string) (*Store, error) {
 			return nil, &Damaged{Dir: s.dir, Cause: fmt.Errorf("%s is lost: what this store acknowledged there and whom it voted for is not known", name)}
 		}
 	}
+
 	p, err := s.Part(name)
 	if err != nil || s.Keeps(name) {
 		return p, err
 	}
+
 	return p, s.change(func(st *storeState) { st.Parts = append(slices.Clip(st.Parts), name) })
 }
 
@@ -35,10 +37,12 @@ func (s *Store) Recall(group string, version uint64) error {
 	if own := s.Cluster(); own != "" && own != group {
 		return &Damaged{Dir: s.dir, Cause: fmt.Errorf("it belongs to cluster %q, not to %q", own, group)}
 	}
+
 	return s.change(func(st *storeState) {
 		if len(st.Founders) == 0 {
 			st.Joining = group
 		}
-		st.Removed, st.JoinedAt = false, max(st.JoinedAt, version)
+		st.Removed = false
+		st.JoinedAt = max(st.JoinedAt, version)
 	})
 }

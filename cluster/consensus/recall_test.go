@@ -24,8 +24,10 @@ func TestARecalledStoreGoesOnFromItsLog(t *testing.T) {
 			c.promote(i)
 			eventually(t, func() bool { return c.standing(i) == Voter })
 		}
+
 		late := c.spare()
 		recall(late)
+
 		for round, i := range []int{0, late, 0, late} {
 			c.kill(i)
 			c.remove(i)
@@ -33,9 +35,11 @@ func TestARecalledStoreGoesOnFromItsLog(t *testing.T) {
 			eventually(t, func() bool { return c.standing(i) == Removed })
 			c.kill(i)
 			require.ErrorIs(t, c.open(i), ErrRemoved)
+
 			for n := range 3 * appendEntries { // more than come with the removal
 				c.propose(c.leader(), fmt.Sprint(round, n))
 			}
+
 			recall(i)
 			require.Equal(t, c.fsms[c.leader()].all(), c.fsms[i].all())
 		}
@@ -48,11 +52,13 @@ func TestAKeptPartThatIsLostIsNoticed(t *testing.T) {
 	for _, lost := range []bool{false, true, true} {
 		s, err := OpenStore(dir)
 		require.NoError(t, err)
-		if _, err = s.KeptPart("ledger-1"); lost {
+		_, err = s.KeptPart("ledger-1")
+		if lost {
 			require.ErrorAs(t, err, new(*Damaged))
 		} else {
 			require.NoError(t, err)
 		}
+
 		require.NoError(t, s.Close())
 		require.NoError(t, os.RemoveAll(filepath.Join(dir, "ledger-1")))
 	}
@@ -60,6 +66,7 @@ func TestAKeptPartThatIsLostIsNoticed(t *testing.T) {
 
 func TestSettingsAreFixedByAPromise(t *testing.T) {
 	t.Parallel()
+
 	s := memoryIdentity("a")
 	require.NoError(t, s.Settle("one"))
 	require.Equal(t, formOfSettings, s.Form(), "older builds must refuse it")

@@ -31,11 +31,13 @@ func (t *transport) resume(id raft.ServerID, at raft.ServerAddress, args *raft.I
 	if err := t.NetworkTransport.InstallSnapshot(id, at, question, &answer, bytes.NewReader(nil)); err != nil {
 		return err
 	}
+
 	fetched := slices.Sorted(strings.FieldsSeq(string(answer.ID)))
 	files := r.about.Files // the reader's own
 	for i, f := range files {
 		_, files[i].Omitted = slices.BinarySearch(fetched, f.content())
 	}
+
 	// The receiver compares what arrives with this size: the state, and the files that are not omitted.
 	args.Size = r.about.Size + sentSize(files)
 	return nil
@@ -46,11 +48,13 @@ func (t *transport) answerFetched(rpc raft.RPC) (is bool) {
 	if r, ok := rpc.Command.(*raft.InstallSnapshotRequest); !ok || r.SnapshotVersion != askFetched {
 		return false
 	}
+
 	var answer raft.InstallSnapshotResponse
 	if s := t.snapshots.Load(); s != nil {
 		names, _ := s.on.List(s.path(fetchedDir)) // what is not named is sent
 		answer.ID = []byte(strings.Join(names, " "))
 	}
+
 	rpc.Respond(&answer, nil)
 	return true
 }
@@ -60,15 +64,18 @@ func (s *diskSnapshots) keepFetched(files []sharedFile) error {
 	if err := s.on.MkdirAll(s.path(fetchedDir), 0o755); err != nil {
 		return err
 	}
+
 	used := map[string]bool{}
 	for _, f := range files {
 		used[f.content()] = true
 	}
+
 	names, err := s.on.List(s.path(fetchedDir))
 	for _, name := range names {
 		if err == nil && !used[name] {
 			err = s.on.Remove(s.path(fetchedDir, name))
 		}
 	}
+
 	return err
 }

@@ -47,6 +47,7 @@ func (f tabled) RestoreCheckpoint(r io.Reader, on disk.FS, dir string) error {
 			return fmt.Errorf("table %d differs", n)
 		}
 	}
+
 	return err
 }
 
@@ -83,29 +84,40 @@ func TestABrokenTransferResumes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var c *trio
 		var mu sync.Mutex
-		received, disks := map[string]int{}, map[string]disk.FS{}
+		received := map[string]int{}
+		disks := map[string]disk.FS{}
 		c = newTrio(t, 3, func(cfg *Config) {
 			addr := cfg.Self.Addr
 			again := disks[addr] != nil // founders may get a snapshot too
 			if !again {
 				disks[addr] = disk.NewMemory()
 			}
-			cfg.Store, cfg.Dir, cfg.TrailingLogs, cfg.Segment = nil, "log", 1, 64<<10
+
+			cfg.Store = nil
+			cfg.Dir = "log"
+			cfg.TrailingLogs = 1
+			cfg.Segment = 64 << 10
 			cfg.FSM = tabled{cfg.FSM.(*journal), disks[addr]}
+
 			cfg.FS = receiving{disks[addr], func(name string) {
 				if !again {
 					return
 				}
+
 				mu.Lock()
 				defer mu.Unlock()
-				if received[name]++; name == "3.sst" && received[name] == 1 {
+
+				received[name]++
+				if name == "3.sst" && received[name] == 1 {
 					c.net.Isolate(addr)
 				}
 			}}
 		})
+
 		time.Sleep(2 * catchUp) // no log is kept for such a transfer any more
 		leader := c.leader()
 		late := (leader + 1) % 3
+
 		advance := func() {
 			for range 4 {
 				_, err := c.groups[leader].Propose(t.Context(), []byte("entry"))
@@ -114,6 +126,7 @@ func TestABrokenTransferResumes(t *testing.T) {
 				_ = c.groups[leader].Snapshot() // it may have taken one by itself
 			}
 		}
+
 		c.kill(late)
 		time.Sleep(time.Second) // the leader's call that waits for it has no entry
 		advance()
@@ -121,12 +134,15 @@ func TestABrokenTransferResumes(t *testing.T) {
 		c.start(late)
 		time.Sleep(time.Minute)
 		require.Empty(t, c.fsms[late].all())
+
 		advance()
 		c.net.Heal(c.founders[late].Addr)
 		time.Sleep(time.Minute)
 		require.Equal(t, c.fsms[leader].all(), c.fsms[late].all())
+
 		mu.Lock()
 		defer mu.Unlock()
+
 		require.Equal(t, map[string]int{"0.sst": 2, "1.sst": 1, "2.sst": 1, "3.sst": 2, "4.sst": 1, "5.sst": 1}, received)
 		names, err := disks[c.founders[late].Addr].List("log/" + snapshotDir)
 		require.NoError(t, err)

@@ -26,11 +26,13 @@ func (s *storage) seed(founders []Server, seed *Seed) error {
 	if err := s.stable.SetUint64([]byte("CurrentTerm"), 1); err != nil {
 		return fmt.Errorf("consensus: founding the log: %w", err)
 	}
+
 	members := raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(founders[0].ID), Address: raft.ServerAddress(founders[0].Addr)}}}
 	sink, err := s.snapshots.Create(raft.SnapshotVersionMax, 1, 1, members, 1, peers{})
 	if err != nil {
 		return fmt.Errorf("consensus: founding the log: %w", err)
 	}
+
 	return (&capture{at: logPoint{position: seed.Position, index: 1, term: 1}, state: seeded(seed.State), due: newSnapshotSchedule(0)}).Persist(sink)
 }
 

@@ -71,33 +71,42 @@ func (s *segments) RecoverTail(info types.SegmentInfo) (types.SegmentWriter, err
 	if err != nil {
 		return nil, err
 	}
+
 	sums := held.sums
 	w, err := s.Filer.RecoverTail(info)
 	if err != nil {
 		return nil, err
 	}
+
 	// Raft-wal takes an append for whole when another one follows. So compare its last index with the checked one.
 	last := uint64(0)
 	if len(sums) > 0 {
 		last = info.BaseIndex + uint64(len(sums)) - 1
 	}
+
 	if found := w.LastIndex(); found != last {
-		return nil, errors.Join(fmt.Errorf("%w: log entry %d of %s, the last is %d", types.ErrCorrupt, max(last+1, info.BaseIndex), segment.FileName(info), found), w.Close())
+		return nil, errors.Join(fmt.Errorf("%w: log entry %d of %s, the last is %d",
+			types.ErrCorrupt, max(last+1, info.BaseIndex), segment.FileName(info), found), w.Close())
 	}
+
 	// Raft-wal takes the file for full if it meets an index frame, even that of a torn append. And the rest of a torn append
 	// could be read as frames behind a shorter one.
 	torn, err := s.files.settle(segment.FileName(info), held.end)
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("recovering %s: %w", segment.FileName(info), err), w.Close())
 	}
+
 	if torn {
 		if err := w.Close(); err != nil {
 			return nil, err
 		}
-		if w, err = s.Filer.RecoverTail(info); err != nil {
+
+		w, err = s.Filer.RecoverTail(info)
+		if err != nil {
 			return nil, err
 		}
 	}
+
 	return s.checking(w, info, sums), nil
 }
 
@@ -110,10 +119,12 @@ func (s *segments) Open(info types.SegmentInfo) (types.SegmentReader, error) {
 	if next := held.next(info); next <= info.MaxIndex {
 		return nil, fmt.Errorf("%w: log entry %d of %s", types.ErrCorrupt, next, segment.FileName(info))
 	}
+
 	r, err := s.Filer.Open(info)
 	if err != nil {
 		return nil, err
 	}
+
 	return &checkedReader{file: r, checked: checked{base: info.BaseIndex, sums: held.sums}}, nil
 }
 
@@ -129,12 +140,15 @@ func (c *checked) read(from types.SegmentReader, index uint64) (*types.PooledBuf
 	if err != nil {
 		return nil, err
 	}
+
 	c.mu.RLock()
 	whole := index >= c.base && index-c.base < uint64(len(c.sums)) && c.sums[index-c.base] == crc32.Checksum(raw.Bs, castagnoli)
 	c.mu.RUnlock()
+
 	if !whole {
 		return nil, errors.Join(fmt.Errorf("%w: log entry %d is not what was written", types.ErrCorrupt, index), raw.Close())
 	}
+
 	return raw, nil
 }
 
@@ -194,12 +208,15 @@ func (l *logFiles) check(info types.SegmentInfo) (held content, err error) {
 		return held, err
 	}
 	defer func() { _ = f.Close() }()
-	if held, err = readSegment(bufio.NewReaderSize(f, 1<<18)); err != nil {
+
+	held, err = readSegment(bufio.NewReaderSize(f, 1<<18))
+	if err != nil {
 		return held, fmt.Errorf("reading %s: %w", name, err)
 	}
 	if held.end < marked {
 		return held, fmt.Errorf("%w: log entry %d of %s", types.ErrCorrupt, held.next(info), name)
 	}
+
 	return held, nil
 }
 
@@ -214,10 +231,12 @@ func (l *logFiles) settle(name string, at int64) (erased bool, err error) {
 		return false, err
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
+
 	info, err := f.Stat()
 	if err != nil {
 		return false, err
 	}
+
 	size := info.Size()
 	for b := make([]byte, min(int64(len(zeros)), size)); at < size; at += int64(len(b)) {
 		b = b[:min(int64(len(b)), size-at)]
@@ -230,11 +249,14 @@ func (l *logFiles) settle(name string, at int64) (erased bool, err error) {
 		if _, err := f.WriteAt(zeros[:len(b)], at); err != nil {
 			return false, err
 		}
+
 		erased = true
 	}
+
 	if err := f.SyncData(); err != nil {
 		return false, err
 	}
+
 	return erased, disk.SyncDir(l.on, l.dir)
 }
 
@@ -248,14 +270,19 @@ func readSegment(r io.Reader) (held content, err error) {
 		full int64
 		head [frameHeader]byte
 	)
-	if _, err = io.CopyN(io.Discard, in, segmentHeader); err != nil {
+
+	_, err = io.CopyN(io.Discard, in, segmentHeader)
+	if err != nil {
 		return held, ended(err)
 	}
+
 	for {
 		sum := of.Sum32() // before the header is read: a checksum does not cover its own frame
-		if _, err = io.ReadFull(in, head[:]); err != nil {
+		_, err = io.ReadFull(in, head[:])
+		if err != nil {
 			return held, ended(err)
 		}
+
 		at += frameHeader
 		value := order.Uint32(head[4:])
 		switch head[0] {
@@ -269,18 +296,23 @@ func readSegment(r io.Reader) (held content, err error) {
 			if value > segment.MaxEntrySize {
 				return held, nil
 			}
+
 			frame := crc32.New(castagnoli)
-			if _, err = io.CopyN(frame, in, int64(value)); err == nil {
+			_, err = io.CopyN(frame, in, int64(value))
+			if err == nil {
 				_, err = io.CopyN(io.Discard, in, int64(-value%frameHeader)) // the padding up to a multiple of 8
 			}
+
 			if err != nil {
 				return held, ended(err)
 			}
+
 			if head[0] == frameEntry {
 				sums = append(sums, frame.Sum32())
 			} else {
 				full = at
 			}
+
 			at += int64(value + -value%frameHeader)
 		default: // unwritten room, which is zeros, or the rest of a torn append
 			return held, nil
@@ -324,15 +356,18 @@ func (l *logFiles) create(dir, name string, size uint64) (*logFile, error) {
 	if _, err := l.on.Stat(path); err == nil {
 		return nil, fmt.Errorf("%s: %w", path, fs.ErrExist)
 	}
+
 	f, err := l.on.OpenReadWrite(path, disk.Category)
 	if err != nil {
 		return nil, err
 	}
+
 	if size > 0 && disk.OnOS(f) {
 		if err := reserve(f, int64(size)); err != nil {
 			return nil, errors.Join(fmt.Errorf("reserving %d bytes for the log: %w", size, err), f.Close(), l.on.Remove(path))
 		}
 	}
+
 	return &logFile{File: f, of: l, name: name}, nil
 }
 
@@ -366,10 +401,12 @@ func (l *logFiles) OpenWriter(dir, name string) (types.WritableFile, error) {
 	if _, err := l.on.Stat(path); err != nil {
 		return nil, err
 	}
+
 	f, err := l.on.OpenReadWrite(path, disk.Category)
 	if err != nil {
 		return nil, err
 	}
+
 	return &logFile{File: f, of: l, name: name}, nil
 }
 
@@ -394,12 +431,14 @@ func (f *logFile) Sync() error {
 	if err := f.SyncData(); err != nil {
 		return f.of.note(err)
 	}
+
 	if !f.named {
 		if err := disk.SyncDir(f.of.on, f.of.dir); err != nil {
 			return f.of.note(err)
 		}
 		f.named = true
 	}
+
 	f.of.synced.Set(f.name, disk.Mark{End: f.end})
 	return nil
 }

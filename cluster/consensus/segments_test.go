@@ -33,14 +33,18 @@ type tear struct {
 }
 
 func newTear(t *testing.T, kept uint64, seal func(*raftLog) error) tear {
-	on, c := vfs.NewMem(), tear{before: map[string][]byte{}, kept: kept}
+	on := vfs.NewMem()
+	c := tear{before: map[string][]byte{}, kept: kept}
 	l, err := openLog(on, "log", tornSegment, hclog.NewNullLogger())
 	require.NoError(t, err)
+
 	for i := range kept {
 		require.NoError(t, l.StoreLog(entryAt(i+1, 200)))
 	}
+
 	names, err := on.List("log")
 	require.NoError(t, err)
+
 	for _, name := range names {
 		c.before[name], err = disk.Read(on, path.Join("log", name), 1<<20)
 		require.NoError(t, err)
@@ -48,6 +52,7 @@ func newTear(t *testing.T, kept uint64, seal func(*raftLog) error) tear {
 			c.name, c.from = name, len(c.before[name])
 		}
 	}
+
 	require.NoError(t, seal(l))
 	require.NoError(t, l.Close())
 	c.whole, err = disk.Read(on, path.Join("log", c.name), 1<<20)
@@ -55,6 +60,7 @@ func newTear(t *testing.T, kept uint64, seal func(*raftLog) error) tear {
 	held, err := readSegment(bytes.NewReader(c.whole))
 	require.NoError(t, err)
 	require.NotZero(t, held.index, "the append has sealed the file")
+
 	return c
 }
 
@@ -63,14 +69,17 @@ func (c tear) survives(t *testing.T, left []byte, what string) {
 	if bytes.Equal(left, c.whole) {
 		return // only zeros were lost
 	}
+
 	mem := vfs.NewCrashableMem()
 	require.NoError(t, disk.MakeDir(mem, "log"))
+
 	for name, b := range c.before {
 		if name == c.name {
 			b = left
 		}
 		require.NoError(t, disk.Replace(mem, path.Join("log", name), slices.Clone(b)))
 	}
+
 	last := c.kept
 	for round := range 2 {
 		l, err := openLog(mem, "log", tornSegment, hclog.NewNullLogger())
@@ -78,11 +87,13 @@ func (c tear) survives(t *testing.T, left []byte, what string) {
 		found, err := l.LastIndex()
 		require.NoError(t, err, what)
 		require.Equal(t, last, found, what)
+
 		for i := range last {
 			var e raft.Log
 			require.NoError(t, l.GetLog(i+1, &e), what)
 			require.Equal(t, byte(i+1), e.Data[0], what)
 		}
+
 		if round == 0 {
 			held, err := disk.Read(mem.CrashClone(vfs.CrashCloneCfg{}), path.Join("log", c.name), 1<<20)
 			require.NoError(t, err)
@@ -91,6 +102,7 @@ func (c tear) survives(t *testing.T, left []byte, what string) {
 			require.NoError(t, l.DeleteRange(last, last), what)
 			last--
 		}
+
 		last++
 		require.NoError(t, l.StoreLog(entryAt(last, 10)), what)
 		mem = mem.CrashClone(vfs.CrashCloneCfg{})
@@ -106,6 +118,7 @@ func TestATornSealingAppend(t *testing.T) {
 			return l.StoreLogs([]*raft.Log{entryAt(from, size), entryAt(from+1, size), entryAt(from+2, size)})
 		}
 	}
+
 	for name, c := range map[string]tear{
 		"after others":    newTear(t, 3, fill(4, 100)),
 		"the first":       newTear(t, 0, fill(1, 320)),
@@ -119,6 +132,7 @@ func TestATornSealingAppend(t *testing.T) {
 				c.survives(t, c.whole[:end], fmt.Sprint("the file ends at ", end))
 				c.survives(t, append(slices.Clone(c.whole[:end]), make([]byte, len(c.whole)-end)...), fmt.Sprint("zeros from ", end))
 			}
+
 			for at := c.from; at < len(c.whole); at += 32 {
 				for _, size := range []int{32, 256} {
 					left := slices.Clone(c.whole)
@@ -144,23 +158,27 @@ func TestWhatALogOpensWithSurvivesAPowerCut(t *testing.T) {
 	} {
 		mem := vfs.NewCrashableMem()
 		require.NoError(t, disk.MakeDir(mem, "log"))
+
 		for file, b := range c.before {
 			if file != c.name && file != syncedFile {
 				require.NoError(t, disk.Replace(mem, path.Join("log", file), slices.Clone(b)))
 			}
 		}
+
 		f, err := mem.Create(path.Join("log", c.name), disk.Category)
 		require.NoError(t, err)
 		_, err = f.Write(slices.Clone(run.left[:run.synced]))
 		require.NoError(t, errors.Join(err, f.Sync()))
 		_, err = f.Write(slices.Clone(run.left[run.synced:]))
 		require.NoError(t, errors.Join(err, f.Close()))
+
 		for range 2 {
 			l, err := openLog(mem, "log", tornSegment, hclog.NewNullLogger())
 			require.NoError(t, err, name)
 			last, err := l.LastIndex()
 			require.NoError(t, err)
 			require.Equal(t, run.last, last, name)
+
 			mem = mem.CrashClone(vfs.CrashCloneCfg{})
 			require.NoError(t, l.Close())
 		}

@@ -31,8 +31,11 @@ func (s *Store) Settle(settings string) error {
 	case own.cluster() != "" || own.Promise != nil:
 		return &OtherSettings{Given: settings, Theirs: own.Settings}
 	}
+
 	return s.change(func(st *storeState) {
-		if st.Settings, st.Format = settings, storeFormat; settings != "" {
+		st.Settings = settings
+		st.Format = storeFormat
+		if settings != "" {
 			st.Format = formOfSettings
 		}
 	})

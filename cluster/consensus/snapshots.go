@@ -83,14 +83,18 @@ func (a aboutSnapshot) sum() uint64 {
 
 func openSnapshots(on disk.FS, dir string, log *slog.Logger) (*diskSnapshots, error) {
 	s := &diskSnapshots{on: on, dir: on.PathJoin(dir, snapshotDir), log: log, judged: map[string]error{}}
-	s.reading, s.sent = map[*snapshotReader]time.Time{}, map[uint64]time.Time{}
+	s.reading = map[*snapshotReader]time.Time{}
+	s.sent = map[uint64]time.Time{}
+
 	if err := disk.MakeDir(on, s.dir); err != nil {
 		return nil, err
 	}
+
 	names, err := on.List(s.dir)
 	if err != nil {
 		return nil, err
 	}
+
 	for _, name := range names {
 		if strings.HasSuffix(name, unfinished) {
 			if err := on.RemoveAll(s.path(name)); err != nil {
@@ -98,6 +102,7 @@ func openSnapshots(on disk.FS, dir string, log *slog.Logger) (*diskSnapshots, er
 			}
 		}
 	}
+
 	return s, nil
 }
 
@@ -111,14 +116,17 @@ func (s *diskSnapshots) about(id string) (*aboutSnapshot, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	a := &aboutSnapshot{}
 	if err := json.Unmarshal(b, a); err != nil {
 		return nil, fmt.Errorf("%s of snapshot %s: %w", aboutFile, id, err)
 	}
+
 	named := strings.HasPrefix(id, fmt.Sprintf("%d-%d-", a.Term, a.Index)) && a.ID == id
 	if !named || a.Version != 1 || a.Sum != 0 && a.Sum != a.sum() {
 		return nil, fmt.Errorf("%s of snapshot %s is not what was written", aboutFile, id)
 	}
+
 	return a, nil
 }
 
@@ -128,15 +136,18 @@ func (s *diskSnapshots) ids() ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	names = slices.DeleteFunc(names, func(name string) bool {
 		_, _, ok := snapshotAt(name)
 		return !ok
 	})
+
 	slices.SortFunc(names, func(a, b string) int {
 		termA, indexA, _ := snapshotAt(a)
 		termB, indexB, _ := snapshotAt(b)
 		return cmp.Or(cmp.Compare(termB, termA), cmp.Compare(indexB, indexA), strings.Compare(b, a))
 	})
+
 	return names, nil
 }
 
@@ -153,27 +164,34 @@ func (s *diskSnapshots) List() ([]*raft.SnapshotMeta, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var out []*raft.SnapshotMeta
 	for _, name := range names {
 		s.mu.Lock()
 		damaged := s.judged[name]
 		s.mu.Unlock()
+
 		if damaged != nil {
 			continue
 		}
+
 		a, err := s.about(name)
 		// refused says that the disk has failed, which is no sign of damage.
 		if refused(err) { // too many open files, say. A snapshot that is judged damaged would be removed
 			return nil, fmt.Errorf("reading about snapshot %s: %w", name, err)
 		}
+
 		if err != nil {
 			s.judge(name, err)
 			continue
 		}
-		if out = append(out, &a.SnapshotMeta); len(out) == snapshotsKept {
+
+		out = append(out, &a.SnapshotMeta)
+		if len(out) == snapshotsKept {
 			break
 		}
 	}
+
 	return out, nil
 }
 
@@ -181,9 +199,11 @@ func (s *diskSnapshots) List() ([]*raft.SnapshotMeta, error) {
 func (s *diskSnapshots) judge(id string, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if _, known := s.judged[id]; !known && err != nil {
 		s.log.Error("a snapshot of the log is damaged", "snapshot", s.path(id), "error", err)
 	}
+
 	s.judged[id] = err
 }
 
@@ -198,27 +218,34 @@ func (s *diskSnapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 			delete(s.judged, id)
 		}
 		s.mu.Unlock()
-		if err = damaged; !read {
+
+		err = damaged
+		if !read {
 			err = s.whole(a)
 		}
 	}
+
 	if err != nil {
 		if !refused(err) {
 			s.judge(id, err)
 		}
 		return nil, nil, err
 	}
+
 	f, err := s.on.Open(s.path(id, stateFile))
 	if err != nil {
 		return nil, nil, err
 	}
-	r, meta := &snapshotReader{of: s, about: a, state: f, opened: time.Now()}, a.SnapshotMeta
+
+	r := &snapshotReader{of: s, about: a, state: f, opened: time.Now()}
+	meta := a.SnapshotMeta
 	if len(a.Files) > 0 {
 		if err := s.hold(r); err != nil {
 			return nil, nil, errors.Join(err, r.Close())
 		}
 		meta.Size += sentSize(a.Files)
 	}
+
 	return &meta, r, nil
 }
 
@@ -229,16 +256,19 @@ func (s *diskSnapshots) whole(a *aboutSnapshot) error {
 			return err
 		}
 	}
+
 	f, err := s.on.Open(s.path(a.ID, stateFile))
 	if err != nil {
 		return err
 	}
 	defer func() { _ = f.Close() }()
+
 	sum := crc64.New(polynomial)
 	n, err := io.Copy(sum, f)
 	if err == nil && (n != a.Size || !slices.Equal(sum.Sum(nil), a.CRC)) {
 		err = fmt.Errorf("%s of snapshot %s is not what was written", stateFile, a.ID)
 	}
+
 	return err
 }
 
@@ -250,6 +280,7 @@ func (s *diskSnapshots) check(first, last uint64) error {
 	if len(names) > 0 {
 		_, newest, _ = snapshotAt(names[0])
 	}
+
 	switch {
 	case err != nil:
 		return err
@@ -263,6 +294,7 @@ func (s *diskSnapshots) check(first, last uint64) error {
 	case len(names) == 0:
 		return nil
 	}
+
 	// Look for the newest snapshot that is whole.
 	var damage error
 	for _, name := range names {
@@ -270,6 +302,7 @@ func (s *diskSnapshots) check(first, last uint64) error {
 		if err == nil {
 			err = s.whole(a)
 		}
+
 		s.judge(name, err)
 		if err != nil {
 			if refused(err) {
@@ -278,15 +311,19 @@ func (s *diskSnapshots) check(first, last uint64) error {
 			damage = errors.Join(damage, err)
 			continue
 		}
+
 		// An older snapshot will do only if the log leads from it to the end of the newest, damaged one.
 		if damage != nil && (last < newest || first > a.Index+1) {
 			break
 		}
+
 		return nil
 	}
+
 	if damage != nil && first == 1 && last >= newest { // no snapshot will do, but the log has everything
 		return nil
 	}
+
 	return &Damaged{Dir: s.dir, Cause: damage}
 }
 
@@ -330,9 +367,11 @@ func (s *diskSnapshots) Create(version raft.SnapshotVersion, index, term uint64,
 	if err == nil {
 		sink.file, err = s.on.Create(s.on.PathJoin(sink.dir, stateFile), disk.Category)
 	}
+
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("beginning snapshot %s: %w", id, err), s.on.RemoveAll(sink.dir))
 	}
+
 	sink.buffer = bufio.NewWriterSize(sink.file, 1<<16)
 	return sink, nil
 }
@@ -357,9 +396,12 @@ func (s *diskSink) share(c Checkpoint, known *[]sharedFile) (err error) {
 	if err := c.MoveFiles(s.filesDir()); err != nil {
 		return err
 	}
-	if s.about.Files, err = describe(s.of.on, s.filesDir(), *known); err == nil {
+
+	s.about.Files, err = describe(s.of.on, s.filesDir(), *known)
+	if err == nil {
 		*known = s.about.Files
 	}
+
 	return err
 }
 
@@ -374,22 +416,29 @@ func (s *diskSink) Close() error {
 	if s.ended {
 		return nil
 	}
+
 	s.ended = true
 	err := s.buffer.Flush()
 	if err == nil {
 		err = s.file.Sync()
 	}
-	if err = errors.Join(err, s.file.Close()); err == nil {
+
+	err = errors.Join(err, s.file.Close())
+	if err == nil {
 		err = s.finish()
 	}
+
 	if err != nil { // what is left would take the room that is missing
 		return errors.Join(fmt.Errorf("writing snapshot %s: %w", s.about.ID, err), s.of.on.RemoveAll(s.dir))
 	}
+
 	s.of.mark(s.about.Index)
+
 	// The files kept for resuming a transfer (resume.go) are of no more use once a snapshot this new is stored.
 	if sent := s.of.fetching.Load(); sent > 0 && s.about.Index >= sent {
 		_ = s.of.on.RemoveAll(s.of.path(fetchedDir)) // the next snapshot tries again, and a purge checks that it is gone
 	}
+
 	return s.of.reap()
 }
 
@@ -406,6 +455,7 @@ func (s *diskSink) finish() error {
 	if err == nil {
 		err = disk.SyncDir(s.of.on, s.of.dir)
 	}
+
 	return err
 }
 
@@ -424,11 +474,13 @@ func (s *diskSnapshots) reap() error {
 	if err != nil {
 		return err
 	}
+
 	names, err := s.ids()
 	for _, name := range names {
 		if !slices.ContainsFunc(kept, func(m *raft.SnapshotMeta) bool { return m.ID == name }) && s.condemn(name) {
 			err = errors.Join(err, s.on.RemoveAll(s.path(name)))
 		}
 	}
+
 	return err
 }

@@ -35,6 +35,7 @@ func newSnapshotSchedule(least int64) *snapshotSchedule {
 func (d *snapshotSchedule) add(size int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	d.logged += int64(size) + batchCost
 	if d.reached() {
 		select {
@@ -99,15 +100,18 @@ func (c *counted) Write(b []byte) (int, error) {
 // takeSnapshots takes each snapshot that is due, until the group closes.
 func (g *Group) takeSnapshots() {
 	defer g.tasks.Done()
+
 	for {
 		select {
 		case <-g.machine.due.wake:
 		case <-g.closed:
 			return
 		}
+
 		if !g.machine.due.still() {
 			continue
 		}
+
 		faults.Pause("raft/snapshot-due")
 		if err := g.Snapshot(); err != nil { // raft has logged it
 			faults.Probe("raft/snapshot-failed")

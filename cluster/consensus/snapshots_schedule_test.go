@@ -39,8 +39,12 @@ func TestSnapshotsAreDueByBytes(t *testing.T) {
 	} {
 		fsm := &ballast{size: c.state}
 		trio, _, _ := onDisks(t, 1, func(cfg *Config) {
-			cfg.FSM, cfg.SnapshotAfter, cfg.TrailingLogs, cfg.Segment = fsm, least, 1, 64<<10
+			cfg.FSM = fsm
+			cfg.SnapshotAfter = least
+			cfg.TrailingLogs = 1
+			cfg.Segment = 64 << 10
 		})
+
 		g := trio.groups[trio.leader()]
 		due := int64(max(least, c.state))
 		cost := int64(c.entry + batchCost)
@@ -50,8 +54,10 @@ func TestSnapshotsAreDueByBytes(t *testing.T) {
 			if g.machine.due.still() { // on a busy machine the entries would outrun the snapshot
 				require.Eventually(t, func() bool { return !g.machine.due.still() }, patienceOfTests, time.Millisecond, "%+v: entry %d", c, i)
 			}
+
 			require.GreaterOrEqual(t, fsm.taken.Load(), int64(i+1)*cost/(due*3/2+cost), "%+v: entry %d", c, i)
 		}
+
 		require.LessOrEqual(t, fsm.taken.Load(), int64(c.entries)*(cost+64)/due+1, "%+v: one more than that, before its size is known", c)
 		require.EventuallyWithT(t, func(t *assert.CollectT) { // the log is cut after a snapshot is written
 			first, err := g.storage.log.FirstIndex()
@@ -66,9 +72,14 @@ func TestSnapshotsAreDueByBytes(t *testing.T) {
 // The size of a snapshot counts after a restart, too.
 func TestAfterARestartTheStateIsNotWrittenAtOnce(t *testing.T) {
 	t.Parallel()
+
 	fsm := &ballast{size: 1 << 20}
-	trio, _, _ := onDisks(t, 1, func(cfg *Config) { cfg.FSM, cfg.SnapshotAfter = fsm, 64<<10 })
+	trio, _, _ := onDisks(t, 1, func(cfg *Config) {
+		cfg.FSM = fsm
+		cfg.SnapshotAfter = 64 << 10
+	})
 	require.NoError(t, trio.groups[trio.leader()].Snapshot())
+
 	trio.kill(0)
 	trio.start(0)
 	g := trio.groups[trio.leader()]
@@ -76,5 +87,6 @@ func TestAfterARestartTheStateIsNotWrittenAtOnce(t *testing.T) {
 		_, err := g.Propose(t.Context(), make([]byte, 16<<10))
 		require.NoError(t, err)
 	}
+
 	require.EqualValues(t, 1, fsm.taken.Load())
 }

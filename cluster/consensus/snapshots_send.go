@@ -37,24 +37,29 @@ func (r *snapshotReader) Read(b []byte) (int, error) {
 	if len(r.about.Files) == 0 {
 		return r.state.Read(b)
 	}
+
 	if r.sent == nil {
 		var w *io.PipeWriter
 		r.sent, w = io.Pipe()
 		r.ended = make(chan struct{})
 		go func() {
 			defer close(r.ended)
+
 			err := r.send(w)
 			// Unless the reader was closed, the disk failed or the snapshot was given up, a file is damaged. The FSM
 			// reads the same files, so the replica must stop.
 			if err != nil && !errors.Is(err, io.ErrClosedPipe) && !refused(err) && r.renew() {
 				r.of.damaged(&Damaged{Dir: r.of.dir, Cause: err})
 			}
+
 			w.CloseWithError(err)
 		}()
 	}
+
 	if !r.renew() {
 		return 0, errSuperseded
 	}
+
 	n, err := r.sent.Read(b)
 	r.whole = err == io.EOF
 	return n, err
@@ -64,10 +69,12 @@ func (r *snapshotReader) Read(b []byte) (int, error) {
 func (r *snapshotReader) renew() bool {
 	r.of.mu.Lock()
 	defer r.of.mu.Unlock()
+
 	_, held := r.of.reading[r]
 	if held {
 		r.of.reading[r] = time.Now()
 	}
+
 	return held
 }
 
@@ -75,6 +82,7 @@ func (r *snapshotReader) send(w io.Writer) error {
 	if _, err := w.Write(filesHead(r.about.Files)); err != nil {
 		return err
 	}
+
 	for _, f := range r.about.Files {
 		if f.Omitted {
 			continue
@@ -83,6 +91,7 @@ func (r *snapshotReader) send(w io.Writer) error {
 			return err
 		}
 	}
+
 	_, err := io.Copy(w, r.state)
 	return err
 }
@@ -99,12 +108,15 @@ func (r *snapshotReader) Close() error {
 	if r.closed {
 		return nil
 	}
+
 	r.closed = true
 	if r.sent != nil {
 		_ = r.sent.Close()
 		<-r.ended
 	}
+
 	r.of.mu.Lock()
+
 	// After a complete transfer, keep the log for twice as long as the transfer took.
 	if last, held := r.of.reading[r]; held && r.whole {
 		faults.Probe("raft/checkpoint-sent")
@@ -112,6 +124,7 @@ func (r *snapshotReader) Close() error {
 	}
 	delete(r.of.reading, r)
 	r.of.mu.Unlock()
+
 	return r.state.Close()
 }
 
@@ -120,14 +133,18 @@ func (r *snapshotReader) Close() error {
 func (s *diskSnapshots) needed(index uint64) uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	maps.DeleteFunc(s.sent, func(_ uint64, until time.Time) bool { return time.Now().After(until) })
 	maps.DeleteFunc(s.reading, func(_ *snapshotReader, last time.Time) bool { return time.Since(last) > stuck })
+
 	for at := range s.sent {
 		index = min(index, at-1) // raft compares logs by the snapshot's last entry
 	}
+
 	for r := range s.reading {
 		index = min(index, r.about.Index-1)
 	}
+
 	return index
 }
 
@@ -135,11 +152,13 @@ func (s *diskSnapshots) needed(index uint64) uint64 {
 func (s *diskSnapshots) condemn(id string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	for r := range s.reading {
 		if r.about.ID == id {
 			return false
 		}
 	}
+
 	s.condemned = id
 	return true
 }
@@ -151,9 +170,11 @@ func (s *diskSnapshots) hold(r *snapshotReader) error {
 	gone := s.condemned == r.about.ID
 	s.reading[r] = r.opened
 	s.mu.Unlock()
+
 	if gone {
 		return errSuperseded
 	}
+
 	_, err := s.on.Stat(r.dir())
 	return err
 }
@@ -166,8 +187,10 @@ func (s *rosterSink) ReadFrom(from io.Reader) (_ int64, err error) {
 		sink.of.fetching.Store(sink.about.Index)
 		sink.about.Files, err = sink.of.receiveFiles(r, sink.filesDir())
 	}
+
 	if err == nil {
 		_, err = r.WriteTo(s.SnapshotSink)
 	}
+
 	return whole.n, err
 }

@@ -24,7 +24,8 @@ type Damaged struct {
 }
 
 func (e *Damaged) Error() string {
-	return fmt.Sprintf("data directory %s is damaged: %v; keep the directory. If other silos serve, remove this one (siloctl remove) and start it with a new directory: it fetches what they have. If none does, restore a backup", e.Dir, e.Cause)
+	return fmt.Sprintf("data directory %s is damaged: %v; keep the directory. If other silos serve, "+
+		"remove this one (siloctl remove) and start it with a new directory: it fetches what they have. If none does, restore a backup", e.Dir, e.Cause)
 }
 
 func (e *Damaged) Unwrap() error { return e.Cause }
@@ -58,6 +59,7 @@ func (s *storage) Close() error {
 	for _, c := range s.closers {
 		err = errors.Join(err, c.Close())
 	}
+
 	return err
 }
 
@@ -74,12 +76,15 @@ func openStorage(cfg Config, logger hclog.Logger) (*storage, error) {
 	} else if err := s.open(cfg, logger); err != nil {
 		return nil, err
 	}
+
 	if cfg.wrapLog != nil {
 		s.log = cfg.wrapLog(s.log)
 	}
+
 	if err := s.begin(cfg); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
+
 	return s, nil
 }
 
@@ -91,34 +96,43 @@ func (s *storage) open(cfg Config, logger hclog.Logger) error {
 	if err := checkLogIsThere(cfg); err != nil {
 		return err
 	}
+
 	log, err := openLog(cfg.FS, cfg.FS.PathJoin(cfg.Dir, "raft"), cfg.Segment, logger)
 	if err != nil {
 		return fmt.Errorf("consensus: opening the log: %w", diskError(cfg.Dir, err))
 	}
+
 	snapshots, err := openSnapshots(cfg.FS, cfg.Dir, cfg.Logger)
 	if err == nil {
 		snapshots.marks = log.files.synced
 		var first, last uint64
-		if first, err = log.FirstIndex(); err == nil {
+		first, err = log.FirstIndex()
+		if err == nil {
 			last, err = log.LastIndex()
 		}
+
 		if err == nil {
 			snapshots.thorough = cfg.CheckTables
 			// check refuses a gap between the snapshots and the log.
 			err = snapshots.check(first, last)
 			snapshots.thorough = false
 		}
+
 		if err == nil {
 			// follow drops a log that ends before the newest snapshot.
 			err = log.follow(snapshots)
 		}
 	}
+
 	if err != nil {
 		return errors.Join(fmt.Errorf("consensus: opening the snapshots: %w", diskError(cfg.Dir, err)), log.Close())
 	}
+
 	s.log, s.stable, s.snapshots, s.disk, s.keep = log, log, snapshots, log, snapshots.keep
-	log.form, log.identity = cfg.Form, cfg.Identity
+	log.form = cfg.Form
+	log.identity = cfg.Identity
 	s.closers = []io.Closer{log}
+
 	return nil
 }
 
@@ -129,12 +143,14 @@ func checkLogIsThere(cfg Config) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		names, err = cfg.FS.List(cfg.FS.PathJoin(cfg.Dir, snapshotDir))
 	}
+
 	switch {
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
 		return fmt.Errorf("consensus: looking for the log and its snapshots: %w", diskError(cfg.Dir, err))
 	case len(names) > 0:
 		return &Damaged{Dir: cfg.Dir, Cause: fmt.Errorf("%s is missing, and snapshot %s is there", metaFile, names[0])}
 	}
+
 	return nil
 }
 
@@ -153,6 +169,7 @@ func (s *storage) begin(cfg Config) error {
 	if cfg.Seed != nil {
 		return s.seed(cfg.Founders, cfg.Seed)
 	}
+
 	return s.found(cfg.Founders)
 }
 
@@ -163,20 +180,25 @@ func (s *storage) watch(r *roster) (*rosterSnapshots, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	all, err := s.snapshots.List()
 	if err != nil {
 		return nil, fmt.Errorf("consensus: listing snapshots: %w", err)
 	}
+
 	if len(all) > 0 {
 		snapshots.base.at.Store(&entryID{all[0].Index, all[0].Term})
 		if err := s.replaced(all[0]); err != nil {
 			return nil, fmt.Errorf("consensus: dropping what a snapshot replaced: %w", err)
 		}
 	}
-	s.log, s.snapshots = &rosterLog{s.log, r, snapshots.base, s.keep}, snapshots
+
+	s.log = &rosterLog{s.log, r, snapshots.base, s.keep}
+	s.snapshots = snapshots
 	if index == 0 {
 		return snapshots, nil
 	}
+
 	return snapshots, r.open(index, conf, named)
 }
 
@@ -191,10 +213,12 @@ func (s *storage) replaced(by *raft.SnapshotMeta) error {
 	if err != nil {
 		return err
 	}
+
 	first, err := s.log.FirstIndex()
 	if err != nil {
 		return err
 	}
+
 	return s.log.DeleteRange(first, by.Index)
 }
 
@@ -205,18 +229,22 @@ func (s *storage) configuration(snapshots *rosterSnapshots, id string) (index ui
 	if err != nil {
 		return 0, conf, 0, fmt.Errorf("consensus: listing snapshots: %w", err)
 	}
+
 	first, err := s.log.FirstIndex()
 	if err != nil {
 		return 0, conf, 0, fmt.Errorf("consensus: reading the start of the log: %w", err)
 	}
+
 	last, err := s.log.LastIndex()
 	if err != nil {
 		return 0, conf, 0, fmt.Errorf("consensus: reading the end of the log: %w", err)
 	}
+
 	index = base
 	if names(conf, id) {
 		named = base
 	}
+
 	// Go backwards. The first configuration found is the newest, and the search ends at the first that names the store.
 	for i := last; i >= max(first, base+1); i-- {
 		var entry raft.Log
@@ -226,18 +254,23 @@ func (s *storage) configuration(snapshots *rosterSnapshots, id string) (index ui
 		if entry.Type != raft.LogConfiguration {
 			continue
 		}
+
 		c := raft.DecodeConfiguration(entry.Data)
 		if index == base {
-			index, conf = i, c
+			index = i
+			conf = c
 		}
+
 		if names(c, id) {
 			named = i
 			break
 		}
 	}
+
 	if named == 0 {
 		named = index
 	}
+
 	return index, conf, named, nil
 }
 
@@ -251,14 +284,17 @@ func (s *storage) found(founders []Server) error {
 	if err := s.stable.SetUint64([]byte("CurrentTerm"), 1); err != nil {
 		return fmt.Errorf("consensus: founding the log: %w", err)
 	}
+
 	members := raft.Configuration{}
 	for _, f := range sorted(founders) {
 		members.Servers = append(members.Servers, raft.Server{ID: raft.ServerID(f.ID), Address: raft.ServerAddress(f.Addr)})
 	}
+
 	first := &raft.Log{Index: 1, Term: 1, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(members)}
 	if err := s.log.StoreLog(first); err != nil {
 		return fmt.Errorf("consensus: founding the log: %w", err)
 	}
+
 	return nil
 }
 
@@ -269,20 +305,26 @@ func (s *storage) end() (end logPoint, snapshot bool, err error) {
 	if err != nil {
 		return end, false, fmt.Errorf("consensus: reading the end of the log: %w", err)
 	}
+
 	snapshots, err := s.snapshots.List()
 	if err != nil {
 		return end, false, fmt.Errorf("consensus: listing snapshots: %w", err)
 	}
+
 	if len(snapshots) > 0 {
-		end.index, end.term = snapshots[0].Index, snapshots[0].Term
+		end.index = snapshots[0].Index
+		end.term = snapshots[0].Term
 	}
+
 	if last <= end.index {
 		return end, end.index > 0, nil
 	}
+
 	var entry raft.Log
 	if err := s.log.GetLog(last, &entry); err != nil {
 		return end, false, fmt.Errorf("consensus: reading log entry %d: %w", last, err)
 	}
+
 	return logPoint{index: entry.Index, term: entry.Term}, false, nil
 }
 
@@ -312,9 +354,11 @@ func (m *memorySnapshots) Create(version raft.SnapshotVersion, index, term uint6
 func (m *memorySnapshots) List() ([]*raft.SnapshotMeta, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	if m.newest == nil {
 		return nil, nil
 	}
+
 	meta := m.newest.meta
 	return []*raft.SnapshotMeta{&meta}, nil
 }
@@ -323,9 +367,11 @@ func (m *memorySnapshots) List() ([]*raft.SnapshotMeta, error) {
 func (m *memorySnapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	if m.newest == nil || m.newest.meta.ID != id {
 		return nil, nil, fmt.Errorf("snapshot %s is gone", id)
 	}
+
 	meta := m.newest.meta
 	return &meta, io.NopCloser(bytes.NewReader(m.newest.data)), nil
 }
@@ -347,13 +393,16 @@ func (s *memorySink) Close() error {
 	if s.ended {
 		return nil
 	}
+
 	s.ended = true
 	s.snapshot.meta.Size = int64(len(s.snapshot.data))
 	s.store.mu.Lock()
 	defer s.store.mu.Unlock()
+
 	if n := s.store.newest; n == nil || n.meta.Index <= s.snapshot.meta.Index {
 		s.store.newest = &s.snapshot
 	}
+
 	return nil
 }
 

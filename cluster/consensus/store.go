@@ -91,6 +91,7 @@ func (s storeState) check() error {
 		s.Removed && s.ClusterID == "":
 		return fmt.Errorf("%s names a cluster and not how the store came to it, or the reverse", storeFile)
 	}
+
 	return nil
 }
 
@@ -117,6 +118,7 @@ func OpenStore(dir string) (*Store, error) { return OpenStoreOn(disk.OS, dir) }
 // OpenStoreOn does the same on another file system.
 func OpenStoreOn(on disk.FS, dir string) (_ *Store, err error) {
 	defer func() { err = DiskError(dir, err) }()
+
 	s := &Store{on: on, dir: dir, unlock: func() error { return nil }}
 	if dir == "" {
 		s.id = mintID()
@@ -124,24 +126,31 @@ func OpenStoreOn(on disk.FS, dir string) (_ *Store, err error) {
 		s.incarnations = newIncarnations(on, "", s.id)
 		return s, nil
 	}
+
 	if err := makeDir(on, dir); err != nil {
 		return nil, err
 	}
+
 	unlock, err := lock(on, dir)
 	if err != nil {
 		return nil, err
 	}
+
 	s.unlock = func() error {
 		s.incarnations.close()
 		return unlock()
 	}
+
 	if err := s.load(storeState{Format: storeFormat, StoreID: mintID()}); err != nil {
 		return nil, errors.Join(err, unlock())
 	}
+
 	s.id = s.state.StoreID
-	if s.incarnations, err = loadIncarnations(on, dir, s.id); err != nil {
+	s.incarnations, err = loadIncarnations(on, dir, s.id)
+	if err != nil {
 		return nil, errors.Join(err, unlock())
 	}
+
 	return s, nil
 }
 
@@ -158,6 +167,7 @@ func lock(on disk.FS, dir string) (unlock func() error, err error) {
 	if disk.IsOS(on) {
 		lock = osfile.Lock
 	}
+
 	l, err := lock(on.PathJoin(dir, "lock"))
 	if errors.Is(err, osfile.ErrLocked) || errors.Is(err, syscall.EAGAIN) {
 		return nil, &InUse{Dir: dir}
@@ -165,6 +175,7 @@ func lock(on disk.FS, dir string) (unlock func() error, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("consensus: locking %s: %w", dir, err)
 	}
+
 	return l.Close, nil
 }
 
@@ -181,6 +192,7 @@ func (s *Store) empty() error {
 	if _, err := s.files().Stat(s.files().PathJoin(s.dir, incarnationsFile)); err == nil {
 		return &Damaged{Dir: s.dir, Cause: fmt.Errorf("it has been used, and %s, which says by whom, is missing", storeFile)}
 	}
+
 	for _, name := range []string{"raft", "snapshots"} {
 		left, err := s.files().List(s.files().PathJoin(s.dir, name))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -190,6 +202,7 @@ func (s *Store) empty() error {
 			return &Damaged{Dir: s.dir, Cause: fmt.Errorf("%s holds data, and %s, which says whose, is missing", name, storeFile)}
 		}
 	}
+
 	return nil
 }
 
@@ -199,21 +212,28 @@ func readState(on disk.FS, dir string) (storeState, error) {
 	if err != nil {
 		return state, fmt.Errorf("consensus: %w", err)
 	}
-	if data, err = disk.WithoutSum(data, "}\n"); err == nil {
+
+	data, err = disk.WithoutSum(data, "}\n")
+	if err == nil {
 		err = json.Unmarshal(data, &state)
 	}
+
 	if err != nil {
 		return state, &Damaged{Dir: dir, Cause: fmt.Errorf("%s: %w", storeFile, err)}
 	}
+
 	if state.Zoned {
-		state.Format, state.Form = state.Form, 0
+		state.Format = state.Form
+		state.Form = 0
 	}
+
 	if state.Format > newestForm {
 		return state, &NewerBuild{Dir: dir, Form: state.Format, Knows: newestForm}
 	}
 	if err := state.check(); err != nil {
 		return state, &Damaged{Dir: dir, Cause: err}
 	}
+
 	return state, nil
 }
 
@@ -226,6 +246,7 @@ func (s *Store) save(state storeState) error {
 		if file.Zoned {
 			file.Format, file.Form = max(formOfZones, file.Format), file.Format
 		}
+
 		data, err := json.MarshalIndent(file, "", "\t")
 		if err != nil {
 			return fmt.Errorf("consensus: %w", err)
@@ -234,8 +255,10 @@ func (s *Store) save(state storeState) error {
 			return fmt.Errorf("consensus: saving the store's identity: %w", DiskError(s.dir, err))
 		}
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.state = state
 	return nil
 }
@@ -299,6 +322,7 @@ func checkFounded(cfg Config) error {
 	case state.cluster() != cfg.ClusterID:
 		return &Damaged{Dir: cfg.Dir, Cause: fmt.Errorf("it belongs to cluster %q, this replica to %q", state.cluster(), cfg.ClusterID)}
 	}
+
 	return nil
 }
 

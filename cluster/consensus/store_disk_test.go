@@ -12,6 +12,7 @@ import (
 
 func TestAFullDiskIsNamedWhenTheIdentityIsSaved(t *testing.T) {
 	t.Parallel()
+
 	full := false
 	s, err := OpenStoreOn(errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if full && op.Kind == errorfs.OpFileWrite {
@@ -20,6 +21,7 @@ func TestAFullDiskIsNamedWhenTheIdentityIsSaved(t *testing.T) {
 		return nil
 	})), "data")
 	require.NoError(t, err)
+
 	full = true
 	require.ErrorAs(t, s.save(s.state), new(*DiskFailed))
 }

@@ -82,12 +82,14 @@ func newTransport(cfg Config, roster *roster, log *slog.Logger, bridge hclog.Log
 		ended:    make(chan struct{}, 1),
 		closed:   make(chan struct{}),
 	}
+
 	s.life, s.end = context.WithCancel(context.Background())
 	if cfg.Network != nil {
 		l, err := cfg.Network.listen(cfg.Self.Addr, cfg.Group)
 		if err != nil {
 			return nil, err
 		}
+
 		s.listener = l
 		s.dial = func(addr string, timeout time.Duration) (net.Conn, error) {
 			if err := cfg.Network.shakeHands(s.life, cfg.Self.Addr, addr, timeout); err != nil {
@@ -98,42 +100,53 @@ func newTransport(cfg Config, roster *roster, log *slog.Logger, bridge hclog.Log
 	} else {
 		s.listener = cfg.Listener
 		s.dialer = cmp.Or(cfg.Dialer, new(dial.Dialer))
+
 		s.dial = func(addr string, timeout time.Duration) (net.Conn, error) {
 			c, err := s.dialTCP(addr, timeout)
 			if err != nil {
 				return nil, err
 			}
+
 			if cfg.Group != 0 {
 				if _, err := c.Write([]byte{cfg.Group}); err != nil {
 					return nil, errors.Join(err, c.Close())
 				}
 			}
+
 			return c, nil
 		}
 	}
+
 	s.tasks.Add(1)
 	go s.listen()
 	t := &transport{stream: s, quit: make(chan struct{}), resumed: map[raft.ServerID]chan struct{}{}, contacts: map[raft.ServerID]contact{}}
 	t.name = []byte(peerAt(raft.ServerID(cfg.Self.ID), raft.ServerAddress(cfg.Self.Addr)))
-	t.beat, t.repeat, t.idleClock = cfg.Beat, 5*cfg.Heartbeat/2, cfg.Lull
+	t.beat = cfg.Beat
+	t.repeat = 5 * cfg.Heartbeat / 2
+	t.idleClock = cfg.Lull
 	pool := 1 // each connection has large buffers
-	if t.mayBeFar = cfg.Distant; t.mayBeFar {
+	t.mayBeFar = cfg.Distant
+	if t.mayBeFar {
 		pool = distantHeartbeats
 	}
+
 	over := func(s raft.StreamLayer) *raft.NetworkTransport {
 		return raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 			Stream: s, MaxPool: pool, MaxRPCsInFlight: distantRequests, Timeout: 4 * cfg.Heartbeat, Logger: bridge,
 		})
 	}
+
 	t.NetworkTransport, t.serving = over(dialing{s, make(chan struct{})}), over(s)
 	t.unused = time.AfterFunc(tuning.Get().UnusedTime, func() {
 		if !t.idleClock.During() { // else a leader would dial anew after each idle period
 			t.CloseStreams()
 		}
 	})
+
 	t.requests = make(chan raft.RPC, 1)
 	t.serving.SetHeartbeatHandler(t.hear)
 	s.tasks.Go(t.receive)
+
 	return t, nil
 }
 
@@ -171,6 +184,7 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 		}
 		return t.heartbeat(id, target, args, resp)
 	}
+
 	// Raft sends this way until it opens a pipeline. Cut the request to size (pace.go), and lower its commit index to what
 	// is durable here (ahead.go).
 	shorten(args)
@@ -180,14 +194,17 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 	if err == nil {
 		return nil
 	}
+
 	timer := time.NewTimer(patience)
 	defer timer.Stop()
+
 	select {
 	case <-back:
 		return t.NetworkTransport.AppendEntries(id, peerAt(id, target), args, resp)
 	case <-timer.C:
 	case <-t.quit:
 	}
+
 	return err
 }
 
@@ -203,6 +220,7 @@ func (t *transport) heartbeat(id raft.ServerID, target raft.ServerAddress, args 
 		t.failures.Add(1)
 		t.end.wake()
 	}
+
 	return err
 }
 
@@ -210,11 +228,13 @@ func (t *transport) heartbeat(id raft.ServerID, target raft.ServerAddress, args 
 func (t *transport) awaited(id raft.ServerID) <-chan struct{} {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	ch := t.resumed[id]
 	if ch == nil {
 		ch = make(chan struct{})
 		t.resumed[id] = ch
 	}
+
 	return ch
 }
 
@@ -229,12 +249,14 @@ func (t *transport) contact(id raft.ServerID) contact {
 func (t *transport) answered(id raft.ServerID, c contact) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	before := t.contacts[id]
 	if c == (contact{}) {
 		delete(t.contacts, id)
 	} else {
 		t.contacts[id] = c
 	}
+
 	t.noteDistance(id, before)
 	if ch := t.resumed[id]; ch != nil {
 		close(ch)
@@ -259,6 +281,7 @@ func (t *transport) Close() error {
 	t.serving.CloseStreams()
 	t.CloseStreams()
 	t.stream.tasks.Wait()
+
 	return err
 }
 
@@ -334,6 +357,7 @@ func (s *stream) Close() error {
 		s.end()
 		err = s.listener.Close()
 	})
+
 	return err
 }
 
@@ -358,11 +382,13 @@ type tracked struct {
 func (s *stream) track(c net.Conn) *tracked {
 	t := &tracked{Conn: c, raw: c, of: s}
 	s.conns.Store(t, nil)
+
 	select {
 	case <-s.closed: // drop may have passed already
 		_ = t.Close()
 	default:
 	}
+
 	return t
 }
 
@@ -386,6 +412,7 @@ func (a admitted) Close() error {
 
 func (s *stream) listen() {
 	defer s.tasks.Done()
+
 	for {
 		c, err := s.listener.Accept()
 		if err != nil {
@@ -394,15 +421,19 @@ func (s *stream) listen() {
 				return
 			case <-time.After(20 * time.Millisecond): // out of descriptors, mostly
 			}
+
 			if errors.Is(err, net.ErrClosed) {
 				return
 			}
+
 			continue
 		}
+
 		if !s.handshakes.enter(c) {
 			_ = c.Close()
 			continue
 		}
+
 		s.tasks.Add(1)
 		go s.receive(s.track(c))
 	}
@@ -411,28 +442,35 @@ func (s *stream) listen() {
 // receive does the accepting side's handshake and hands the connection to raft.
 func (s *stream) receive(c *tracked) {
 	defer s.tasks.Done()
+
 	var err error
 	if s.guard != nil {
 		var over net.Conn
-		if over, err = s.guard.Accept(c.raw); err == nil {
+		over, err = s.guard.Accept(c.raw)
+		if err == nil {
 			c.Conn = over
 		}
 	}
+
 	if err == nil {
 		err = s.admit(c)
 	}
+
 	s.handshakes.leave(c.raw)
 	if err != nil {
-		level, remote := slog.LevelWarn, c.RemoteAddr().String()
+		level := slog.LevelWarn
+		remote := c.RemoteAddr().String()
 		if errors.Is(err, io.EOF) || errors.Is(err, io.ErrClosedPipe) {
 			level = slog.LevelDebug // the other end went away first
 		} else if !s.refusals.due(strings.ReplaceAll(err.Error(), remote, "")) { // each connection has another port
 			level = slog.LevelDebug
 		}
+
 		s.log.Log(context.Background(), level, "raft connection refused", "remote", remote, "reason", err.Error())
 		_ = c.Close()
 		return
 	}
+
 	select {
 	case s.accepted <- admitted{c}:
 	case <-s.closed:
@@ -445,6 +483,7 @@ func (s *stream) admit(c net.Conn) error {
 	if err := c.SetDeadline(time.Now().Add(handshakeTimeout)); err != nil {
 		return err
 	}
+
 	head := make([]byte, len(greeting)+1)
 	if _, err := io.ReadFull(c, head); err != nil {
 		return fmt.Errorf("no greeting: %w", err)
@@ -452,28 +491,34 @@ func (s *stream) admit(c net.Conn) error {
 	if string(head[:len(greeting)]) != greeting {
 		return errors.New("not a raft connection of this version")
 	}
+
 	cluster := make([]byte, int(head[len(greeting)])+1)
 	if _, err := io.ReadFull(c, cluster); err != nil {
 		return fmt.Errorf("no cluster id: %w", err)
 	}
+
 	cluster, size := cluster[:len(cluster)-1], cluster[len(cluster)-1]
 	tail := make([]byte, int(size)+8) // to its end, or the answer may be lost
 	if _, err := io.ReadFull(c, tail); err != nil {
 		return fmt.Errorf("no store id: %w", err)
 	}
+
 	store, version := string(tail[:size]), binary.BigEndian.Uint64(tail[size:])
 	if string(cluster) != s.cluster {
 		_, _ = c.Write([]byte{foreign})
 		return fmt.Errorf("it names cluster %q, this is %q", cluster, s.cluster)
 	}
+
 	// The store was removed if a configuration later than version is committed here, and lacks it.
 	if s.roster.dismissed(store, version) {
 		_, _ = c.Write([]byte{dismissed})
 		return fmt.Errorf("store %s was removed from this cluster", store)
 	}
+
 	if _, err := c.Write([]byte{welcome}); err != nil {
 		return err
 	}
+
 	return c.SetDeadline(time.Time{})
 }
 
@@ -484,13 +529,16 @@ func (s *stream) Dial(addr raft.ServerAddress, timeout time.Duration) (net.Conn,
 		return nil, net.ErrClosed
 	default:
 	}
+
 	if s.roster.standing() == Removed { // a removed store calls nobody
 		return nil, ErrRemoved
 	}
+
 	c, err := s.find(string(addr), timeout)
 	if err != nil {
 		return nil, err
 	}
+
 	return &pacedConn{Conn: c, timeout: timeout}, nil
 }
 
@@ -499,16 +547,19 @@ func (s *stream) greet(c net.Conn, timeout time.Duration) error {
 	if err := c.SetDeadline(time.Now().Add(timeout)); err != nil {
 		return err
 	}
+
 	hello := append([]byte(greeting), byte(len(s.cluster)))
 	hello = append(append(hello, s.cluster...), byte(len(s.self.ID)))
 	hello = binary.BigEndian.AppendUint64(append(hello, s.self.ID...), s.roster.member())
 	if _, err := c.Write(hello); err != nil {
 		return err
 	}
+
 	answer := make([]byte, 1)
 	if _, err := io.ReadFull(c, answer); err != nil {
 		return err
 	}
+
 	switch answer[0] {
 	case welcome:
 	case dismissed:
@@ -516,5 +567,6 @@ func (s *stream) greet(c net.Conn, timeout time.Duration) error {
 	default:
 		return errForeign
 	}
+
 	return c.SetDeadline(time.Time{})
 }

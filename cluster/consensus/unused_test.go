@@ -22,11 +22,13 @@ func TestFormerLeadersKeepNoConnections(t *testing.T) {
 			time.Sleep(2 * tuning.Get().UnusedTime)
 			synctest.Wait()
 			require.Equal(t, leader, c.leader())
+
 			for i, g := range c.groups {
 				open := 0
 				for range g.net.stream.conns.Range {
 					open++
 				}
+
 				if i != leader {
 					require.Equal(t, 2, open, "replica %d has the leader's for entries and for heartbeats", i)
 				}

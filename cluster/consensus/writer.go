@@ -35,18 +35,22 @@ func (w *checkedWriter) Append(entries []types.LogEntry) error {
 	for i, e := range entries {
 		sums[i] = crc32.Checksum(e.Data, castagnoli)
 	}
+
 	w.checked.mu.Lock()
 	w.checked.sums = append(w.checked.sums, sums...)
 	w.checked.mu.Unlock()
+
 	w.mu.RLock()
 	err := w.file.Append(entries)
 	w.mu.RUnlock()
+
 	if err == nil {
 		err = w.sealIfWanted() // a purge may want the file to end here (purge.go)
 	}
 	if err == nil {
 		w.retire()
 	}
+
 	return err
 }
 
@@ -56,14 +60,18 @@ func (w *checkedWriter) retire() {
 	if !full || err != nil {
 		return
 	}
+
 	info := w.info
-	info.IndexStart, info.MaxIndex = index, w.LastIndex()
+	info.IndexStart = index
+	info.MaxIndex = w.LastIndex()
 	r, err := w.filer.Open(info)
 	if err != nil {
 		return
 	}
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	_ = w.file.Close() // all that it wrote is durable
 	w.file = fullFile{r, info}
 }
@@ -73,8 +81,10 @@ func (w *checkedWriter) GetLog(index uint64) (*types.PooledBuffer, error) {
 		return nil, fs.ErrClosed
 	}
 	defer w.reads.end()
+
 	w.mu.RLock()
 	defer w.mu.RUnlock()
+
 	return w.checked.read(w.file, index)
 }
 

@@ -12,6 +12,7 @@ import (
 
 func TestAFullFileIsReadWithoutItsWriter(t *testing.T) {
 	t.Parallel()
+
 	const first = 7
 	w, err := newSegments(disk.OS, t.TempDir()).Create(types.SegmentInfo{ID: 1, BaseIndex: first, MinIndex: first, SizeLimit: 1 << 10})
 	require.NoError(t, err)
@@ -24,17 +25,21 @@ func TestAFullFileIsReadWithoutItsWriter(t *testing.T) {
 		full, _, err = w.Sealed()
 		require.NoError(t, err)
 	}
+
 	require.IsType(t, fullFile{}, w.(*checkedWriter).file)
 	require.Equal(t, next-1, w.LastIndex())
+
 	for i := uint64(first); i < next; i++ {
 		got, err := w.GetLog(i)
 		require.NoError(t, err)
 		require.Equal(t, entry(i)[0].Data, got.Bs)
 	}
+
 	for _, outside := range []uint64{first - 1, next} {
 		_, err = w.GetLog(outside)
 		require.ErrorIs(t, err, types.ErrNotFound)
 	}
+
 	require.ErrorIs(t, w.Append(entry(next)), types.ErrSealed)
 	require.NoError(t, w.Close())
 }

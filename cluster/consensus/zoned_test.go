@@ -11,6 +11,7 @@ import (
 // Builds without zones refuse a store whose format is above 5.
 func TestAZonedStoreIsRefusedByEarlierBuilds(t *testing.T) {
 	t.Parallel()
+
 	dir := t.TempDir()
 	after := func(change func(*Store) error) string {
 		s, err := OpenStore(dir)
@@ -19,10 +20,12 @@ func TestAZonedStoreIsRefusedByEarlierBuilds(t *testing.T) {
 		require.NoError(t, s.Close())
 		b, err := os.ReadFile(filepath.Join(dir, storeFile))
 		require.NoError(t, err)
+
 		return string(b)
 	}
 	require.Contains(t, after(func(s *Store) error { return s.SetZoned(true) }), `"format": 6,`)
 	require.Contains(t, after(func(s *Store) error { return s.Require(3) }), `"format": 6,`)
+
 	back := after(func(s *Store) error { return s.SetZoned(false) })
 	require.Contains(t, back, `"format": 3,`)
 	require.NotContains(t, back, "zoned")

@@ -45,7 +45,10 @@ func MakeVoid(c *commit.Change) { c.Op = void }
 
 // voided returns an empty change with the opening and the number of c. It keeps the numbers of c's sequence consecutive.
 func voided(c commit.Change) commit.Change {
-	c.Op, c.Group, c.Refusal, c.Reason = void, commit.Group{}, 0, ""
+	c.Op = void
+	c.Group = commit.Group{}
+	c.Refusal = 0
+	c.Reason = ""
 	return c
 }
 
@@ -60,6 +63,7 @@ func (a *acknowledged) keep(v *variable, left []*entry, receipts []Receipt) {
 	if a.config.MaxAcknowledged <= 0 {
 		return
 	}
+
 	var changes []commit.Change
 	var dots, ahead, ranks []byte
 	for _, e := range left {
@@ -68,18 +72,23 @@ func (a *acknowledged) keep(v *variable, left []*entry, receipts []Receipt) {
 		if !e.own && !e.void() || c.Refusal > commit.CauseTooOld {
 			continue
 		}
+
 		if c.Refusal != 0 {
 			c = voided(c)
 		}
 		if e.ahead {
 			ahead = binary.AppendUvarint(ahead, uint64(len(changes)))
 		}
+
 		ranks = binary.AppendUvarint(ranks, e.order())
-		changes, dots = append(changes, c), binary.AppendUvarint(dots, e.firstDot(receipts))
+		changes = append(changes, c)
+		dots = binary.AppendUvarint(dots, e.firstDot(receipts))
 	}
+
 	if changes == nil {
 		return
 	}
+
 	a.last++
 	b := batch{a.last, v.id, putStoredBatch(nil, &storedBatch{changes, dots, a.clock.now(), ahead, ranks})}
 	a.out.store(numberedKey(acknowledgedPrefix, b.number), b.value)
@@ -94,7 +103,8 @@ func (a *acknowledged) capAnswerTimes(at int64) {
 		b := &a.batches[i]
 		if all, _ := decodeBatch(b.value); all[0].answeredAt > at { // it was checked when it was loaded
 			value := wire.AppendInt(slices.Clip(b.value), 3, at) // of two fields with one number, the later counts
-			a.bytes, b.value = a.bytes+len(value)-len(b.value), value
+			a.bytes = a.bytes + len(value) - len(b.value)
+			b.value = value
 			a.out.store(numberedKey(acknowledgedPrefix, b.number), value)
 		}
 	}
@@ -109,7 +119,9 @@ func (e *entry) firstDot(receipts []Receipt) (dot uint64) {
 }
 
 func (a *acknowledged) add(b batch) {
-	a.batches, a.bytes, a.last = append(a.batches, b), a.bytes+len(b.value)+recordCost, b.number
+	a.batches = append(a.batches, b)
+	a.bytes = a.bytes + len(b.value) + recordCost
+	a.last = b.number
 }
 
 // trim deletes the oldest batches, until the rest takes at most limit bytes. It says whether it has deleted any.
@@ -141,10 +153,12 @@ func (a *acknowledged) load(key string, value []byte) error {
 	if err == nil && (len(key) != 9 || len(all) == 0) {
 		err = errKey
 	}
+
 	if err == nil {
 		a.add(batch{binary.BigEndian.Uint64([]byte(key[1:])), all[0].Variable, value})
 		a.logs.notePosition(all[len(all)-1].rank)
 	}
+
 	return err
 }
 
@@ -161,17 +175,24 @@ type storedBatch struct {
 func decodeBatch(value []byte) (all []*entry, err error) {
 	var s storedBatch
 	err = takeStoredBatch(value, &s)
-	dots, ahead, ranks := s.dots, s.ahead, s.ranks
+	dots := s.dots
+	ahead := s.ahead
+	ranks := s.ranks
 	for i, c := range s.changes {
 		dot, n := binary.Uvarint(dots)
 		e := &entry{Change: c, done: true, became: dot, answeredAt: s.at}
 		if next, n := binary.Uvarint(ahead); n > 0 && next == uint64(i) {
-			e.ahead, ahead = true, ahead[n:]
+			e.ahead = true
+			ahead = ahead[n:]
 		}
+
 		if rank, n := binary.Uvarint(ranks); n > 0 {
-			e.rank, ranks = rank, ranks[n:]
+			e.rank = rank
+			ranks = ranks[n:]
 		}
+
 		e.own, dots, all = !e.void(), dots[max(n, 0):], append(all, e)
 	}
+
 	return all, err
 }

@@ -40,7 +40,9 @@ const oldTime = int64(commit.DeviceTime / 2)
 
 func (ag *ageing) reset() {
 	clear(ag.horizons)
-	ag.renewing, ag.tombstone, ag.tombstoneOf = false, nil, 0
+	ag.renewing = false
+	ag.tombstone = nil
+	ag.tombstoneOf = 0
 }
 
 // noteAbsence runs when a session begins. If the last contact was more than oldTime ago, it notes the last position in the
@@ -80,12 +82,14 @@ func (ag *ageing) prepareOld() {
 	if ag.openings.current.Born < ag.silo.awake-oldTime {
 		ag.openings.reopen(false)
 	}
+
 	for _, v := range ag.vars.byID {
 		if slices.ContainsFunc(v.log, ag.outdated) {
 			ag.renewing = true
 			return
 		}
 	}
+
 	if ag.meta.away != 0 { // positions are given again after a restart
 		ag.meta.away = 0
 		ag.meta.store()
@@ -107,7 +111,9 @@ func (ag *ageing) probed(device uint64, a *commit.Answered, t *commit.Tombstone)
 	case t == nil:
 		ag.horizons[device] = math.MaxInt64 // nothing can be renewed
 	default:
-		ag.renewing, ag.tombstone, ag.tombstoneOf = true, t, device
+		ag.renewing = true
+		ag.tombstone = t
+		ag.tombstoneOf = device
 	}
 }
 
@@ -130,16 +136,20 @@ func (ag *ageing) renew() {
 	if ag.config.faults.uncounted.On() {
 		r.count = func(commit.Sequence) uint64 { return 0 }
 	}
+
 	for _, v := range ag.vars.sorted() {
 		if ag.renewLog(v, r) {
 			v.rebuild()
 			ag.out.changed(v)
 		}
 	}
+
 	if ag.tombstone != nil && !r.renamed { // otherwise the next probe makes the ledger remember the device, so that its horizon stays
 		ag.horizons[r.device] = r.Horizon
 	}
-	ag.renewing, ag.tombstone = false, nil
+
+	ag.renewing = false
+	ag.tombstone = nil
 }
 
 // renewLog is renew for one variable. It keeps the Sum of each change, so a receipt for it is recognised whatever names its operation has.
@@ -153,12 +163,15 @@ func (ag *ageing) renewLog(v *variable, r *renewal) (changed bool) {
 			e.Op = v.renewed(e.Op, moves, waiting)
 			r.rename(&e.Change, firsts, moves)
 		}
-		if waiting[e.Opening.Name] = !e.done; e.Opening != before.Opening || !bytes.Equal(e.Op, before.Op) {
+
+		waiting[e.Opening.Name] = !e.done
+		if e.Opening != before.Opening || !bytes.Equal(e.Op, before.Op) {
 			ag.logs.addBytes(len(e.Op) - len(before.Op))
 			ag.out.write(e.record())
 			changed = true
 		}
 	}
+
 	return changed
 }
 
@@ -173,11 +186,19 @@ func (r *renewal) rename(c *commit.Change, firsts map[crdt.Actor]commit.Change, 
 			if c.Number != r.count(c.Sequence())+1 {
 				return
 			}
-			first, firsts[o.Name], c.Previous = *c, *c, 0
+
+			first = *c
+			firsts[o.Name] = *c
+			c.Previous = 0
 			moves.add(o.Name, nextName(o.Name), commit.Fold{After: first.After, Last: 1 << 62})
 		}
-		o.Name, o.Born, r.renamed = nextName(o.Name), o.Born+oldTime, true
-		c.Number, c.After, c.Last = c.Number-first.Number+1, c.After-first.After, c.Last-first.After
+
+		o.Name = nextName(o.Name)
+		o.Born = o.Born + oldTime
+		r.renamed = true
+		c.Number = c.Number - first.Number + 1
+		c.After = c.After - first.After
+		c.Last = c.Last - first.After
 	}
 }
 
@@ -194,6 +215,7 @@ func (v *variable) renewed(op []byte, moves names, waiting map[crdt.Actor]bool) 
 				differs = true
 				return
 			}
+
 			differs = differs || r != observed
 			each(r)
 		})
@@ -201,6 +223,7 @@ func (v *variable) renewed(op []byte, moves names, waiting map[crdt.Actor]bool) 
 	if err != nil || !differs {
 		return op // the ledger decides about it
 	}
+
 	return renamed
 }
 

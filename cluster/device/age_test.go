@@ -19,12 +19,14 @@ func TestALongAbsenceCountsBeyondTheFirstSession(t *testing.T) {
 		phone.skew = int64(commit.DeviceTime)
 		phone.openings.reopen(false)
 		w.do(phone, action{id: 1})
+
 		for len(phone.vars.get(w.id).log) > 1 {
 			if w.applied.has(0) {
 				phone.session.up = nil // the removal is lost
 			}
 			w.due()[0]()
 		}
+
 		w.age()
 		phone.skew = 0
 		require.NotEmpty(t, w.atSilo().elements)
@@ -32,9 +34,12 @@ func TestALongAbsenceCountsBeyondTheFirstSession(t *testing.T) {
 		require.NoError(t, w.greet(phone, 1<<20))
 		phone.Disconnect()
 		w.act(phone)
-		if w.sync(phone); restarts {
+		w.sync(phone)
+
+		if restarts {
 			w.restart(phone)
 		}
+
 		w.rest()
 		require.True(t, w.applied.has(1), "the removal is applied")
 	}

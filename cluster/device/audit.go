@@ -27,6 +27,7 @@ func (fs *fetcher) siloWant(v *variable) Want {
 	if v.audit.differs {
 		return v.want(fs.vars.withStaged(v, nil))
 	}
+
 	w := v.want(fs.vars.withStaged(v, v.base))
 	w.Summarise = w.Hash != 0 && v.audit.answers < maxAudits && wire.NeedsChecksum(v.lattice)
 	return w
@@ -35,14 +36,20 @@ func (fs *fetcher) siloWant(v *variable) Want {
 // compare compares the base with the last summary, after it has taken what the silo has sent.
 func (fs *fetcher) compare(v *variable) {
 	theirs := v.audit.theirs
-	if v.audit.theirs = (Summary{}); theirs.Checksum == 0 || v.base == nil {
+	v.audit.theirs = (Summary{})
+	if theirs.Checksum == 0 || v.base == nil {
 		return
 	}
-	if v.audit.answers++; v.base.Hash() != theirs.Hash {
+
+	v.audit.answers++
+	if v.base.Hash() != theirs.Hash {
 		return
 	}
-	if v.audit.answers = maxAudits; wire.Checksum(v.base.State()) != theirs.Checksum {
-		v.audit.differs, v.stale = true, true
+
+	v.audit.answers = maxAudits
+	if wire.Checksum(v.base.State()) != theirs.Checksum {
+		v.audit.differs = true
+		v.stale = true
 		fs.enqueue(v)
 	}
 }

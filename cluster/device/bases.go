@@ -38,6 +38,7 @@ func (b *bases) stage(v *variable, delta []byte) {
 		v.rebuild()
 		return
 	}
+
 	v.staged = v.compactDeltas(append(v.staged, delta))
 }
 
@@ -46,6 +47,7 @@ func (v *variable) compactDeltas(deltas [][]byte) [][]byte {
 	if len(deltas) <= maxStaged || v.fetch != 0 {
 		return deltas
 	}
+
 	sum, err := v.sum(deltas)
 	v.broken = cmp.Or(err, v.broken)
 	return [][]byte{sum}
@@ -63,6 +65,7 @@ func (v *variable) unsettled() bool {
 // wait.
 func (b *bases) settle(v *variable) {
 	defer b.vars.forgetIfUnused(v)
+
 	// Wait while a fetch is due or under way, while the first copy is missing, and while an exposed change has no answer.
 	if v.asked && !b.config.faults.noStaging.On() && (v.stale || v.fetch != 0 || !v.complete && !v.arrived || v.inDoubt(true)) {
 		return
@@ -70,8 +73,11 @@ func (b *bases) settle(v *variable) {
 	if b.friends.holdsBase(v) || b.cuts.holdsBack(v) {
 		return
 	}
-	v.early, v.staged = append(v.early, v.staged...), nil
+
+	v.early = append(v.early, v.staged...)
+	v.staged = nil
 	b.settleEarly(v)
+
 	if PeersLinked {
 		b.readInbox(v)
 	}
@@ -89,19 +95,29 @@ func (b *bases) settlePart(v *variable) {
 	if !v.earlyComplete || !b.silo.follows(v) || v.inDoubt(false) || b.friends.holdsBase(v) || b.cuts.holdsBack(v) {
 		return
 	}
+
 	if b.config.faults.lateDeltas.On() {
-		v.early, v.staged = append(v.early, v.staged...), nil
+		v.early = append(v.early, v.staged...)
+		v.staged = nil
 	}
+
 	b.settleEarly(v)
 }
 
 // settleEarly settles the deltas in variable.early.
 func (b *bases) settleEarly(v *variable) {
-	deltas, receipts, whole := v.early, v.answered, v.arrived
-	v.early, v.answered, v.arrived, v.earlyComplete = nil, nil, false, false
+	deltas := v.early
+	receipts := v.answered
+	whole := v.arrived
+	v.early = nil
+	v.answered = nil
+	v.arrived = false
+	v.earlyComplete = false
 	b.vars.deletePieces(v)
 	b.absorb(v, nil, deltas, receipts, whole, func(e *entry) bool { return e.done })
-	if b.fetcher.compare(v); whole {
+	b.fetcher.compare(v)
+
+	if whole {
 		b.leftovers.discardEqual(v)
 	}
 }
@@ -113,17 +129,20 @@ func (b *bases) settleEarly(v *variable) {
 // whole says that the base is complete afterwards. from is the peer that has sent the deltas, or nil.
 func (b *bases) absorb(v *variable, from *peer, deltas [][]byte, receipts []Receipt, whole bool, contained func(*entry) bool) {
 	var novelty []byte
+
 	// news is the receipts that peers are told. Of a variable that is not held, the device keeps neither base nor receipts,
 	// and only passes them on.
 	news := receipts
 	if v.asked {
-		novelty, news = b.join(v, deltas...), nil
+		novelty = b.join(v, deltas...)
+		news = nil
 		for _, r := range receipts {
 			if merge(&v.receipts, r) {
 				news = append(news, *find(v.receipts, r.Opening))
 			}
 		}
 	}
+
 	var taken []*entry
 	v.log = slices.DeleteFunc(v.log, func(e *entry) bool {
 		if !e.done && b.openings.forked[e.Sequence()] {
@@ -131,32 +150,42 @@ func (b *bases) absorb(v *variable, from *peer, deltas [][]byte, receipts []Rece
 		} else if !contained(e) {
 			return false
 		}
+
 		taken = append(taken, e)
-		if b.logs.remove(v, e); b.friends != nil {
+		b.logs.remove(v, e)
+		if b.friends != nil {
 			b.friends.removals.unlogged(v, e)
 		}
+
 		b.refused.refuse(e, "")
 		return true
 	})
+
 	if v.asked {
 		receipts = v.receipts
 	}
+
 	b.kept.keep(v, taken, receipts)
 	if !slices.ContainsFunc(v.log, func(e *entry) bool { return e.own }) { // an own change may need any receipt
 		v.receipts = v.receipts[max(0, len(v.receipts)-maxReceipts):]
 	}
+
 	completed := whole && v.asked && !v.complete
 	if len(novelty)+len(news)+len(taken) == 0 && !completed {
 		return
 	}
-	if v.complete = v.complete || completed; completed || v.asked && len(news) > 0 {
+
+	v.complete = v.complete || completed
+	if completed || v.asked && len(news) > 0 {
 		b.vars.storeHeader(v)
 	}
+
 	if v.complete {
 		b.display.advance(v, novelty, taken, len(news) > 0)
 	} else {
 		v.rebuild()
 	}
+
 	b.out.changed(v)
 	b.peers.shareBase(v, from, novelty, news, taken)
 }
@@ -168,15 +197,19 @@ func (b *bases) join(v *variable, deltas ...[]byte) []byte {
 	if len(sum) > 0 {
 		novelty, err = v.baseState().Join(sum)
 	}
+
 	if err != nil {
 		v.broken = err
 		b.out.changed(v)
 	}
+
 	if len(novelty) > 0 {
-		if b.vars.storeBase(v, novelty); b.friends != nil {
+		b.vars.storeBase(v, novelty)
+		if b.friends != nil {
 			b.friends.bases.baseMoved(v, sum)
 		}
 	}
+
 	return novelty
 }
 
@@ -185,16 +218,29 @@ func (b *bases) drop(v *variable) {
 	if b.friends != nil {
 		b.friends.bases.baseDropped(v)
 	}
+
 	b.vars.deleteBase(v)
 	b.vars.dropPieces(v)
-	v.base, v.receipts, v.overlay, v.answered = nil, nil, nil, nil
+	v.base = nil
+	v.receipts = nil
+	v.overlay = nil
+	v.answered = nil
+
 	if v.complete {
 		b.out.changed(v)
 	}
-	v.complete, v.created, v.newKey, v.arrived, v.earlyComplete, v.confirmed = false, false, false, false, false, 0
+
+	v.complete = false
+	v.created = false
+	v.newKey = false
+	v.arrived = false
+	v.earlyComplete = false
+	v.confirmed = 0
+
 	for i := range v.inbox {
 		v.inbox[i].based = false
 	}
+
 	b.peers.baseDropped(v.id)
 	v.rebuild()
 }
@@ -212,6 +258,7 @@ func (b *bases) moveTo(cut uint64) {
 	if b.friends != nil {
 		b.friends.bases.moved()
 	}
+
 	for _, v := range b.vars.matching((*variable).unsettled) {
 		b.settle(v)
 	}

@@ -23,13 +23,16 @@ func (m *Machine) Make(id wire.ID, op []byte) (Record, error) {
 		return Record{}, err
 	}
 	defer m.vars.forgetIfUnused(v)
+
 	if err := m.refused.checkRoom(); err != nil {
 		return Record{}, err
 	}
+
 	e, err := m.draft(v, op)
 	if e == nil {
 		return Record{}, err
 	}
+
 	return e.record(), nil
 }
 
@@ -51,6 +54,7 @@ func (m *Machine) draft(v *variable, op []byte) (*entry, error) {
 	if err := m.logs.roomFor(e.Size()); err != nil {
 		return nil, err
 	}
+
 	m.addDraft(e)
 	return e, nil
 }
@@ -62,6 +66,7 @@ func (m *Machine) prepare(v *variable, state wire.Object, op []byte, as crdt.Act
 	if err := m.display.unreadable(v); err == wire.ErrDeleted || err != nil && !v.lattice.Blind(op) {
 		return nil, err
 	}
+
 	naming := &crdt.Naming{After: after}
 	op, delta, _, err := v.try(state, m.clock.now(), op, as, nil, naming)
 	switch {
@@ -70,9 +75,11 @@ func (m *Machine) prepare(v *variable, state wire.Object, op []byte, as crdt.Act
 	case len(op) > m.meta.maxMessage:
 		return nil, fmt.Errorf("%w: the change has %d bytes, and the limit is %d: make it in several", wire.ErrTooLarge, len(op), m.meta.maxMessage)
 	}
+
 	if err := wire.WeighOperation(v.lattice, op, meter.For(m.meta.maxMessage)); err != nil { // as the silo will
 		return nil, err
 	}
+
 	c := commit.Change{Opening: commit.Opening{Name: as}, Variable: v.id, After: after, Last: max(after, naming.Found.Last), Op: op}
 	return &entry{Change: c, own: true, timely: !naming.Found.Stamps}, nil
 }
@@ -87,13 +94,16 @@ func (m *Machine) addDraft(e *entry) {
 // try prepares op on state at the time now, and computes its delta under the actor as. It does not change state. own and
 // newOwn are what that actor keeps for itself, before and after: see variable.rows.
 func (v *variable) try(state wire.Object, now int64, op []byte, as crdt.Actor, own []byte, n *crdt.Naming) (prepared, delta, newOwn []byte, err error) {
-	if prepared, err = state.Prepare(now, op); err != nil {
+	prepared, err = state.Prepare(now, op)
+	if err != nil {
 		return nil, nil, nil, err
 	}
+
 	delta, newOwn, err = v.lattice.EffectAs(as, own, prepared, n)
 	if n.Found.Online != "" {
 		err = &NeedsSilo{n.Found.Online, n.Found.Observed}
 	}
+
 	return prepared, delta, newOwn, err
 }
 
@@ -107,11 +117,14 @@ func (m *Machine) Stored(n int) {
 	for range n {
 		end += max(1, int(m.logs.drafts[end].Group.Size))
 	}
+
 	for _, e := range m.logs.drafts[:end] {
-		if m.holds.logChange(m.vars.get(e.Variable), e); e.remakes != nil {
+		m.holds.logChange(m.vars.get(e.Variable), e)
+		if e.remakes != nil {
 			m.refused.replaced(e)
 		}
 	}
+
 	for _, e := range m.logs.drafts[:end] { // no peer gets a part of a group
 		// The sequence may have turned out to be forked while the draft was written. The ledger takes no more of it.
 		if v := m.vars.get(e.Variable); m.openings.forked[e.Sequence()] {
@@ -121,6 +134,7 @@ func (m *Machine) Stored(n int) {
 			m.peers.shareLog(v)
 		}
 	}
+
 	m.logs.endDrafts(end)
 }
 
@@ -134,5 +148,6 @@ func (m *Machine) NotStored() {
 			e.remakes.remaking = false
 		}
 	}
+
 	m.openings.abandon(drafts)
 }

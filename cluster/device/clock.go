@@ -77,12 +77,17 @@ func (c *clock) read() int64 {
 		c.last = c.config.Now()
 		return c.last
 	}
+
 	steady := c.config.Steady() // first: a pause between the two then looks like a jump forward, which the next reading takes back
 	now := c.config.Now()
 	by := now - steady - c.lead
-	if c.last, c.lead = now, now-steady; abs(by) >= leastJump && !c.config.faults.fixedOffset.On() {
+	c.last = now
+	c.lead = now - steady
+
+	if abs(by) >= leastJump && !c.config.faults.fixedOffset.On() {
 		c.jump(by)
 	}
+
 	return now
 }
 
@@ -93,7 +98,8 @@ func (c *clock) jump(by int64) {
 	offset := c.meta.offset
 	switch {
 	case abs(by+c.jumped) < sameJump: // it takes back the last jump forward
-		c.jumped, c.unsure = 0, max(0, c.unsure+by)
+		c.jumped = 0
+		c.unsure = max(0, c.unsure+by)
 	case by < 0: // what goes beyond the offset may take back jumps forward
 		undone := min(max(0, -by+min(c.meta.offset, 0)), c.unsure)
 		c.unsure -= undone
@@ -101,8 +107,10 @@ func (c *clock) jump(by int64) {
 	case abs(by-c.meta.offset) < sameJump: // the clock was behind, and has been set right
 		c.setOffset(c.meta.offset - by)
 	default:
-		c.jumped, c.unsure = by, c.unsure+by
+		c.jumped = by
+		c.unsure = c.unsure + by
 	}
+
 	// The corrected time has gone back by more than the drift that the ledger allows, so writes may have been dated in the
 	// future.
 	c.wasAhead = c.wasAhead || offset-c.meta.offset-by > int64(crdt.DefaultMaxDrift)
@@ -126,6 +134,7 @@ func (c *clock) start() {
 	if now >= c.meta.contact && now+c.meta.offset < c.meta.contact-sameJump {
 		c.meta.offset = 0
 	}
+
 	c.unsure = max(0, now+c.meta.offset-c.meta.contact)
 }
 
@@ -150,8 +159,10 @@ func (c *clock) askIfDue() {
 // of possible offsets. answered returns the one that is nearest to the present offset, so a slow link only makes the check
 // less strict. valid is false if no question was open, or if the clock has jumped since the question.
 func (c *clock) answered(silo int64) (offset int64, valid bool) {
-	now, q := c.read(), &c.question
-	valid, q.asking = q.asking && !q.jumped, false
+	now := c.read()
+	q := &c.question
+	valid = q.asking && !q.jumped
+	q.asking = false
 	return max(silo-now, min(c.meta.offset, silo-q.asked)), valid
 }
 

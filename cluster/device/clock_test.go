@@ -25,30 +25,39 @@ func TestTheClockFollowsCorrections(t *testing.T) {
 	} {
 		w, d := alone(&plain()[3])
 		d.skew = int64(c.skews[0])
-		if w.rest(); !c.online {
+		w.rest()
+
+		if !c.online {
 			w.disconnect(d)
 		}
+
 		w.sync(d)
 		for _, skew := range c.skews[1:] {
-			if d.skew = int64(skew); c.closed {
+			d.skew = int64(skew)
+			if c.closed {
 				w.open(d)
 			}
+
 			d.Now()
 			w.act(d)
 			w.until(func() bool { return len(w.due()) == 0 })
 		}
+
 		require.Equal(t, c.off, time.Duration(d.Now()-w.now).Round(time.Second), name)
 	}
 }
 
 func TestAClockThatDriftsIsCheckedAndASlowAnswerDoesNoHarm(t *testing.T) {
 	t.Parallel()
+
 	w, d := alone(&plain()[3])
 	w.rest()
+
 	for range 50 { // no step is a jump
 		d.skew -= int64(100 * time.Millisecond)
 		w.tickAll()
 	}
+
 	check := func(delay time.Duration) {
 		w.now += 2 * askTime
 		w.tickAll()
@@ -57,6 +66,7 @@ func TestAClockThatDriftsIsCheckedAndASlowAnswerDoesNoHarm(t *testing.T) {
 		w.until(func() bool { return len(w.due()) == 0 })
 		require.Equal(t, w.now, d.Now())
 	}
+
 	check(0)
 	check(time.Minute)
 }

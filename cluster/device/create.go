@@ -24,10 +24,12 @@ func (m *Machine) Presume(id wire.ID) bool { return m.holds.presume(id) }
 
 // presume is [Machine.Presume].
 func (h *holds) presume(id wire.ID) bool {
-	p, v := h.ranges.covering(id), h.vars.byID[id]
+	p := h.ranges.covering(id)
+	v := h.vars.byID[id]
 	if p == nil || !h.ranges.knowsKeys(p) || v != nil && (v.asked || v.barred) || h.borrow(id) != nil {
 		return false
 	}
+
 	h.beginEmpty(h.vars.byID[id], p.confirmed)
 	return true
 }
@@ -44,7 +46,10 @@ func (h *holds) beginEmpty(v *variable, confirmed int64) {
 	if v.complete || v.barred || v.baseState().Hash() != 0 {
 		return
 	}
-	v.complete, v.created, v.confirmed = true, true, confirmed
+
+	v.complete = true
+	v.created = true
+	v.confirmed = confirmed
 	h.vars.storeHeader(v)
 	v.rebuild()
 	h.out.changed(v)
@@ -68,7 +73,8 @@ func (m *Machine) expectsRight(v *variable, fetch uint64) bool {
 // awaitRight handles the denial of a variable that was onlyLocal when it was fetched. It repeats the fetch at once if the
 // right may have come meanwhile, and otherwise after the next hand-in.
 func (fs *fetcher) awaitRight(v *variable, fetch uint64) {
-	if v.stale = true; !v.onlyLocal() || fetch <= fs.answeredAt { // a hand-in has overtaken the fetch
+	v.stale = true
+	if !v.onlyLocal() || fetch <= fs.answeredAt { // a hand-in has overtaken the fetch
 		fs.enqueue(v)
 	} else if !v.awaitsRight {
 		v.awaitsRight, fs.awaitingRight = true, append(fs.awaitingRight, v)
@@ -84,6 +90,7 @@ func (fs *fetcher) retryRefused() {
 		v.awaitsRight = false
 		fs.enqueue(v)
 	}
+
 	fs.awaitingRight = nil
 	fs.noteRight()
 }

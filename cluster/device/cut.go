@@ -56,7 +56,10 @@ func (k Kinds) With(kind string) Kinds {
 	return k + Kinds("\x00"+kind+"\x00")
 }
 
-func (c *cuts) reset() { c.ofSilo, c.laggard = 0, nil }
+func (c *cuts) reset() {
+	c.ofSilo = 0
+	c.laggard = nil
+}
 
 func (c *cuts) startOver() { c.meta.cut, c.meta.reach, c.meta.grouped = 0, 0, "" }
 
@@ -74,6 +77,7 @@ func (c *cuts) noteGrouped(kinds Kinds) bool {
 	if len(kinds) <= len(c.meta.grouped) {
 		return false
 	}
+
 	c.meta.grouped = kinds
 	c.meta.store()
 	return true
@@ -118,6 +122,7 @@ func (c *cuts) lags(v *variable) bool {
 	case c.friends.holdsBase(v):
 		return c.friends.bases.lags(v)
 	}
+
 	// Its staged deltas cannot settle before a change has its answer.
 	return v.unsettled() && v.inDoubt(true)
 }
@@ -133,17 +138,20 @@ func (c *cuts) canFollow() bool {
 	if !c.behind() || c.laggard != nil && c.lags(c.laggard) {
 		return false
 	}
+
 	for _, p := range c.ranges.all {
 		if p.lags() {
 			return false
 		}
 	}
+
 	for _, v := range c.vars.byID {
 		if c.lags(v) {
 			c.laggard = v
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -152,11 +160,13 @@ func (c *cuts) whyBehind() string {
 	if !c.behind() {
 		return ""
 	}
+
 	for _, p := range c.ranges.all {
 		if p.current && p.lags() {
 			return "the keys of " + p.id.Kind() + ": " + wire.WithoutFate(p.problem.Error())
 		}
 	}
+
 	return c.logs.whyWaiting()
 }
 
@@ -167,5 +177,6 @@ func (c *cuts) whyMissing(v *variable) string {
 			return "a group of changes keeps it behind " + why
 		}
 	}
+
 	return v.waits
 }

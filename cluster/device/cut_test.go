@@ -14,9 +14,11 @@ import (
 func (w *world) addToAll(m *Machine, all ...wire.ID) []Record {
 	g := m.NewGroup()
 	m.meta.maxMessage = 1 << 20
+
 	for _, id := range all {
 		ok(m.Add(g, id, trace(0, w.subject.operation(w.subject.lattice().New(), adding(1)))))
 	}
+
 	return must(m.MakeGroup(g))
 }
 
@@ -26,6 +28,7 @@ func filled(m *Machine, all ...wire.ID) (n int) {
 			n++
 		}
 	}
+
 	return n
 }
 
@@ -33,7 +36,9 @@ func TestAPeerPassesAnAppliedGroupOnIfItHoldsEnough(t *testing.T) {
 	t.Parallel()
 	w := newWorld(1, &plain()[0], mutation{groups: true})
 	w.beginGroups()
-	narrow, wide, away := w.devices[0], w.devices[1], w.devices[2]
+	narrow := w.devices[0]
+	wide := w.devices[1]
+	away := w.devices[2]
 	for _, d := range w.devices {
 		d.Release(w.key("some"))
 	}
@@ -66,28 +71,34 @@ func TestAPeerPassesAnAppliedGroupOnIfItHoldsEnough(t *testing.T) {
 
 func TestStatementsInSeveralMessagesAreTakenTogether(t *testing.T) {
 	t.Parallel()
+
 	s := newScene("set", partyPlan{})
 	s.mallory.drafts = s.addToAll(s.mallory.Machine, forAll...)
 	s.connect(s.mallory)
 	s.rest()
+
 	for i, id := range slices.Backward(forAll) {
 		require.Zero(t, filled(s.bob.Machine, forAll...))
 		s.tellBob(friend.Message{Stated: []friend.Stated{s.mallory.f.shared.byID[id].stated}, More: i > 0})
 	}
+
 	require.Equal(t, 2, filled(s.bob.Machine, forAll...))
 }
 
 func TestAStatementThatWaitsKeepsNothingOfItsMessage(t *testing.T) {
 	t.Parallel()
+
 	s := newScene("set", partyPlan{})
 	s.mallory.drafts = s.addToAll(s.mallory.Machine, forAll...)
 	s.connect(s.mallory)
 	s.rest()
 	s.tellBob(friend.Message{})
+
 	for i, id := range slices.Backward(forAll) {
 		sent := (&friend.Message{Stated: []friend.Stated{s.mallory.f.shared.byID[id].stated}, More: i > 0}).Append(nil)
 		require.NoError(t, s.bob.f.Receive(s.bob.f.links.all[0].id, must(friend.DecodeMessage(sent))))
 		clear(sent)
 	}
+
 	require.Equal(t, 2, filled(s.bob.Machine, forAll...))
 }

@@ -46,16 +46,19 @@ func (c *clock) noteAhead(v *variable, e *entry, vouched int64) {
 	if !e.own || e.timely || e.ahead || v.lattice == nil {
 		return
 	}
+
 	date, err := v.dateOf(e)
 	now := c.now()
 	switch {
 	case err != nil || movesBack(date, now-max(0, c.unsure-vouched)): // the clock may have jumped
-		e.ahead, e.notBefore = true, 0
+		e.ahead = true
+		e.notBefore = 0
 		c.out.write(e.record())
 	case movesBack(date, now-c.unsure):
 		e.notBefore = date
 	default:
-		e.timely, e.notBefore = true, 0
+		e.timely = true
+		e.notBefore = 0
 	}
 }
 
@@ -73,10 +76,12 @@ func (c *clock) mayHaveBeenAhead(v *variable, e *entry) bool {
 	if e.ahead || e.answeredAt == 0 && !c.config.Peers {
 		return e.ahead
 	}
+
 	at := c.now() // a peer may have handed it in by now, even if no answer has come
 	if e.answeredAt != 0 {
 		at = min(at, e.answeredAt)
 	}
+
 	ahead, err := v.isAhead(e, at)
 	return ahead || err != nil
 }
@@ -88,12 +93,14 @@ func (hi *handIns) awaitsDate(first *entry) bool {
 	if first.Grouped() {
 		together = hi.groups.byID[first.Group.ID]
 	}
+
 	for _, e := range together {
 		if by := hi.clock.earlyBy(e); by > 0 && by <= longestWait {
 			hi.postpone(hi.vars.byID[e.Variable], whyEarly)
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -104,6 +111,7 @@ func datesOf(entries []*entry) (dates []Date) {
 			dates = append(dates, Date{Index: uint64(i), At: e.notBefore})
 		}
 	}
+
 	return dates
 }
 
@@ -123,25 +131,30 @@ func (m *Machine) doubtDates(contact int64) {
 	if !m.config.Peers {
 		return
 	}
+
 	doubts := func(v *variable, e *entry) bool {
 		if !e.own || e.ahead || e.void() || v.lattice == nil {
 			return false
 		}
+
 		ahead, err := v.isAhead(e, contact)
 		e.ahead = ahead || err != nil
 		return e.ahead
 	}
+
 	for _, v := range m.vars.sorted() {
 		for _, e := range v.log {
 			if e.exposed && doubts(v, e) {
 				m.out.write(e.record())
 			}
 		}
+
 		for _, e := range v.handBacks {
 			if doubts(v, e) {
 				m.out.store(numberedKey(handBackPrefix, e.position), e.encode(m.meta.owner()))
 			}
 		}
 	}
+
 	m.kept.capAnswerTimes(contact)
 }

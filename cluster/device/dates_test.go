@@ -13,6 +13,7 @@ import (
 
 func TestAWriteFromTheFutureIsNotHandedBack(t *testing.T) {
 	t.Parallel()
+
 	w := newWorld(2, &plain()[6], mutation{})
 	phone, laptop, restore := w.devices[0], w.devices[1], w.backUp()
 	w.disconnect(phone)
@@ -34,13 +35,16 @@ func TestAWriteFromTheFutureIsNotHandedBackIfItsAnswerWasLost(t *testing.T) {
 	for _, hearsLater := range []bool{false, true} {
 		w := newWorld(2, &plain()[6], mutation{})
 		phone, laptop, restore := w.devices[0], w.devices[1], w.backUp()
-		w.reliable, phone.skew = true, int64(time.Hour)
+		w.reliable = true
+		phone.skew = int64(time.Hour)
 		w.do(phone, action{id: 0})
 		w.sync(phone)
+
 		s := phone.session
 		for s.handing == nil {
 			w.hear(s)
 		}
+
 		w.handIn(s)
 		w.sync(phone)
 		w.restart(phone)
@@ -49,11 +53,14 @@ func TestAWriteFromTheFutureIsNotHandedBackIfItsAnswerWasLost(t *testing.T) {
 		w.rest()
 		w.do(laptop, action{id: 1})
 		w.rest()
-		w.devices, w.now = all, w.now+int64(2*time.Hour)
+		w.devices = all
+		w.now = w.now + int64(2*time.Hour)
+
 		if hearsLater {
 			w.rest()
 			w.restart(phone)
 		}
+
 		restore(false)
 		w.rest()
 		require.Equal(t, winner(1, true), w.atSilo().winners)
@@ -73,43 +80,54 @@ func TestAWriteFromTheFutureIsNotHandedBackIfAPeerHandedItIn(t *testing.T) {
 			exchange := func() {
 				w.devices = all
 				w.meet(phone, laptop)
+
 				for range 2 * holdBackTicks {
 					for due := w.due(); len(due) > 0; due = w.due() {
 						due[0]()
 					}
 					w.tickAll()
 				}
+
 				w.part(phone, laptop)
 				w.devices = all[1:]
 			}
+
 			w.disconnect(phone)
 			w.disconnect(laptop)
 			w.reliable, w.peers, phone.config.Peers, phone.skew = true, true, true, int64(time.Hour)
+
 			if hears == unnoticed {
 				w.sync(phone)
 				w.restart(phone)
 			}
+
 			w.do(phone, action{id: 0})
 			exchange()
 			w.rest()
 			require.Equal(t, winner(0, true), w.atSilo().winners)
+
 			w.now += int64(time.Minute)
 			w.do(laptop, action{id: 1})
 			w.rest()
+
 			if hears == "from the peer" {
 				exchange()
 				require.Zero(t, phone.Count())
 			}
-			w.devices, w.now = all, w.now+int64(2*time.Hour)
+
+			w.devices = all
+			w.now = w.now + int64(2*time.Hour)
 			if hears == unnoticed {
 				w.sync(phone)
 				phone.skew = 0
 				w.restart(phone)
 			}
+
 			if hears == "from a silo" {
 				w.rest()
 				w.restart(phone)
 			}
+
 			restore(false)
 			w.rest()
 			require.Equal(t, winner(1, true), w.atSilo().winners)
@@ -122,33 +140,42 @@ func TestAWriteFromTheFutureIsNotHandedBackIfAPeerHandedItIn(t *testing.T) {
 // at the restore.
 func TestAWriteThatIsStillInTheFutureIsNotHandedBack(t *testing.T) {
 	t.Parallel()
+
 	w := newWorld(2, &plain()[6], mutation{})
 	phone, laptop, restore := w.devices[0], w.devices[1], w.backUp()
 	all := w.devices
-	w.reliable, w.peers = true, true
+	w.reliable = true
+	w.peers = true
+
 	for _, d := range []*simDevice{phone, laptop} {
 		w.disconnect(d)
 		w.sync(d)
-		d.config.Peers, d.skew = true, int64(time.Hour)
+		d.config.Peers = true
+		d.skew = int64(time.Hour)
 		w.restart(d)
 	}
+
 	w.do(phone, action{id: 0})
 	w.meet(phone, laptop)
+
 	for range 2 * holdBackTicks {
 		for due := w.due(); len(due) > 0; due = w.due() {
 			due[0]()
 		}
 		w.tickAll()
 	}
+
 	w.part(phone, laptop)
 	laptop.vars.byID[w.id].log[0].notBefore = 0 // an earlier release does not wait for the date
 	w.devices = all[1:]
 	w.rest()
 	require.Equal(t, winner(0, true), w.atSilo().winners)
+
 	w.now += int64(time.Minute)
 	w.do(laptop, action{id: 1})
 	w.rest()
-	w.devices, w.now = all, w.now+int64(10*time.Minute)
+	w.devices = all
+	w.now = w.now + int64(10*time.Minute)
 	w.sync(phone)
 	phone.skew = 0
 	w.restart(phone)
@@ -162,23 +189,31 @@ func TestAWriteThatIsStillInTheFutureIsNotHandedBack(t *testing.T) {
 // never learns that the date was wrong. The laptop hands the write in, and has it from the phone or through a tablet.
 func TestAWriteThatAPeerHasConfirmedWaitsForItsDate(t *testing.T) {
 	t.Parallel()
+
 	type outcome struct {
 		before, after map[int]int // the winners at the silo before the restore, and after it
 		refused       uint64
 	}
+
 	play := func(skew time.Duration, relayed, grouped bool, f faults) (o outcome) {
 		w := newWorld(3, &plain()[6], mutation{groups: grouped, faults: f})
 		phone, laptop, tablet, restore := w.devices[0], w.devices[1], w.devices[2], w.backUp()
 		all := w.devices
-		w.reliable, w.peers = true, true
+		w.reliable = true
+		w.peers = true
+
 		for _, d := range all {
 			w.disconnect(d)
 			w.sync(d)
-			if d.config.Peers = true; d != laptop || !relayed {
+			d.config.Peers = true
+
+			if d != laptop || !relayed {
 				d.skew = int64(skew)
 			}
+
 			w.restart(d)
 		}
+
 		exchange := func(a, b *simDevice) {
 			w.meet(a, b)
 			for range 2 * holdBackTicks {
@@ -187,22 +222,26 @@ func TestAWriteThatAPeerHasConfirmedWaitsForItsDate(t *testing.T) {
 				}
 				w.tickAll()
 			}
+
 			w.part(a, b)
 			w.sync(b)
 			w.restart(b)
 		}
+
 		if g := phone.NewGroup(); grouped {
 			w.collect(phone, g, 0, 1)
 			w.storeGroup(phone, must(phone.MakeGroup(g)))
 		} else {
 			w.do(phone, action{id: 0})
 		}
+
 		if relayed {
 			exchange(phone, tablet)
 			exchange(tablet, laptop)
 		} else {
 			exchange(phone, laptop)
 		}
+
 		w.devices = all[1:2]
 		w.rest()
 		if skew > time.Hour {
@@ -212,6 +251,7 @@ func TestAWriteThatAPeerHasConfirmedWaitsForItsDate(t *testing.T) {
 			w.rest()
 			return outcome{before: w.atSilo().winners, refused: uint64(refusedIDs(phone))}
 		}
+
 		if !f.earlyDates.On() {
 			require.Empty(t, w.atSilo().winners)
 			require.Contains(t, laptop.Why(), whyEarly)
@@ -219,19 +259,23 @@ func TestAWriteThatAPeerHasConfirmedWaitsForItsDate(t *testing.T) {
 			w.rest()
 			require.Equal(t, winner(0, true), w.atSilo().winners)
 		}
+
 		w.now += int64(time.Minute)
 		w.do(laptop, action{id: 1})
 		w.rest()
 		o.before = w.atSilo().winners
-		w.devices, w.now = all[:2], w.now+int64(2*skew)
+		w.devices = all[:2]
+		w.now = w.now + int64(2*skew)
 		w.sync(phone)
 		phone.skew = 0
 		w.restart(phone)
 		restore(false)
 		w.rest()
 		o.after, o.refused = w.atSilo().winners, uint64(refusedIDs(phone))
+
 		return o
 	}
+
 	right := outcome{before: winner(1, true), after: winner(1, true)}
 	refused := outcome{refused: 0b1}
 	for _, relayed := range []bool{false, true} {
@@ -240,6 +284,7 @@ func TestAWriteThatAPeerHasConfirmedWaitsForItsDate(t *testing.T) {
 			require.Equal(t, refused, play(24*time.Hour, relayed, grouped, faults{}), "relayed %v, grouped %v", relayed, grouped)
 		}
 	}
+
 	if unchecked := (faults{earlyDates: true}); unchecked.earlyDates.On() {
 		require.Equal(t, winner(0, true), play(time.Hour, false, false, unchecked).after)
 	}
@@ -254,6 +299,7 @@ func (w *world) exchange(a, b *simDevice) {
 		}
 		w.tickAll()
 	}
+
 	w.part(a, b)
 }
 
@@ -261,15 +307,20 @@ func (w *world) exchange(a, b *simDevice) {
 func bothAhead(oldLaptop bool) (w *world, restore func(fromCopy bool)) {
 	w = newWorld(3, &plain()[6], mutation{})
 	phone, laptop, restore := w.devices[0], w.devices[1], w.backUp()
-	if w.reliable, w.peers = true, true; oldLaptop {
+	w.reliable = true
+	w.peers = true
+
+	if oldLaptop {
 		w.oldPeer = laptop
 	}
+
 	for _, d := range []*simDevice{phone, laptop} {
 		w.disconnect(d)
 		w.sync(d)
 		d.skew = int64(time.Hour)
 		w.restart(d)
 	}
+
 	w.do(phone, action{id: 0})
 	w.exchange(phone, laptop)
 	return w, restore
@@ -279,16 +330,21 @@ func bothAhead(oldLaptop bool) (w *world, restore func(fromCopy bool)) {
 // date has passed.
 func TestAWriteThatAnOldPeerHasConfirmedIsNotHandedBack(t *testing.T) {
 	t.Parallel()
+
 	w, restore := bothAhead(true)
-	phone, laptop, all := w.devices[0], w.devices[1], w.devices
+	phone := w.devices[0]
+	laptop := w.devices[1]
+	all := w.devices
 	laptop.vars.byID[w.id].log[0].notBefore = 0 // release 811117a does not read the date
 	w.devices = all[1:]
 	w.rest()
 	require.Equal(t, winner(0, true), w.atSilo().winners)
+
 	w.now += int64(time.Minute)
 	w.do(laptop, action{id: 1})
 	w.rest()
-	w.devices, w.now = all, w.now+int64(2*time.Hour)
+	w.devices = all
+	w.now = w.now + int64(2*time.Hour)
 	w.sync(phone)
 	phone.skew = 0
 	w.restart(phone)
@@ -302,14 +358,19 @@ func TestAWriteThatAnOldPeerHasConfirmedIsNotHandedBack(t *testing.T) {
 // before the phone.
 func TestAPeerDoesNotResubmitAWriteFromTheFutureAfterARestore(t *testing.T) {
 	t.Parallel()
+
 	w, restore := bothAhead(false)
-	phone, laptop, tablet, all := w.devices[0], w.devices[1], w.devices[2], w.devices
+	phone := w.devices[0]
+	laptop := w.devices[1]
+	tablet := w.devices[2]
+	all := w.devices
 	w.devices = []*simDevice{phone, tablet}
 	w.rest()
 	w.now += int64(time.Minute)
 	w.do(tablet, action{id: 1})
 	w.rest()
 	require.Len(t, laptop.vars.byID[w.id].log, 1)
+
 	w.now += int64(2 * time.Hour)
 	restore(false)
 	w.devices = all[1:]
@@ -323,20 +384,27 @@ func TestAPeerDoesNotResubmitAWriteFromTheFutureAfterARestore(t *testing.T) {
 // The author goes online while its write waits at a peer.
 func TestAWriteStopsWaitingForItsDateWhenItsAuthorHandsItIn(t *testing.T) {
 	t.Parallel()
+
 	w := newWorld(2, &plain()[6], mutation{})
-	phone, laptop, all := w.devices[0], w.devices[1], w.devices
-	w.reliable, w.peers = true, true
+	phone := w.devices[0]
+	laptop := w.devices[1]
+	all := w.devices
+	w.reliable = true
+	w.peers = true
+
 	for _, d := range []*simDevice{phone, laptop} {
 		w.disconnect(d)
 		w.sync(d)
 		d.skew = int64(time.Hour)
 		w.restart(d)
 	}
+
 	w.do(phone, action{id: 0})
 	w.meet(phone, laptop)
 	w.devices = all[1:]
 	w.rest()
 	require.Contains(t, laptop.Why(), whyEarly)
+
 	w.devices = all
 	w.rest()
 	require.Equal(t, winner(0, true), w.atSilo().winners)
@@ -347,21 +415,28 @@ func TestAWriteStopsWaitingForItsDateWhenItsAuthorHandsItIn(t *testing.T) {
 // Neither device can check its clock, but the two agree.
 func TestAWriteThatWentToAPeerDuringAnOutageIsHandedBack(t *testing.T) {
 	t.Parallel()
+
 	w := newWorld(2, &plain()[6], mutation{})
 	phone, laptop, restore := w.devices[0], w.devices[1], w.backUp()
-	w.reliable, w.peers, w.now = true, true, w.now+int64(time.Hour)
+	w.reliable = true
+	w.peers = true
+	w.now = w.now + int64(time.Hour)
+
 	for _, d := range []*simDevice{phone, laptop} {
 		w.sync(d)
 		w.restart(d)
 	}
+
 	w.do(phone, action{id: 0})
 	w.meet(phone, laptop)
+
 	for range 2 * holdBackTicks {
 		for due := w.due(); len(due) > 0; due = w.due() {
 			due[0]()
 		}
 		w.tickAll()
 	}
+
 	require.Len(t, laptop.vars.byID[w.id].log, 1)
 	restore(false)
 	w.rest()
@@ -381,6 +456,7 @@ func (l undatable) EffectAs(a crdt.Actor, own, op []byte, n *crdt.Naming) ([]byt
 
 func TestAChangeWhoseDateCannotBeCheckedIsNotHandedBack(t *testing.T) {
 	t.Parallel()
+
 	w, d, restore := afterBackup(&plain()[6], nil, []action{{id: 0}})
 	v := d.vars.byID[w.id]
 	v.lattice = undatable{v.lattice}

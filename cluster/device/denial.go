@@ -20,14 +20,18 @@ func DenialReasons(all []Refused) []string {
 			ofGroup[r.Group.ID] = sentence
 		}
 	}
+
 	reasons := make([]string, len(all))
 	for i, r := range all {
 		if r.Refusal != commit.CauseDenied {
 			continue
 		}
-		if reasons[i] = r.Reason; ofGroup[r.Group.ID] != "" {
+
+		reasons[i] = r.Reason
+		if ofGroup[r.Group.ID] != "" {
 			reasons[i] = ofGroup[r.Group.ID]
 		}
 	}
+
 	return reasons
 }

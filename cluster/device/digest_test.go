@@ -16,8 +16,10 @@ import (
 
 func TestADeviceThatReturnsReceivesOnlyWhatChanged(t *testing.T) {
 	t.Parallel()
-	kind, id := vars.MapKind(vars.Map[int, int]("map"), ints, ints), wire.NewID("map", "")
-	state, changed := crdt.NewRegisterMap(ints, ints), crdt.NewRegisterMap(ints, ints)
+	kind := vars.MapKind(vars.Map[int, int]("map"), ints, ints)
+	id := wire.NewID("map", "")
+	state := crdt.NewRegisterMap(ints, ints)
+	changed := crdt.NewRegisterMap(ints, ints)
 	for k := range 10_000 {
 		state.Set(1, 1, k, k)
 	}

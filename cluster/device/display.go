@@ -45,6 +45,7 @@ func (m *Machine) Held(kind string) (ids []wire.ID) {
 			ids = append(ids, id)
 		}
 	}
+
 	sort.Slice(ids, func(i, j int) bool { return compareIDs(ids[i], ids[j]) < 0 }) // smaller in a browser than slices.SortFunc
 	return ids
 }
@@ -56,6 +57,7 @@ func (m *Machine) Pull(id wire.ID, at *wire.Tail) (wire.Object, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	v := m.vars.byID[id]
 	if !m.silo.follows(v) && !v.onlyLocal() {
 		m.display.oldest = min(m.display.oldest, v.confirmed)
@@ -63,11 +65,15 @@ func (m *Machine) Pull(id wire.ID, at *wire.Tail) (wire.Object, error) {
 	if v.trail == nil {
 		v.trail = &trail{id: m.config.Random() | 1}
 	}
+
 	t := v.trail
 	next := wire.Tail{Trail: t.id, Number: t.first + uint64(len(t.novelties))}
-	if next.Reset = at.Trail != t.id || at.Number < t.first || at.Number > next.Number; !next.Reset {
-		next.Novelties, state = slices.Clone(t.novelties[at.Number-t.first:]), nil
+	next.Reset = at.Trail != t.id || at.Number < t.first || at.Number > next.Number
+	if !next.Reset {
+		next.Novelties = slices.Clone(t.novelties[at.Number-t.first:])
+		state = nil
 	}
+
 	*at = next
 	return state, nil
 }
@@ -78,8 +84,10 @@ func (m *Machine) Ages() uint64 {
 	d := &m.display
 	if now := m.clock.now(); now < d.agedAt || m.clock.tooOld(d.oldest) {
 		d.ages++
-		d.agedAt, d.oldest = now, now
+		d.agedAt = now
+		d.oldest = now
 	}
+
 	return d.ages
 }
 
@@ -109,10 +117,12 @@ func (d *display) addToOverlay(v *variable, op []byte) error {
 	if err := d.unreadable(v); err != nil {
 		return err
 	}
+
 	o := v.overlay
 	if o == nil {
 		o = &overlay{actor: crdt.FirstOverlay | crdt.Actor(d.config.Random()>>3), state: v.lattice.New()}
 	}
+
 	_, delta, own, err := v.try(d.view(v), d.clock.now(), op, o.actor, o.own, &crdt.Naming{})
 	if err != nil || len(delta) == 0 {
 		return err
@@ -120,12 +130,16 @@ func (d *display) addToOverlay(v *variable, op []byte) error {
 	if _, err := o.state.Join(delta); err != nil {
 		return err
 	}
+
 	d.cached(v)
-	o.own, v.overlay = own, o
+	o.own = own
+	v.overlay = o
+
 	if novelty := v.join(delta); len(novelty) > 0 {
 		v.trail.add(novelty)
 		d.out.changed(v)
 	}
+
 	return nil
 }
 
@@ -149,6 +163,7 @@ func (d *display) unreadable(v *variable) error {
 	case !d.silo.follows(v) && d.clock.tooOld(v.confirmed) && !v.onlyLocal(): // a silo has nothing to confirm of an onlyLocal variable
 		return fmt.Errorf("no silo has confirmed it for %v: %w", time.Duration(d.clock.now()-v.confirmed).Round(time.Second), ErrNotHeld)
 	}
+
 	return nil
 }
 
@@ -165,7 +180,10 @@ func (d *display) cached(v *variable) wire.Copyable {
 	if v.shown != nil {
 		return v.shown
 	}
-	v.shown, v.rows = v.baseState().Clone(), map[crdt.Actor][]byte{}
+
+	v.shown = v.baseState().Clone()
+	v.rows = map[crdt.Actor][]byte{}
+
 	// An own change may have been renewed (age.go), and then names answered dots as the ledger does. Those dots are still
 	// shown under their openings until the base has them, so the change must observe both names.
 	shownAs := namesBefore(v.answered)
@@ -174,15 +192,18 @@ func (d *display) cached(v *variable) wire.Copyable {
 		if e.own && len(shownAs) > 0 {
 			both.Op = v.observingAlso(e.Op, shownAs)
 		}
+
 		v.join(d.nextEffect(v, &both))
 		e.found = both.found
 	}
+
 	if v.ofFriends > 0 {
 		d.friends.shared.layer(v)
 	}
 	if v.overlay != nil {
 		v.join(v.overlay.state.State())
 	}
+
 	return v.shown
 }
 
@@ -218,6 +239,7 @@ func (d *display) effect(v *variable, e *entry, own []byte, withdraw bool) (delt
 	if e.hidden {
 		return nil, own
 	}
+
 	naming := &crdt.Naming{After: e.After, Writer: commit.Actor, Withdraw: withdraw, Became: func(r crdt.Run, each func(crdt.Run)) error {
 		each(r)
 		if d.friends != nil {
@@ -226,18 +248,26 @@ func (d *display) effect(v *variable, e *entry, own []byte, withdraw bool) (delt
 		if receipt := find(v.receipts, r.Actor); receipt != nil && !d.config.faults.untranslated.On() {
 			_ = receipt.Became(r, commit.Actor, each) // the rest is still in the log
 		}
+
 		return nil
 	}}
+
 	delta, newOwn, err := v.lattice.EffectAs(e.Opening.Name, own, e.Op, naming)
-	if e.found = naming.Found; err != nil || e.found.Online != "" {
+	e.found = naming.Found
+	if err != nil || e.found.Online != "" {
 		return nil, own
 	}
+
 	return delta, newOwn
 }
 
 // rebuild drops the cache of what v shows, and its trail. The next read computes it anew. That is needed when something has
 // to disappear that no delta can take back.
-func (v *variable) rebuild() { v.shown, v.rows, v.trail = nil, nil, nil }
+func (v *variable) rebuild() {
+	v.shown = nil
+	v.rows = nil
+	v.trail = nil
+}
 
 // advance updates what is shown after the base has got a novelty, and has taken over some entries of the log. renamed says that the
 // base has new receipts. The cost is that of the change, unless an entry was refused, has added to a counter, or has got another
@@ -247,6 +277,7 @@ func (d *display) advance(v *variable, novelty []byte, taken []*entry, renamed b
 		v.rebuild()
 		return
 	}
+
 	if v.shown == nil {
 		if len(taken)+len(v.log) > 0 || v.overlay != nil {
 			v.rebuild()
@@ -254,19 +285,24 @@ func (d *display) advance(v *variable, novelty []byte, taken []*entry, renamed b
 		v.trail.add(novelty)
 		return
 	}
+
 	deltas := [][]byte{novelty}
+
 	// Take back the effects of the entries that have left the log. The base has them now, under the ledger's names.
 	for _, e := range taken {
 		withdrawn, _ := d.effect(v, e, nil, true)
 		dots := e.Last > e.After || e.found.Observed
+
 		// No delta can take back a refused change, or an amount in a counter (Rows). The ledger may have given a write
 		// another timestamp (Stamps). An effect without dots cannot be withdrawn, so the base must have it as it was shown.
 		if e.Refusal != 0 || e.found.Rows || dots && e.found.Stamps || !dots && len(withdrawn) > 0 && !v.baseState().Covers(withdrawn) {
 			v.rebuild()
 			return
 		}
+
 		deltas = append(deltas, withdrawn)
 	}
+
 	for _, e := range v.log {
 		if !renamed {
 			break
@@ -274,14 +310,17 @@ func (d *display) advance(v *variable, novelty []byte, taken []*entry, renamed b
 		if !e.found.Observed {
 			continue
 		}
+
 		if e.found.Rows {
 			v.rebuild()
 			return
 		}
+
 		// Apply the entry again, so that it also ends the dots that it has observed under their new names.
 		again, _ := d.effect(v, e, nil, false)
 		deltas = append(deltas, again)
 	}
+
 	// As one delta, so that no watcher sees an element leave under one name and come back under another.
 	sum, _ := v.sum(deltas)
 	v.trail.add(v.join(sum))
@@ -302,6 +341,7 @@ func (t *trail) add(novelty []byte) {
 	if t == nil || len(novelty) == 0 {
 		return
 	}
+
 	t.novelties = append(t.novelties, novelty)
 	for t.bytes += len(novelty); t.bytes > trailBytes; t.first++ {
 		t.bytes -= len(t.novelties[0])

@@ -26,7 +26,8 @@ var ErrDismissed = errors.New("the refused change was dismissed, or has been mad
 var ErrPartOfGroup = errors.New("the device no longer has all changes of the group. Look at the variables, make the group anew, and dismiss the refusal")
 
 // ErrOtherCluster says that a refused change cannot be made again, because it would remove the wrong elements.
-var ErrOtherCluster = errors.New("the change removes or replaces what another cluster has named. Look at the variable, make the change anew, and dismiss the refusal")
+var ErrOtherCluster = errors.New("the change removes or replaces what another cluster has named. Look at the variable, " +
+	"make the change anew, and dismiss the refusal")
 
 // ErrLost says that a cluster has lost a change which cannot be handed back. Its text is the reason of refusals, so it must not change.
 var ErrLost = errors.New("the silos have gone back to a time before it, and it could do harm as it is. Look at the variable, and make it again")
@@ -56,7 +57,8 @@ func (e *Mismatch) Error() string {
 	if e.Earlier {
 		return fmt.Sprintf("cluster %q has gone back in time, and may lack changes that this device has seen: call HandBack or StartOver", e.Stored)
 	}
-	return fmt.Sprintf("the database of this device belongs to %s %q, and the silo names %q: use a database for each %[1]s, or call StartOver", e.What, e.Stored, e.Found)
+	return fmt.Sprintf("the database of this device belongs to %s %q, and the silo names %q: use a database for each %[1]s, or call StartOver",
+		e.What, e.Stored, e.Found)
 }
 
 // Lasting says that only HandBack or StartOver is likely to end the mismatch, so the device tries to connect less often.

@@ -18,7 +18,9 @@ type fetcher struct {
 
 func (fs *fetcher) reset() {
 	clear(fs.running)
-	fs.wanted, fs.awaitingRight, fs.answeredAt = nil, nil, 0
+	fs.wanted = nil
+	fs.awaitingRight = nil
+	fs.answeredAt = 0
 }
 
 func (fs *fetcher) nextNumber() uint64 {
@@ -58,14 +60,20 @@ func (fs *fetcher) send() {
 		f := &Fetch{Number: fs.nextNumber(), After: max(fs.meta.pos, fs.meta.cut)}
 		for size := 0; len(fs.wanted) > 0 && len(f.Wants) < MaxWants && size < batchBytes; fs.wanted = fs.wanted[1:] {
 			v := fs.wanted[0]
-			if v.queued = false; !v.stale {
+			v.queued = false
+			if !v.stale {
 				continue
 			}
-			v.stale, v.earlyComplete, v.fetch = false, false, f.Number
-			v.created, v.awaitsRight = v.onlyLocal(), false
+
+			v.stale = false
+			v.earlyComplete = false
+			v.fetch = f.Number
+			v.created = v.onlyLocal()
+			v.awaitsRight = false
 			f.Wants, fs.running[f.Number] = append(f.Wants, fs.siloWant(v)), append(fs.running[f.Number], v)
 			size += len(f.Wants[len(f.Wants)-1].Digest)
 		}
+
 		if len(f.Wants) > 0 {
 			fs.out.send(Silo, Message{Fetch: f})
 		}

@@ -84,49 +84,59 @@ func NewFriends(m *Machine, c FriendsConfig) *Friends {
 		env: &m.env, dueWork: &f.dueWork,
 		scheme: c.Scheme, faults: c.faults, refusals: map[grant.Scope]error{}, aliases: map[crdt.Actor]crdt.Actor{},
 	}
+
 	f.links = linkSet{env: &m.env}
 	f.shared = sharedSet{
 		env: &m.env, openings: &m.openings, logs: &m.logs, ranges: &m.ranges, display: &m.display, dueWork: &f.dueWork,
 		identity: &f.identity, byID: map[wire.ID]*sharedVariable{}, byTag: map[commit.Tag]*sharedVariable{},
 	}
+
 	f.units = unitIndex{
 		env: &m.env, logs: &m.logs, dueWork: &f.dueWork, identity: &f.identity, shared: &f.shared,
 		declined: map[sequenceID]decline{}, bySequence: map[sequenceID][]member{}, byEntry: map[*entry]*unit{},
 		insertions: map[textWriter][]insertion{},
 	}
+
 	f.statements = statements{
 		env: &m.env, openings: &m.openings, groups: &m.groups, logs: &m.logs, fetcher: &m.fetcher, ranges: &m.ranges,
 		cuts: &m.cuts, display: &m.display, history: &m.history, bases: &m.bases, dueWork: &f.dueWork, identity: &f.identity,
 		links: &f.links, shared: &f.shared, units: &f.units,
 		noStatement: map[wire.ID]*sharedVariable{},
 	}
+
 	f.removals = removals{
 		env: &m.env, openings: &m.openings, logs: &m.logs, dueWork: &f.dueWork, shared: &f.shared,
 		logRest: m.logRest, restOfSet: restOfSet,
 	}
+
 	f.carrier = carrier{
 		env: &m.env, openings: &m.openings, groups: &m.groups, logs: &m.logs, refused: &m.refused, display: &m.display,
 		peers: &m.peers, bases: &m.bases, holds: &m.holds, dueWork: &f.dueWork, identity: &f.identity, links: &f.links,
 		shared: &f.shared, units: &f.units, statements: &f.statements, removals: &f.removals,
 		maxBytes: c.MaxBytes, bytes: map[commit.Owner]int{}, amounts: map[commit.Owner]uint64{},
 	}
+
 	f.exchange = exchange{
 		env: &m.env, ranges: &m.ranges, cuts: &m.cuts, display: &m.display, bases: &m.bases, holds: &m.holds, dueWork: &f.dueWork,
 		identity: &f.identity, links: &f.links, shared: &f.shared, units: &f.units, statements: &f.statements,
 		carrier: &f.carrier, spentUntil: map[string]int64{},
 	}
+
 	f.backlogs = backlogs{
 		env: &m.env, peers: &m.peers, peerInput: &m.peerInput, dueWork: &f.dueWork, identity: &f.identity, links: &f.links,
 		shared: &f.shared, carrier: &f.carrier, exchange: &f.exchange,
 		byPeer: map[*peer]*backlog{},
 	}
+
 	f.requests = requests{
 		env: &m.env, handIns: &m.handIns, dueWork: &f.dueWork, identity: &f.identity, shared: &f.shared, units: &f.units,
 		statements: &f.statements, carrier: &f.carrier, exchange: &f.exchange,
 	}
+
 	m.friends = &friendHooks{
 		life: f, peers: &f.backlogs, bases: &f.statements, shared: &f.shared, logs: &f.carrier, handIns: &f.requests, removals: &f.removals,
 	}
+
 	return f
 }
 
@@ -141,6 +151,7 @@ func (f *Friends) load(key string, value []byte) error {
 	case len(key) > 2 && key[:2] == statementsFrom:
 		return f.shared.loadStatement(value)
 	}
+
 	return nil
 }
 
@@ -150,6 +161,7 @@ func (f *Friends) Start() {
 	if len(f.identity.stored.Seed) == 0 || f.identity.stored.Owner != f.m.meta.owner() { // an earlier release may have started over
 		f.startedOver()
 	}
+
 	f.identity.decode()
 	for _, c := range f.shared.sorted() {
 		// A statement says which changes the base contains. That is true only if the loaded base has its whole state.
@@ -157,6 +169,7 @@ func (f *Friends) Start() {
 			f.shared.dropStatement(c)
 		}
 	}
+
 	f.carrier.start()
 }
 
@@ -167,6 +180,7 @@ func (f *Friends) startedOver() {
 		f.shared.dropStatement(c)
 		f.shared.dropRemovals(c)
 	}
+
 	f.units.giveUp(func(*unit) bool { return true })
 	f.Forget()
 }
@@ -182,10 +196,12 @@ func (f *Friends) Share(s grant.Scope) error {
 	if f.identity.shareOf(s) >= 0 {
 		return nil
 	}
+
 	err := f.identity.addShare(s)
 	if err == nil {
 		f.requests.wantGrant(s)
 	}
+
 	return err
 }
 
@@ -208,22 +224,27 @@ func (f *Friends) Shares(s grant.Scope) (bool, error) {
 		}
 		return false, errors.New("it was unshared meanwhile")
 	}
+
 	ready := slices.ContainsFunc(f.identity.grants, func(g grant.Grant) bool { return g.Scope == s && f.m.clock.now() < g.Until })
 	for id, v := range f.m.vars.byID {
 		if !ready || !s.Covers(id) || !v.complete {
 			continue
 		}
+
 		c := f.shared.get(id)
 		if c.noStatement != "" && !s.Prefix {
 			return false, errors.New(c.noStatement)
 		}
+
 		// A variable is ready if the silo will give no statement of it, if its statement accounts for its base, or if it is
 		// empty and no statement can be had yet.
 		ready = c.noStatement != "" || c.statement != nil && !c.unaccounted || (!f.m.silo.online() || v.awaitsRight) && isEmpty(v)
 	}
+
 	if !ready && f.statements.closed != nil {
 		return false, f.statements.closed
 	}
+
 	return ready, nil
 }
 
@@ -235,15 +256,18 @@ func (f *Friends) Why() string {
 	if f.statements.closed != nil && len(f.identity.stored.Shares) > 0 {
 		return f.statements.closed.Error()
 	}
+
 	var first *sharedVariable
 	for _, c := range f.statements.noStatement {
 		if c.noStatement != "" && f.shared.byID[c.id] == c && (first == nil || compareIDs(c.id, first.id) < 0) {
 			first = c
 		}
 	}
+
 	if first != nil {
 		return fmt.Sprintf("variable %.300v is not shared: %s", first.id, first.noStatement)
 	}
+
 	return cmp.Or(f.requests.why, f.backlogs.whyIgnored(), f.exchange.whyHeldBack())
 }
 
@@ -259,9 +283,12 @@ func (f *Friends) Receive(from PeerID, message friend.Message) error {
 	if l == nil {
 		return nil
 	}
+
 	l.spent += f.exchange.costOf(&message)
+
 	// Flow control: after a message with More, its sender waits for Next.
-	if l.waiting = l.waiting && !message.Next; message.More {
+	l.waiting = l.waiting && !message.Next
+	if message.More {
 		f.exchange.send(l, friend.Message{Next: true})
 	}
 	if message.Hello != nil {
@@ -270,9 +297,11 @@ func (f *Friends) Receive(from PeerID, message friend.Message) error {
 	if message.Inventory != nil {
 		f.exchange.takeInventory(l, message.Inventory.Haves)
 	}
+
 	if f.identity.proof() == nil {
 		return nil
 	}
+
 	for _, stated := range message.Stated {
 		// It may wait for its series, and must not keep a message in memory that a friend has padded.
 		stated = friend.Stated{Statement: slices.Clone(stated.Statement), State: slices.Clone(stated.State)}
@@ -280,33 +309,41 @@ func (f *Friends) Receive(from PeerID, message friend.Message) error {
 		if err != nil {
 			return l.blame("statement", err)
 		}
+
 		f.exchange.collect(l, &pendingStatement{Stated: stated, statement: s})
 	}
+
 	// An offer has all statements before any unit. So the series goes on only if More is set and no unit has come yet.
 	if isOffer := message.Hello == nil && message.Inventory == nil && !message.Next; isOffer {
-		if l.inSeries = message.More && len(message.Units) == 0; !l.inSeries {
+		l.inSeries = message.More && len(message.Units) == 0
+		if !l.inSeries {
 			f.endSeries(l)
 		}
 	}
+
 	f.carrier.sweepIfDue()
 	for _, signed := range message.Units {
 		if err := f.exchange.takeUnit(l, signed); err != nil {
 			return l.blame("change", err)
 		}
 	}
+
 	return nil
 }
 
 // endSeries takes the statements of a series that need not wait. The friend is charged time for those that are left
 // (friends_pace.go), because each of its messages makes the device check them again.
 func (f *Friends) endSeries(l *friendLink) {
-	if f.exchange.takeSeries(l); len(l.series) == 0 {
+	f.exchange.takeSeries(l)
+	if len(l.series) == 0 {
 		return
 	}
+
 	l.spent += time.Duration(l.checked) * reviewCostEach
 	for _, next := range l.series {
 		l.spent += time.Duration(len(next.State)) * byteCost
 	}
+
 	if l.peer { // its bases may have the rest
 		f.backlogs.readAll()
 		f.m.peerInput.retryArrivals()
@@ -319,25 +356,31 @@ func (f *Friends) step() {
 	if !f.carrier.started {
 		return
 	}
+
 	if f.statements.session != f.m.silo.number {
 		f.requests.changeSession()
 	}
+
 	f.backlogs.step()
 	if f.dueWork.ticks != f.m.clock.ticks {
 		f.dueWork.tick(f.m.clock.ticks)
 		f.exchange.tick()
 		f.requests.tick()
+
 		if len(f.units.byEntry) > f.m.logs.pending { // some have left their logs
 			f.dueWork.sweepLater()
 		}
 	}
+
 	// Friends have brought units of this principal. The device may have learnt since that such a group was refused.
 	if f.carrier.bytes[f.identity.owner] > 0 {
 		f.units.giveUp(f.carrier.refusedHere)
 	}
+
 	f.carrier.sweepIfDue()
 	f.removals.review()
 	f.requests.send()
+
 	for _, l := range f.links.all {
 		f.exchange.offer(l)
 	}

@@ -29,27 +29,32 @@ func (x *exchange) admits(l *friendLink, u *unit, now int64) bool {
 	if x.carrier.refusedHere(u) {
 		return false
 	}
+
 	for _, one := range u.members { // before any is decoded
 		if wire.WeighOperation(x.vars.lattice(one.Variable), one.Op, meter.For(x.meta.maxMessage)) != nil {
 			return false
 		}
 	}
+
 	for _, one := range u.members {
 		v := x.vars.byID[one.Variable]
 		if v == nil {
 			v = &variable{id: one.Variable, lattice: x.vars.lattice(one.Variable)}
 		}
+
 		if lead := leadOf(v, one, now); lead > 0 {
 			if due := x.dueWork.ticks + int(lead/TickTime); l.due == 0 || due < l.due {
 				l.due = due
 			}
 			return false
 		}
+
 		if !x.identity.judge.Passes(friend.UnitAdmission, x.carrier.fits(v, one, now)) {
 			l.missed = true // its author's base may be ahead of its statement
 			return false
 		}
 	}
+
 	return !x.shared.overreaches(u)
 }
 
@@ -59,12 +64,14 @@ func (ca *carrier) refusedHere(u *unit) bool {
 	if u.owner != ca.identity.owner || !u.members[0].Grouped() {
 		return false
 	}
+
 	receipted := func(one member) (refused bool) {
 		if v := ca.vars.byID[one.Variable]; v != nil {
 			_, refused = ca.openings.fate(v, one.Change)
 		}
 		return refused
 	}
+
 	group := u.members[0].Group
 	return slices.ContainsFunc(u.members, receipted) ||
 		slices.ContainsFunc(ca.groups.byID[group.ID], func(e *entry) bool { return e.hidden }) ||
@@ -80,6 +87,7 @@ func leadOf(v *variable, one member, now int64) (lead time.Duration) {
 			break
 		}
 	}
+
 	return lead
 }
 
@@ -93,10 +101,13 @@ func (ca *carrier) fits(v *variable, one member, now int64) bool {
 		if _, err := base.Admit(one.Op, &a); err != nil || a.Refused != nil || !ca.units.ownedBy(one, one.unit.owner) {
 			return false
 		}
-		if one.unit.Amount += a.Amount; a.Amount > 0 && !ca.affords(one.unit) {
+
+		one.unit.Amount += a.Amount
+		if a.Amount > 0 && !ca.affords(one.unit) {
 			return false
 		}
 	}
+
 	// unitIndex.met compares only numbers. A need with a true Number and too many Dots would cover dots that nobody has made
 	// yet.
 	unknown := func(n friend.Need) bool {
@@ -106,6 +117,7 @@ func (ca *carrier) fits(v *variable, one member, now int64) bool {
 		_, dots := ca.units.reach(ca.shared.byID[v.id], sequenceID{n.Variable, n.Alias})
 		return n.Dots > dots
 	}
+
 	return ca.identity.judge.Passes(friend.UnitNeeds, !slices.ContainsFunc(one.unit.Needs, unknown))
 }
 

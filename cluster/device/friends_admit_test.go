@@ -22,6 +22,7 @@ func (s scene) sweeping(of crdt.Actor, needs ...friend.Need) friend.Message {
 	for n := range uint64(9) {
 		op.Observed = append(op.Observed, crdt.Dot{Actor: of, Counter: n + 1})
 	}
+
 	c := commit.Change{Opening: s.newOpening(), Variable: forAll[0], Number: 1, Op: trace(0, crdt.AppendSetOp(nil, op, ints))}
 	return friend.Message{Units: s.byMallory(s.mallory.f.identity.stored.Certificate, s.mallory.f.identity.signed, c, needs...)}
 }
@@ -32,6 +33,7 @@ func (g *guest) ownAlias() crdt.Actor {
 
 func TestAFriendCannotHideWhatIsAddedLater(t *testing.T) {
 	t.Parallel()
+
 	s := newScene("set", partyPlan{})
 	s.meet(s.alice, s.bob)
 	s.do(s.alice, forAll[0], adding(1))
@@ -43,10 +45,12 @@ func TestAFriendCannotHideWhatIsAddedLater(t *testing.T) {
 func TestAFriendCannotHideWhatIsAcknowledgedLater(t *testing.T) {
 	t.Parallel()
 	for _, byAlias := range []bool{false, true} {
-		s, name := newScene("set", partyPlan{}), commit.Actor
+		s := newScene("set", partyPlan{})
+		name := commit.Actor
 		if byAlias {
 			name = s.bob.ownAlias()
 		}
+
 		s.tellBob(s.sweeping(name, unmet))
 		s.connect(s.bob)
 		s.do(s.bob, forAll[0], adding(2))
@@ -57,27 +61,33 @@ func TestAFriendCannotHideWhatIsAcknowledgedLater(t *testing.T) {
 
 func TestAFriendCannotWrapACounterAround(t *testing.T) {
 	t.Parallel()
+
 	s := newScene("counter", partyPlan{})
 	s.do(s.bob, forAll[0], action{})
+
 	for range 2 {
 		s.tellBob(friend.Message{Units: s.signed(s.newOpening(), forAll[0], action{id: 31})})
 	}
+
 	require.EqualValues(t, 1, s.read(s.bob).sum)
 }
 
 func TestAWriteReplacesThatOfAFriendWhoseClockIsAhead(t *testing.T) {
 	t.Parallel()
+
 	const lead = 10 * time.Second
 	s := newScene("register", partyPlan{})
 	s.alice.meta.offset += int64(lead)
 	s.meet(s.alice, s.bob)
 	s.do(s.alice, forAll[0], adding(1))
+
 	for waited := time.Duration(0); s.read(s.bob).winners == nil; waited += TickTime {
 		require.Less(t, waited, 2*lead)
 		s.now += int64(TickTime)
 		s.tick(s.bob)
 		s.drain()
 	}
+
 	s.do(s.bob, forAll[0], adding(2))
 	require.Equal(t, map[int]int{0: 2}, s.read(s.alice).winners)
 	s.now += int64(time.Hour)
@@ -89,6 +99,7 @@ func TestAWriteReplacesThatOfAFriendWhoseClockIsAhead(t *testing.T) {
 
 func TestPendingSaysWhyAFriendsChangeWaits(t *testing.T) {
 	t.Parallel()
+
 	s := newScene("set", partyPlan{})
 	s.connect(s.bob)
 	s.drain()
@@ -99,6 +110,7 @@ func TestPendingSaysWhyAFriendsChangeWaits(t *testing.T) {
 
 func TestAFriendsChangeWhoseEntryFailsIsGivenUp(t *testing.T) {
 	t.Parallel()
+
 	s := newScene("set", partyPlan{})
 	s.jammed = "mallory"
 	s.tellBob(friend.Message{Units: s.signed(s.newOpening(), forAll[0], adding(1))})
@@ -108,6 +120,7 @@ func TestAFriendsChangeWhoseEntryFailsIsGivenUp(t *testing.T) {
 	s.connect(s.bob)
 	s.drain()
 	require.Equal(t, "[2]", s.atSilo(forTwo), "other authors go on")
+
 	s.rest()
 	require.Equal(t, "[1]", s.atSilo(forAll[0]))
 	require.Zero(t, s.bob.Count())
@@ -115,6 +128,7 @@ func TestAFriendsChangeWhoseEntryFailsIsGivenUp(t *testing.T) {
 
 func TestAFriendCannotRemoveWhatAThirdAddsLater(t *testing.T) {
 	t.Parallel()
+
 	play := func(claimed uint64, plan partyPlan) (atBob, atSilo string) {
 		s := newScene("set", plan)
 		s.meet(s.alice, s.bob)
@@ -129,19 +143,23 @@ func TestAFriendCannotRemoveWhatAThirdAddsLater(t *testing.T) {
 		atBob = s.read(s.bob).elements
 		s.connect(s.bob)
 		s.rest()
+
 		return atBob, s.atSilo(forAll[0])
 	}
+
 	for _, claimed := range []uint64{1, 9} {
 		atBob, atSilo := play(claimed, partyPlan{})
 		require.Equal(t, "[1 2]", atBob)
 		require.Equal(t, "[1 2]", atSilo)
 	}
+
 	t.Run("without the checks", func(t *testing.T) {
 		mutations.Need(t)
 		off := friend.Faults{friend.UnitReach: true}
 		atBob, atSilo := play(1, partyPlan{devices: off})
 		require.Equal(t, "[]", atBob)
 		require.Equal(t, "[1 2]", atSilo)
+
 		_, atSilo = play(1, partyPlan{devices: off, silo: off})
 		require.Equal(t, "[]", atSilo)
 	})
@@ -149,8 +167,11 @@ func TestAFriendCannotRemoveWhatAThirdAddsLater(t *testing.T) {
 
 func TestManyChangesOfAFriendDoNotWrapACounterAround(t *testing.T) {
 	t.Parallel()
-	s, most := newScene("counter", partyPlan{}), action{id: 28}
+
+	s := newScene("counter", partyPlan{})
+	most := action{id: 28}
 	require.EqualValues(t, crdt.MaxAmount, most.amount())
+
 	for range 2 {
 		for range 65 {
 			s.tellBob(friend.Message{Units: s.signed(s.newOpening(), forAll[0], most)})
@@ -158,6 +179,7 @@ func TestManyChangesOfAFriendDoNotWrapACounterAround(t *testing.T) {
 		s.sync(s.bob)
 		s.crash(s.bob)
 	}
+
 	s.meet(s.alice, s.bob)
 	s.do(s.alice, forAll[0], most)
 	require.EqualValues(t, maxAmounts/4+crdt.MaxAmount, s.read(s.bob).sum, "others still have room")
@@ -165,20 +187,24 @@ func TestManyChangesOfAFriendDoNotWrapACounterAround(t *testing.T) {
 
 func TestAFloodIsReadSlowly(t *testing.T) {
 	t.Parallel()
+
 	s := newScene("set", partyPlan{})
 	send := func(from *guest) time.Duration {
 		c := s.meet(from, s.bob)
 		s.deliver(c, friend.Message{Inventory: &friend.Inventory{}})
 		return s.bob.f.Pause(c.id, 2)
 	}
+
 	began := s.now
 	for range 3 * burst / reviewCost {
 		s.now += int64(send(s.mallory))
 	}
+
 	require.InEpsilon(t, 2*burst, s.now-began, 0.1)
 	s.part(s.mallory, s.bob)
 	require.Positive(t, send(s.mallory), "a new connection does not help")
 	require.Zero(t, send(s.alice))
+
 	s.now += int64(burst + time.Second)
 	s.part(s.mallory, s.bob)
 	require.Zero(t, send(s.mallory))
@@ -195,6 +221,7 @@ func TestADeviceWithDamagedRevocationsMeetsNobody(t *testing.T) {
 		s.crash(s.bob)
 		require.Nil(t, s.bob.f.Credentials())
 		require.Contains(t, s.bob.f.Why(), "damaged")
+
 		s.connect(s.bob)
 		s.drain()
 		require.NotNil(t, s.meet(s.alice, s.bob))

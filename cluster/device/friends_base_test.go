@@ -11,6 +11,7 @@ import (
 
 func TestABaseMovesWithoutStatements(t *testing.T) {
 	t.Parallel()
+
 	s := newScene("set", partyPlan{})
 	s.connect(s.bob)
 	s.drain()
@@ -18,9 +19,11 @@ func TestABaseMovesWithoutStatements(t *testing.T) {
 	s.connect(s.alice)
 	s.do(s.alice, forAll[0], adding(1))
 	require.Equal(t, "[]", s.read(s.bob).elements)
+
 	for range statementTicks + 1 {
 		s.tick(s.bob)
 	}
+
 	require.Equal(t, "[1]", s.read(s.bob).elements)
 }
 
@@ -33,6 +36,7 @@ func (s scene) wait(g *guest, ticks int) {
 
 func TestAnIncrementShowsOnceWhileNoStatementComes(t *testing.T) {
 	t.Parallel()
+
 	s := newScene("counter", partyPlan{})
 	one := friend.Message{Units: s.signed(s.newOpening(), forAll[0], action{})}
 	s.connect(s.bob)
@@ -40,10 +44,12 @@ func TestAnIncrementShowsOnceWhileNoStatementComes(t *testing.T) {
 	s.bob.f.requests.asks[forStatements], s.bob.f.requests.asks[withUnits] = &Ask{}, &Ask{} // they are never answered
 	s.tellBob(one)
 	s.notarise("mallory", friend.Request{Units: one.Units})
+
 	for range giveUpTicks + 2 {
 		s.wait(s.bob, 1)
 		require.EqualValues(t, 1, s.read(s.bob).sum)
 	}
+
 	require.Zero(t, s.bob.Count(), "the base has moved")
 	for range 2 {
 		s.tellBob(one)
@@ -51,6 +57,7 @@ func TestAnIncrementShowsOnceWhileNoStatementComes(t *testing.T) {
 		s.sync(s.bob)
 		s.crash(s.bob)
 	}
+
 	s.connect(s.bob)
 	s.drain()
 	s.disconnect(s.bob)
@@ -60,6 +67,7 @@ func TestAnIncrementShowsOnceWhileNoStatementComes(t *testing.T) {
 
 func TestAPeersUnsignedCopyBringsNoElementBack(t *testing.T) {
 	t.Parallel()
+
 	s := newScene("set", partyPlan{twin: true})
 	twin := s.guests[3]
 	twin.f.Unshare(grant.Scope{Variable: forAll[0]})

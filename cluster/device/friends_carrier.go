@@ -53,6 +53,7 @@ func (ca *carrier) start() {
 	for _, e := range ca.logs.since(0) {
 		ca.logged(ca.vars.byID[e.Variable], e)
 	}
+
 	ca.units.sortLoaded()
 	ca.sweep()
 }
@@ -62,15 +63,19 @@ func (ca *carrier) logged(v *variable, e *entry) {
 	if !ca.started {
 		return
 	}
+
 	one := ca.units.addEntry(e)
 	ca.statements.translate(v, e) // a statement may have come while it was being stored
 	if v.ofFriends == 0 {
 		return
 	}
+
 	c := ca.shared.get(v.id)
+
 	// A peer's change may have come through a friend before, and so be in the layer too. That requires a carried unit of
 	// this principal.
-	if c.logNeedsFriend = c.logNeedsFriend || ca.units.observesFriend(one); !e.own && ca.bytes[ca.identity.owner] > 0 {
+	c.logNeedsFriend = c.logNeedsFriend || ca.units.observesFriend(one)
+	if !e.own && ca.bytes[ca.identity.owner] > 0 {
 		v.rebuild() // the layer may have shown it
 	}
 }
@@ -90,20 +95,26 @@ func (ca *carrier) sign(u *unit, now int64) {
 		if at < 0 || one.Refusal != 0 || one.entry.hidden || len(ca.vars.byID[one.Variable].handBacks) > 0 || !ca.units.ownedBy(one, ca.identity.owner) {
 			return
 		}
+
 		if !slices.Contains(used, at) {
-			used, body.Grants = append(used, at), append(body.Grants, ca.identity.signed[at])
+			used = append(used, at)
+			body.Grants = append(body.Grants, ca.identity.signed[at])
 		}
+
 		body.Changes, body.Bases = append(body.Changes, *one.Change), append(body.Bases, ca.shared.byID[one.Variable].lineage().Head())
 	}
+
 	body.Needs, body.Past = ca.units.needs(u), (&Past{Marks: ca.meta.marks}).Append(nil)
 	ca.units.locate(&body)
 	b := body.Append(nil)
 	if !friend.IsUnit(body.Changes) || len(body.Needs) > friend.MaxNeeds || len(b)+grant.SignatureSize > friend.MaxUnit {
 		return
 	}
+
 	u.Signed, u.beyond, u.beyondKnown = ca.identity.credentials.Seal(grant.OfUnit, b), ca.shared.excesses(u, body.Needs), true
 	for _, one := range u.members {
-		if one.entry.exposed = true; !one.entry.left {
+		one.entry.exposed = true
+		if !one.entry.left {
 			ca.clock.noteAhead(ca.vars.byID[one.Variable], one.entry, 0)
 		}
 	}
@@ -123,10 +134,12 @@ func (ca *carrier) signAnew(u *unit) {
 func (ca *carrier) cost(u *unit) int {
 	cost := len(u.Signed)
 	for _, one := range u.members {
-		if cost += changeCost; one.Number == 1 && ca.shared.byID[one.Variable].lineage() == nil {
+		cost += changeCost
+		if one.Number == 1 && ca.shared.byID[one.Variable].lineage() == nil {
 			cost += unstatedCost
 		}
 	}
+
 	return cost
 }
 
@@ -145,6 +158,7 @@ func (ca *carrier) wants(u *unit, now int64) bool {
 			return false
 		}
 	}
+
 	cost := ca.cost(u)
 	return ca.total+cost <= ca.maxBytes && ca.bytes[u.owner]+cost <= ca.maxBytes/4 && ca.units.continues(u) && ca.units.met(u)
 }
@@ -155,13 +169,16 @@ func (ca *carrier) accept(u *unit) {
 		if ca.shared.isNew(one.Variable) {
 			ca.holds.presume(one.Variable)
 		}
+
 		if ca.display.unreadable(ca.vars.byID[one.Variable]) != nil { // the device holds as many as it may
 			return
 		}
 	}
+
 	u.position, u.turn = ca.logs.nextPosition(), ca.logs.nextTurn()
 	ca.units.add(u)
 	ca.units.store(u)
+
 	ca.addToLayers(u, func(v *variable, one member) {
 		// A kept removal may end this addition, and only sharedSet.layer applies those. Otherwise the cache and the watchers
 		// get the change as a delta.
@@ -171,9 +188,11 @@ func (ca *carrier) accept(u *unit) {
 			ca.display.cached(v)
 			v.trail.add(v.join(ca.shared.effect(v, one)))
 		}
+
 		ca.vars.setOfFriends(v, v.ofFriends+1)
 		ca.out.changed(v)
 	})
+
 	ca.dueWork.progressed()
 	ca.dueWork.handInLater()
 }
@@ -182,12 +201,14 @@ func (ca *carrier) accept(u *unit) {
 func (ca *carrier) addToLayers(u *unit, before func(*variable, member)) {
 	for _, one := range u.members {
 		c := ca.shared.get(one.Variable)
-		if c.carried = true; !ca.shared.inBase(one) {
+		c.carried = true
+		if !ca.shared.inBase(one) {
 			before(ca.vars.byID[c.id], one)
 			c.layer = append(c.layer, one)
 			ca.units.index(one)
 		}
 	}
+
 	cost := ca.cost(u)
 	ca.bytes[u.owner], ca.total = ca.bytes[u.owner]+cost, ca.total+cost
 	if u.Amount > 0 {
@@ -205,6 +226,7 @@ func (ca *carrier) stays(u *unit) bool {
 		}
 		waits = waits || !ca.shared.inBase(one)
 	}
+
 	return waits && !u.gone && ca.units.continues(u) && (u.counted || ca.units.met(u)) && !ca.shared.overreaches(u)
 }
 
@@ -223,11 +245,15 @@ func (ca *carrier) sweep() {
 	clear(ca.amounts)
 	ca.total = 0
 	ca.identity.trimAliases()
+
 	for _, c := range ca.shared.byID {
-		c.layer, c.carried = nil, false
+		c.layer = nil
+		c.carried = false
 	}
+
 	ca.units.remove(func(u *unit) bool { return !u.ofFriend() && !ca.reindex(u) })
 	before := len(ca.units.all)
+
 	ca.units.remove(func(u *unit) bool {
 		switch {
 		case !u.ofFriend():
@@ -237,16 +263,20 @@ func (ca *carrier) sweep() {
 			ca.discard(u)
 			return true
 		}
+
 		return false
 	})
+
 	for _, c := range ca.shared.sorted() {
 		ca.updateLayer(c)
 	}
+
 	ca.dueWork.swept()
 	ca.dueWork.handInLater()
 	if len(ca.units.all) == before { // no friend's unit was removed, so the signed needs are still right
 		return
 	}
+
 	ca.units.unsign()
 	ca.dueWork.progressed()
 	if len(ca.peers.all) > 0 { // changes may have been kept from them
@@ -263,11 +293,13 @@ func (ca *carrier) discard(u *unit) {
 		if ca.shared.inBase(one) {
 			continue
 		}
+
 		// A change in the log, or a draft, may have observed this one. Its author may hand it in meanwhile, so only a new
 		// statement tells whether the ledger has names for its dots.
 		if c := ca.shared.byID[one.Variable]; c != nil && (c.logNeedsFriend || len(ca.logs.drafts) > 0) {
 			ca.statements.doubt(c.id)
 		}
+
 		ca.links.askAgain() // its author may sign it anew, without the need that was given up
 	}
 }
@@ -276,10 +308,12 @@ func (ca *carrier) discard(u *unit) {
 func (ca *carrier) reindex(u *unit) (waits bool) {
 	for i := range u.members {
 		if one := &u.members[i]; !one.entry.left {
-			one.sequence, waits = ca.shared.sequenceOf(ca.identity.owner, one.Change), true
+			one.sequence = ca.shared.sequenceOf(ca.identity.owner, one.Change)
+			waits = true
 			ca.units.index(*one)
 		}
 	}
+
 	ca.signAnew(u)
 	ca.keepWhole(u, waits)
 	return waits
@@ -292,14 +326,17 @@ func (ca *carrier) updateLayer(c *sharedVariable) {
 		ca.shared.forget(c)
 		return
 	}
+
 	if n := len(c.layer); n != v.ofFriends {
 		ca.vars.setOfFriends(v, n)
 		v.rebuild()
 		ca.out.changed(v)
 	}
+
 	if len(c.removals) > 0 {
 		ca.removals.reviewLater(c.id)
 	}
+
 	c.logNeedsFriend = v.ofFriends > 0 && slices.ContainsFunc(v.log, func(e *entry) bool { return ca.units.observesFriend(ca.units.memberOf(e)) })
 	if !ca.shared.follows(v) {
 		ca.shared.forget(c)

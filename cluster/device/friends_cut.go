@@ -45,13 +45,15 @@ func (st *statements) takeOfSilo(v *variable, next *pendingStatement) bool {
 	case mayTear && (!st.silo.follows(v) || next.isNews(st.vars.joinStaged(v, v.base))):
 		return false
 	case mayTear && st.cuts.behind():
-		if c.next = next; st.waitsSince == 0 {
+		c.next = next
+		if st.waitsSince == 0 {
 			st.waitsSince = st.dueWork.ticks + 1 // never 0, which means that none waits
 		}
 	default:
 		c.next = nil
 		st.take(v, Silo, next.Stated, next.statement)
 	}
+
 	return true
 }
 
@@ -66,6 +68,7 @@ func (st *statements) lags(v *variable) bool {
 	if !v.complete && c.next == nil {
 		return true
 	}
+
 	state := c.latestState(v)
 	return slices.ContainsFunc(slices.Concat(v.early, v.staged), func(d []byte) bool { return len(d) > 0 && !state.Covers(d) })
 }
@@ -75,10 +78,12 @@ func (c *sharedVariable) latestState(v *variable) wire.Copyable {
 	if c.next == nil || len(c.next.State) == 0 {
 		return v.baseState()
 	}
+
 	if c.next.joined == nil {
 		c.next.joined = v.baseState().Clone()
 		_, _ = c.next.joined.Join(c.next.State) // taking it reports what cannot be read
 	}
+
 	return c.next.joined
 }
 
@@ -87,6 +92,7 @@ func (st *statements) moved() {
 	if st.cuts.behind() || st.session != st.silo.number {
 		return
 	}
+
 	st.waitsSince = 0
 	for _, c := range st.shared.sorted() {
 		if v, next := st.vars.byID[c.id], c.next; next != nil {
@@ -116,6 +122,7 @@ func (us *unitIndex) nextStatementCovers(c *sharedVariable, one member) bool {
 	if c.next == nil || slices.ContainsFunc(us.earlierInsertions(one), lacks) {
 		return false
 	}
+
 	return !slices.ContainsFunc(us.vars.byID[c.id].observed(one.Op, false), func(run crdt.Run) bool {
 		return slices.ContainsFunc(us.bySequence[sequenceID{one.sequence.variable, run.Actor}], func(of member) bool {
 			return of.unit.ofFriend() && of.After < run.To && of.Number > c.latest().receipt(run.Actor).Count
@@ -131,10 +138,13 @@ func (ca *carrier) keepWhole(u *unit, waits bool) {
 	if u.kept && !partly {
 		ca.out.store(u.key(), nil)
 	}
+
 	if u.kept || !partly || slices.ContainsFunc(u.members, func(one member) bool { return !ca.vars.asked(one.Variable) }) {
 		return
 	}
-	if ca.sign(u, ca.clock.now()); u.Signed != nil {
+
+	ca.sign(u, ca.clock.now())
+	if u.Signed != nil {
 		u.kept = true
 		ca.units.store(u)
 	}

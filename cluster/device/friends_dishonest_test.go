@@ -20,11 +20,15 @@ const waysToCheat = 11
 
 // cheat has Mallory try one thing, on a device or on the silo.
 func (p *party) cheat(victim *guest, how int) {
-	knows, atSilo := p.bulletin.Serial, true
+	knows := p.bulletin.Serial
+	atSilo := true
 	tell := func(m friend.Message) { p.notarise("mallory", friend.Request{Units: m.Units}) }
 	if c := p.meet(p.mallory, victim); c != nil {
-		knows, atSilo, tell = victim.knows, false, func(m friend.Message) { p.deliver(c, m) }
+		knows = victim.knows
+		atSilo = false
+		tell = func(m friend.Message) { p.deliver(c, m) }
 	}
+
 	p.say("mallory cheats in way %d", how)
 	switch how {
 	case 0, 1, 2:
@@ -54,10 +58,12 @@ func someOf[T any](p *party, all []T) (some []T) {
 
 // firstChange returns a change that has observed nothing; false if the type makes none of that operation.
 func (p *party) firstChange(o commit.Opening, id wire.ID, op []byte) (commit.Change, bool) {
-	c, naming := commit.Change{Opening: o, Variable: id, Number: 1, Op: must(p.lattice.New().Prepare(p.now, op))}, &crdt.Naming{}
+	c := commit.Change{Opening: o, Variable: id, Number: 1, Op: must(p.lattice.New().Prepare(p.now, op))}
+	naming := &crdt.Naming{}
 	delta, _, err := p.lattice.EffectAs(o.Name, nil, c.Op, naming)
 	c.Last = naming.Found.Last
 	c.Seal()
+
 	return c, err == nil && len(delta) > 0
 }
 
@@ -78,19 +84,23 @@ func (p *party) papers() (c issued[grant.Certificate], g issued[grant.Grant], re
 	for c = pick(p.r, p.certificates); c.says.Principal != principal; {
 		c = pick(p.r, p.certificates)
 	}
+
 	for g = pick(p.r, p.grants); g.says.Principal != principal && p.r.IntN(8) > 0; {
 		g = pick(p.r, p.grants)
 	}
+
 	switch p.r.IntN(8) {
 	case 0:
 		c.says.Key = own.Public
 		c.signed = own.Seal(grant.OfCertificate, c.says.Append(nil))
 	case 1:
-		g.says.Scope, g.says.Write = grant.Scope{Variable: forTwo}, true
+		g.says.Scope = grant.Scope{Variable: forTwo}
+		g.says.Write = true
 		g.signed = own.Seal(grant.OfGrant, g.says.Append(nil))
 	default:
 		real = true
 	}
+
 	return c, g, real
 }
 
@@ -101,14 +111,17 @@ func (p *party) forgeUnit(knows int64, atSilo bool) [][]byte {
 	if g.says.Scope.Prefix || p.r.IntN(4) == 0 {
 		id = pick(p.r, partyThings[:3])
 	}
+
 	hers := real && c.says.Principal == "mallory" && p.now < c.says.Until && !p.revokedFor("mallory", c.says.Serial, knows)
 	if atSilo && !p.revokedFor("mallory", g.says.Serial, knows) {
 		knows = 0 // it asks its hooks about the variable
 	}
+
 	op := p.subject.operation(p.subject.lattice().New(), action{id: 1, how: 1})
 	if op == nil || hers && g.says.Write && p.entitles(g.says, "mallory", id, knows) {
 		return nil
 	}
+
 	change, _ := p.firstChange(p.newOpening(), id, trace(forgery, op))
 	return p.byMallory(c.signed, [][]byte{g.signed}, change)
 }
@@ -118,10 +131,12 @@ func (p *party) forgeStatement() []friend.Stated {
 	signed := p.notarise("mallory", friend.Request{Wants: []friend.Want{{Variable: forAll[0]}}}).Results[0].Signed
 	state := trace(forgery, nil)
 	if p.r.IntN(2) == 0 {
-		s, sum := must(friend.DecodeStatement(grant.Body(signed))), modelScheme{}.Hash(state)
+		s := must(friend.DecodeStatement(grant.Body(signed)))
+		sum := modelScheme{}.Hash(state)
 		s.Hash = sum[:]
 		signed = p.mallory.f.identity.credentials.Seal(grant.OfStatement, s.Append(nil))
 	}
+
 	return []friend.Stated{{Statement: signed, State: state}}
 }
 
@@ -131,6 +146,7 @@ func (p *party) forgeHello() *friend.Hello {
 	if p.r.IntN(4) == 0 {
 		h.Bulletin = p.mallory.f.identity.credentials.Seal(grant.OfBulletin, grant.Bulletin{Serial: p.now}.Append(nil))
 	}
+
 	return h
 }
 
@@ -140,10 +156,12 @@ func (p *party) lawful(o commit.Opening, id wire.ID) [][]byte {
 	if op == nil {
 		return nil
 	}
+
 	c, changes := p.firstChange(o, id, op)
 	if !changes {
 		return nil
 	}
+
 	p.note(e, id)
 	p.say("mallory signs %+v in %v", e.action, id)
 	return p.byMallory(p.mallory.f.identity.stored.Certificate, p.mallory.f.identity.signed, c)
@@ -157,19 +175,23 @@ func (p *party) overreach() [][]byte {
 	if first == nil {
 		return nil
 	}
+
 	delta, _, err := l.EffectAs(commit.Actor, nil, must(future.Prepare(p.now, first)), &crdt.Naming{After: 1 << 20})
 	if err != nil || len(delta) == 0 {
 		return nil
 	}
+
 	must(future.Join(delta))
 	op := p.subject.operation(future, action{id: 1, how: p.r.IntN(4)})
 	if op == nil {
 		return nil
 	}
+
 	c := commit.Change{Opening: p.newOpening(), Variable: forAll[0], Number: 1, Op: trace(forgery, must(future.Prepare(p.now, op)))}
 	if (&variable{lattice: p.lattice}).observed(c.Op, true) == nil {
 		return nil
 	}
+
 	return p.byMallory(p.mallory.f.identity.stored.Certificate, p.mallory.f.identity.signed, c, unmet)
 }
 
@@ -188,15 +210,18 @@ func (p *party) equivocate() [][]byte {
 	if v == nil || len(v.log) == 0 || v.log[0].Number != 1 || p.r.IntN(2) == 0 {
 		return nil
 	}
+
 	p.twoFaced, p.shaken = true, true
 	for _, e := range slices.Concat(v.log, p.mallory.logs.drafts) {
 		if id, _ := untrace(e.Op); e.Sequence() == v.log[0].Sequence() && e.After < forkedDots {
 			p.forked |= id
 		}
 	}
+
 	second := p.lawful(v.log[0].Opening, v.id)
 	if second != nil {
 		p.forked |= 1 << (len(p.events) - 1)
 	}
+
 	return second
 }

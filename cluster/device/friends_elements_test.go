@@ -27,12 +27,15 @@ func (p *party) judge(who string, id wire.ID, state *tracedState) {
 	if state.ids == 0 || slices.Contains(p.judged, key) {
 		return
 	}
+
 	got := p.subject.read(state.inner)
 	wrong := p.wrongApartFromElements(state, got, id != forNobody)
 	if want := p.explain(state.ids, got.elements); want.elements != got.elements {
 		wrong = fmt.Sprintf("shows %s, not %s", got.elements, want.elements)
 	}
-	if p.judged = append(p.judged, key); wrong != "" {
+
+	p.judged = append(p.judged, key)
+	if wrong != "" {
 		p.require(false, "%s, with %b of %v, %s", who, state.ids, id, wrong)
 	}
 }
@@ -65,17 +68,20 @@ func (p *party) explain(of ids, elements string) ideal {
 	if plain.elements == elements {
 		return plain
 	}
+
 	dots := p.doubtful(of)
 	for choice := range 1 << len(dots) {
 		spared := map[crdt.Dot]bool{}
 		for i, dot := range dots {
 			spared[dot] = choice&(1<<i) != 0
 		}
+
 		if state := p.withFates(of, spared); p.subject.read(state).elements == elements {
 			p.varied = true
 			return ideal{state, elements}
 		}
 	}
+
 	return plain
 }
 
@@ -93,19 +99,23 @@ func (p *party) doubtful(of ids) (dots []crdt.Dot) {
 			}
 		}
 	}
+
 	for id, e := range p.events {
 		if !of.has(id) || e.op == nil {
 			continue
 		}
+
 		if p.forked.has(id) {
 			add(crdt.Run{Actor: idealActor(id), From: 1, To: forkedDots})
 		}
+
 		for _, r := range (&variable{lattice: p.subject.lattice()}).observed(e.op, true) {
 			if (of & p.orphaned).has(makerOf(r.Actor)) {
 				add(r)
 			}
 		}
 	}
+
 	return dots
 }
 
@@ -116,6 +126,7 @@ func (p *party) withFates(of ids, spared map[crdt.Dot]bool) wire.Object {
 		if !of.has(id) || len(e.delta) == 0 {
 			continue
 		}
+
 		op := must(l.(renaming).Renamed(e.op, func(r crdt.Run, each func(crdt.Run)) {
 			each(crdt.Run{Actor: idealActor(-1), From: 1, To: 1}) // some types cannot decode an operation that has observed nothing
 			for n := r.From; n <= r.To; n++ {
@@ -123,14 +134,17 @@ func (p *party) withFates(of ids, spared map[crdt.Dot]bool) wire.Object {
 					each(crdt.Run{Actor: r.Actor, From: n, To: n})
 				}
 			}
+
 			for dot, lives := range spared {
 				if !lives && p.forked.has(makerOf(r.Actor)) && p.forked.has(makerOf(dot.Actor)) && makerOf(dot.Actor) != id {
 					each(crdt.Run{Actor: dot.Actor, From: dot.Counter, To: dot.Counter})
 				}
 			}
 		}))
+
 		delta, _, err := l.Effect(idealActor(id), nil, op)
 		must(state.Join(must(delta, err)))
 	}
+
 	return state
 }

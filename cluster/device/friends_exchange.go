@@ -43,7 +43,10 @@ type exchange struct {
 const signaturesAtOnce = 64
 
 func (x *exchange) take() (sends []FriendSend, ended []PeerID) {
-	sends, ended, x.sends, x.ended = x.sends, x.ended, nil, nil
+	sends = x.sends
+	ended = x.ended
+	x.sends = nil
+	x.ended = nil
 	return sends, ended
 }
 
@@ -57,6 +60,7 @@ func (x *exchange) meet(id PeerID, who *grant.Certificate) {
 	if who != nil {
 		l.who = *who
 	}
+
 	x.links.add(l)
 	x.dropPaidDebts()
 	x.greet(l)
@@ -70,11 +74,13 @@ func (x *exchange) identityChanged() {
 	x.units.giveUp(func(u *unit) bool { return !u.counted && x.identity.judge.Revoked(u.Author) })
 	x.units.unsign()
 	x.endLinks()
+
 	for _, l := range x.links.all {
 		x.readHello(l)
 		x.greet(l)
 		x.answerHello(l)
 	}
+
 	x.out.wake()
 }
 
@@ -98,6 +104,7 @@ func (x *exchange) tick() {
 		if l.checked == 0 || x.dueWork.ticks%retryTicks == 0 {
 			x.takeSeries(l)
 		}
+
 		caughtUp := l.missed && l.told != x.news() && x.dueWork.ticks%retryTicks == 0
 		if caughtUp || l.due != 0 && x.dueWork.ticks >= l.due {
 			x.sendInventory(l)
@@ -126,27 +133,34 @@ func (x *exchange) greet(l *friendLink) {
 func (x *exchange) takeHello(l *friendLink, h *friend.Hello) {
 	l.hello = h
 	learnt := x.identity.learn(h.Bulletin)
-	if x.readHello(l); learnt {
+	x.readHello(l)
+
+	if learnt {
 		x.identityChanged()
 		return
 	}
+
 	if !slices.EqualFunc(l.shown, x.identity.grantsFor(l.grants), bytes.Equal) {
 		x.greet(l)
 	}
+
 	x.answerHello(l)
 }
 
 // readHello finds out what the other side may read. Certificates and grants can be copied from any hello or unit. So the
 // grants count only if the certificate has the key that the connection has proved, or for a peer this device's principal.
 func (x *exchange) readHello(l *friendLink) {
-	if l.grants = nil; l.hello == nil || x.identity.proof() == nil {
+	l.grants = nil
+	if l.hello == nil || x.identity.proof() == nil {
 		return
 	}
+
 	who, err := x.identity.judge.Certificate(l.hello.Certificate)
 	same := who.Principal == l.who.Principal && bytes.Equal(who.Key, l.who.Key)
 	if l.peer {
 		same = who.Principal == x.meta.principal
 	}
+
 	if err == nil && x.identity.judge.Passes(friend.HelloKey, same) {
 		l.who, l.grants = who, x.identity.judge.Grants(who.Principal, l.hello.Grants)
 		friend.Unveil(l.grants, x.identity.stored.Shares)
@@ -170,17 +184,20 @@ func (x *exchange) mayHave(l *friendLink, id wire.ID, now int64) bool {
 // inventory, the friend sends it again, which does no harm.
 func (x *exchange) sendInventory(l *friendLink) {
 	var haves []friend.Have
-	now, size := x.clock.now(), 0
+	now := x.clock.now()
+	size := 0
 	add := func(h friend.Have) {
 		if len(haves) < friend.MaxHaves && size < friend.MaxState && x.mayHave(l, h.Variable, now) {
 			haves, size = append(haves, h), size+nameBytes(h.Variable)
 		}
 	}
+
 	for _, c := range x.shared.sorted() {
 		if c.statement != nil {
 			add(friend.Have{Variable: c.id, Version: c.statement.Version()})
 		}
 	}
+
 	for _, u := range x.units.all {
 		for _, one := range u.members {
 			// Only the last change of each sequence is listed.
@@ -189,6 +206,7 @@ func (x *exchange) sendInventory(l *friendLink) {
 			}
 		}
 	}
+
 	l.missed, l.told, l.due = false, x.news(), 0
 	x.send(l, friend.Message{Inventory: &friend.Inventory{Haves: haves}})
 }
@@ -196,7 +214,11 @@ func (x *exchange) sendInventory(l *friendLink) {
 // takeInventory replaces what the device knows of the other side, and has all statements and units considered again. A Have
 // without an alias stands for a statement.
 func (x *exchange) takeInventory(l *friendLink, haves []friend.Have) {
-	l.statements, l.numbers, l.owed, l.offeredUpTo = map[wire.ID]friend.Version{}, map[sequenceID]uint64{}, nil, 0
+	l.statements = map[wire.ID]friend.Version{}
+	l.numbers = map[sequenceID]uint64{}
+	l.owed = nil
+	l.offeredUpTo = 0
+
 	for _, h := range haves {
 		if h.Alias == 0 {
 			l.statements[h.Variable] = h.Version
@@ -204,6 +226,7 @@ func (x *exchange) takeInventory(l *friendLink, haves []friend.Have) {
 			l.numbers[sequenceID{x.shared.tagOf(h.Variable), h.Alias}] = h.Number
 		}
 	}
+
 	for _, c := range x.shared.sorted() {
 		l.owed = append(l.owed, c.id)
 	}
@@ -216,14 +239,18 @@ func (x *exchange) takeUnit(l *friendLink, signed []byte) error {
 	if err != nil {
 		return err
 	}
-	if l.has(u); x.units.hasAll(u) {
+
+	l.has(u)
+	if x.units.hasAll(u) {
 		return nil
 	}
+
 	l.spent += time.Duration(len(u.Locators)*len(x.identity.stored.Shares)) * reviewCostEach
 	if !x.carrier.wants(u, now) {
 		l.missed = true
 		return nil
 	}
+
 	switch err := x.identity.judge.Unit(u.Opened, u.Signed, now); {
 	case err == nil && x.admits(l, u, now):
 		x.carrier.accept(u)
@@ -232,6 +259,7 @@ func (x *exchange) takeUnit(l *friendLink, signed []byte) error {
 	default:
 		l.spent += signatureCost
 	}
+
 	return nil
 }
 
@@ -242,33 +270,43 @@ func (x *exchange) offer(l *friendLink) {
 	if l.numbers == nil || l.waiting || len(l.owed) == 0 && l.offeredUpTo == x.units.orders && !l.sentMore || x.identity.proof() == nil {
 		return
 	}
+
 	var message friend.Message
-	now, size := x.clock.now(), 0
+	now := x.clock.now()
+	size := 0
 	room := func() bool {
 		message.More = size >= friend.BatchBytes || len(message.Stated)+len(message.Units) >= signaturesAtOnce
 		return !message.More
 	}
+
 	for ; len(l.owed) > 0 && room(); l.owed = l.owed[1:] {
 		c := x.shared.byID[l.owed[0]]
 		if c.lineage() != nil && c.statement.Version().After(l.statements[c.id]) && x.mayHave(l, c.id, now) {
 			l.statements[c.id] = c.statement.Version()
-			message.Stated, size = append(message.Stated, c.stated), size+len(c.stated.Statement)+len(c.stated.State)
+			message.Stated = append(message.Stated, c.stated)
+			size = size + len(c.stated.Statement) + len(c.stated.State)
 		}
 	}
+
 	next := sort.Search(len(x.units.all), func(i int) bool { return x.units.all[i].order > l.offeredUpTo })
 	for ; next < len(x.units.all) && room(); next++ {
 		u := x.units.all[next]
-		if l.offeredUpTo = u.order; x.isFor(l, u, now) {
+		l.offeredUpTo = u.order
+		if x.isFor(l, u, now) {
 			l.has(u)
 			message.Units, size = append(message.Units, u.Signed), size+len(u.Signed)
 		}
 	}
-	if l.waiting = message.More; !message.More {
+
+	l.waiting = message.More
+	if !message.More {
 		l.offeredUpTo = x.units.orders
 	}
+
 	// After More, even an empty message must follow: the receiver's series ends only with it.
 	promised := l.sentMore
-	if l.sentMore = message.More; size > 0 || promised {
+	l.sentMore = message.More
+	if size > 0 || promised {
 		l.spent = min(l.spent+time.Duration(size)*byteCost, burst/10) // a friend that only listens piles up no debt
 		x.send(l, message)
 	}
@@ -284,8 +322,10 @@ func (x *exchange) isFor(l *friendLink, u *unit, now int64) bool {
 		}
 		lacks = lacks || one.Number > l.numbers[one.sequence]
 	}
+
 	if lacks && u.Signed == nil {
 		x.carrier.sign(u, now)
 	}
+
 	return lacks && u.Signed != nil
 }

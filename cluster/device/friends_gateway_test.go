@@ -19,6 +19,7 @@ func (p *party) hear(g *guest) {
 	if m.AskTime {
 		v.send(Message{Now: p.now})
 	}
+
 	for _, f := range m.Follows {
 		listed := &Listed{Prefix: f.Prefix, Number: f.Number, Ends: true}
 		for _, id := range forAll {
@@ -26,24 +27,31 @@ func (p *party) hear(g *guest) {
 				listed.Keys = append(listed.Keys, id.Key())
 			}
 		}
+
 		v.follows = f.Number
 		v.send(Message{Listed: listed})
 	}
+
 	if f := m.Fetch; f != nil {
 		answer := Message{Fetched: &Fetched{Number: f.Number}, Cut: p.cut}
 		for _, w := range f.Wants {
-			if v.held[w.Variable] = true; w.Hash != p.states[w.Variable].Hash() {
+			v.held[w.Variable] = true
+			if w.Hash != p.states[w.Variable].Hash() {
 				answer.Deltas = append(answer.Deltas, commit.Delta{Variable: w.Variable, Bytes: p.states[w.Variable].State()})
 			}
 		}
+
 		v.send(answer)
 	}
+
 	if h := m.HandIn; h != nil {
 		for i, c := range h.Changes {
 			if id, _ := untrace(c.Op); p.denied&id != 0 {
-				h.Changes[i].Op, h.Changes[i].Refusal = nil, commit.CauseDenied
+				h.Changes[i].Op = nil
+				h.Changes[i].Refusal = commit.CauseDenied
 			}
 		}
+
 		if handed := p.handIn(g.principal, *h); p.fails() {
 			v.send(Message{Failed: "in doubt"})
 		} else {
@@ -55,12 +63,16 @@ func (p *party) hear(g *guest) {
 func (p *party) fails() bool { return !p.steady && p.r.IntN(16) == 0 }
 
 func (p *party) handIn(principal string, h commit.HandIn) commit.Handed {
-	h.Owner, h.Now = commit.OwnerOf(principal), p.now
+	h.Owner = commit.OwnerOf(principal)
+	h.Now = p.now
 	result := p.ledger.Apply(p.ledger.Pos()+1, commit.EncodeEntry(h))
 	var deltas []commit.Delta
-	if p.ledger.Drain(func(d commit.Delta) { deltas = append(deltas, d) }); h.HasGroup() && deltas != nil {
+	p.ledger.Drain(func(d commit.Delta) { deltas = append(deltas, d) })
+
+	if h.HasGroup() && deltas != nil {
 		p.cut = &Cut{Position: p.ledger.Pos(), Grouped: Kinds("").With("v")}
 	}
+
 	p.spread(deltas...)
 	p.say("the ledger gets %d changes of %s, and has %b", len(h.Changes), principal, p.applied)
 	handed := must(commit.DecodeHanded(must(commit.DecodeResults(result))[0].Reply))
@@ -69,6 +81,7 @@ func (p *party) handIn(principal string, h commit.HandIn) commit.Handed {
 			p.say("it answers %+v", a)
 		}
 	}
+
 	return handed
 }
 
@@ -77,6 +90,7 @@ func (p *party) spread(deltas ...commit.Delta) {
 	for i, d := range deltas {
 		deltas[i].Bytes = must(p.states[d.Variable].Join(d.Bytes))
 	}
+
 	for _, g := range p.guests {
 		flush := Message{Cut: p.cut}
 		for _, d := range deltas {
@@ -88,6 +102,7 @@ func (p *party) spread(deltas ...commit.Delta) {
 				v.send(Message{Listed: &Listed{Prefix: forAllKeys, Number: v.follows, Keys: []string{d.Variable.Key()}}})
 			}
 		}
+
 		if flush.Deltas != nil {
 			g.visit.send(flush)
 		}
@@ -100,6 +115,7 @@ func (p *party) notarise(principal string, r friend.Request) friend.Answer {
 	n.Bulletin.Lineage = silo.Lineage(p.ledger.Pos())
 	a := must(n.Answer(must(friend.DecodeRequest(r.Append(nil)))))
 	p.noteIssued(r, a)
+
 	return must(friend.DecodeAnswer(a.Append(nil)))
 }
 
@@ -108,17 +124,20 @@ func (p *party) answer(g *guest, a *Ask) {
 	if p.cut != nil && len(a.Request.Wants) > 0 {
 		g.visit.send(Message{Cut: p.cut})
 	}
+
 	g.visit.requests = append(g.visit.requests, func() {
 		for p.cut != nil && g.meta.grouped == "" && len(g.visit.down) > 0 { // a real answer overtakes no cut, and this one all but the first
 			ok(g.Receive(Silo, must(DecodeMessage(shift(&g.visit.down)))))
 			p.act(g)
 		}
+
 		var err error
 		if p.fails() {
 			err = wire.ErrUnknown
 		} else {
 			p.learn(g, answer.Bulletin)
 		}
+
 		p.say("%s hears of %d statements and %d units: %v", g.name, len(a.Request.Wants), len(a.Request.Units), err)
 		g.f.Answered(a, answer, err)
 		p.act(g)
@@ -187,6 +206,7 @@ func (s *partySilo) Apply(author string, changes []commit.Change) (map[commit.Se
 	if author == s.jammed {
 		return nil, wire.ErrUnknown
 	}
+
 	stopped := map[commit.Sequence]error{}
 	h := commit.HandIn{Shared: true}
 	for _, c := range changes {
@@ -197,10 +217,12 @@ func (s *partySilo) Apply(author string, changes []commit.Change) (map[commit.Se
 			h.Changes = append(h.Changes, c)
 		}
 	}
+
 	for _, a := range s.handIn(author, h).Sequences {
 		if a.Stop != 0 {
 			stopped[a.Sequence] = errPartyDenied
 		}
 	}
+
 	return stopped, nil
 }

@@ -8,11 +8,13 @@ import (
 type partyGroup struct{ members, after ids }
 
 func (p *party) changeGroup(g *guest) {
-	group, made := g.NewGroup(), partyGroup{}
+	group := g.NewGroup()
+	made := partyGroup{}
 	things := []wire.ID{forAll[0], partyThings[1+max(0, p.r.IntN(5)-2)]}
 	if other := things[1]; p.plan.tangled && other != forAll[1] {
 		things[0] = pick(p.r, forAll)
 	}
+
 	for _, id := range things {
 		op, e := p.operation(g, id)
 		if op != nil && must(g.add(group, g.vars.byID[id], op)) != nil {
@@ -21,9 +23,11 @@ func (p *party) changeGroup(g *guest) {
 			made.members |= 1 << e.id
 		}
 	}
+
 	for _, s := range g.sights {
 		made.after |= s.ids
 	}
+
 	if records := must(g.MakeGroup(group)); records != nil {
 		p.private = p.private || (made.members|made.after)&p.in(forNobody) != 0
 		p.groups = append(p.groups, made)
@@ -38,6 +42,7 @@ func (p *party) tangle(g, victim *guest) {
 	p.connect(g)
 	p.drain()
 	p.disconnect(g)
+
 	if c := p.meet(p.mallory, victim); c != nil && p.plan.dishonest {
 		p.deliver(c, friend.Message{Stated: p.freshStatements(someOf(p, partyThings[:3])...)})
 	}

@@ -22,21 +22,27 @@ func (rq *requests) askToApply() *Ask {
 	if !rq.dueWork.handIn || rq.vars.ofFriends == 0 {
 		return nil
 	}
-	a, size := &Ask{}, 0
+
+	a := &Ask{}
+	size := 0
 	going := map[*unit]bool{}
 	for _, u := range rq.units.all {
 		if len(a.units) == friend.MaxBatch || size >= friend.BatchBytes {
 			break
 		}
+
 		if u.ofFriend() && !u.counted && rq.dueWork.ticks >= rq.putOff[u.owner] && !rq.units.overtakes(u, going) {
 			a.units, a.Request.Units = append(a.units, u), append(a.Request.Units, u.Signed)
-			going[u], size = true, size+len(u.Signed)
+			going[u] = true
+			size = size + len(u.Signed)
 		}
 	}
+
 	if len(a.units) == 0 {
 		rq.dueWork.handedInAll()
 		return nil
 	}
+
 	return a
 }
 
@@ -59,10 +65,12 @@ func (rq *requests) takeVerdicts(a *Ask, results []friend.Result) {
 			}
 		}
 	}
+
 	rq.carrier.sweepIfDue()
 	for _, owner := range late {
 		rq.postpone(owner, rq.dueWork.ticks-a.tick+retryTicks)
 	}
+
 	if !slices.ContainsFunc(rq.units.all, func(u *unit) bool { return u.ofFriend() && !u.counted && !u.gone }) {
 		rq.why = ""
 		clear(rq.putOff)
@@ -80,10 +88,13 @@ func (rq *requests) postpone(owner commit.Owner, ticks int) {
 		if !u.ofFriend() || u.owner != owner || u.counted {
 			continue
 		}
-		if u.Waited += ticks; oldest == nil {
+
+		u.Waited += ticks
+		if oldest == nil {
 			oldest = u
 			rq.units.store(u) // store Waited: the device may never run for giveUpTicks at a time
 		}
+
 		if oldest.Waited >= giveUpTicks {
 			rq.units.decline(u, false)
 		}
@@ -98,20 +109,24 @@ func (rq *requests) holdsUp(e *entry) bool {
 	if u == nil {
 		return false
 	}
+
 	waits := slices.ContainsFunc(u.members, rq.awaitsNames) || slices.ContainsFunc(u.members, rq.units.awaitsReturned)
 	for i := 0; e.Grouped() && rq.vars.ofFriends > 0 && !waits && rq.units.all[i] != u; i++ {
 		waits = rq.units.all[i].ofFriend() && !rq.units.all[i].counted
 	}
+
 	if _, known := rq.blocked[e]; waits && !known {
 		rq.blocked[e] = rq.dueWork.ticks
 	}
+
 	return waits
 }
 
 // awaitsNames says whether a change of a log has observed dots of a friend, whose names in the ledger are yet to come. The
 // ledger ignores aliases, so without those names the change would miss what it removes. A statement brings them.
 func (rq *requests) awaitsNames(one member) bool {
-	v, c := rq.vars.byID[one.Variable], rq.shared.byID[one.Variable]
+	v := rq.vars.byID[one.Variable]
+	c := rq.shared.byID[one.Variable]
 	switch {
 	case one.entry.left || c == nil:
 		return false
@@ -119,6 +134,7 @@ func (rq *requests) awaitsNames(one member) bool {
 	case c.doubts > 0 && rq.statements.expects(c) && !v.awaitsRight && slices.ContainsFunc(v.observed(one.Op, false), isAlias):
 		return true
 	}
+
 	return c.logNeedsFriend && rq.units.observesFriend(one) && !rq.units.nextStatementCovers(c, one)
 }
 
@@ -127,6 +143,7 @@ func (rq *requests) parkBlocked() {
 	if len(rq.blocked) == 0 {
 		return
 	}
+
 	maps.DeleteFunc(rq.blocked, func(e *entry, _ int) bool { return e.done || !rq.holdsUp(e) })
 	for _, u := range rq.units.all {
 		if since, is := rq.blocked[u.members[0].entry]; is && rq.dueWork.ticks-since >= stallTicks {

@@ -45,7 +45,8 @@ type identity struct {
 const maxAliases = 4096
 
 func (me *identity) load(value []byte) (err error) {
-	if me.stored, err = friend.DecodeIdentity(value); err == nil && len(me.stored.Seed) != grant.KeySize {
+	me.stored, err = friend.DecodeIdentity(value)
+	if err == nil && len(me.stored.Seed) != grant.KeySize {
 		return errors.New("the device's key has the wrong size")
 	}
 	return err
@@ -85,9 +86,15 @@ func (me *identity) decode() {
 	if me.judge.Scheme == nil || !bytes.Equal(me.judge.Authority, id.Authority) {
 		me.judge = friend.Judge{Scheme: me.scheme, Faults: me.faults, Authority: id.Authority}
 	}
-	me.credentials, me.grants, me.signed = nil, nil, nil
-	if me.damaged = me.decodeSigned(); me.damaged != nil {
-		me.judge.Bulletin, me.grants, me.signed = grant.Bulletin{}, nil, nil
+
+	me.credentials = nil
+	me.grants = nil
+	me.signed = nil
+	me.damaged = me.decodeSigned()
+	if me.damaged != nil {
+		me.judge.Bulletin = grant.Bulletin{}
+		me.grants = nil
+		me.signed = nil
 	} else if len(id.Certificate) > 0 {
 		me.credentials = &grant.Credentials{
 			Signer: grant.NewSigner(me.scheme, id.Seed), Authority: id.Authority, Certificate: id.Certificate, Bulletin: me.judge.Bulletin,
@@ -97,25 +104,32 @@ func (me *identity) decode() {
 
 func (me *identity) decodeSigned() (err error) {
 	id := &me.stored
-	if me.judge.Bulletin, err = grant.DecodeBulletin(grant.Body(id.Bulletin)); err != nil {
+	me.judge.Bulletin, err = grant.DecodeBulletin(grant.Body(id.Bulletin))
+	if err != nil {
 		return err
 	}
-	if me.certificate, err = grant.DecodeCertificate(grant.Body(id.Certificate)); err != nil || len(id.Certificate) == 0 {
+
+	me.certificate, err = grant.DecodeCertificate(grant.Body(id.Certificate))
+	if err != nil || len(id.Certificate) == 0 {
 		return err
 	}
 	if me.judge.Bulletin.Serial == 0 {
 		return errors.New("the list of revocations is missing")
 	}
+
 	for _, s := range id.Shares {
 		if len(s.Grant) == 0 {
 			continue
 		}
+
 		g, err := grant.DecodeGrant(grant.Body(s.Grant))
 		if err != nil {
 			return err
 		}
+
 		me.grants, me.signed = append(me.grants, g), append(me.signed, s.Grant)
 	}
+
 	return nil
 }
 
@@ -140,9 +154,11 @@ func (me *identity) addShare(s grant.Scope) error {
 	if len(me.stored.Shares) == friend.MaxScopes {
 		return fmt.Errorf("%w: a device may share %d variables and prefixes. Share a prefix in place of its keys", wire.ErrTooLarge, friend.MaxScopes)
 	}
+
 	delete(me.refusals, s)
 	me.stored.Shares = append(me.stored.Shares, friend.Share{Scope: s})
 	me.store()
+
 	return nil
 }
 
@@ -160,7 +176,8 @@ func (me *identity) refuseShare(at int, reason string) {
 }
 
 func (me *identity) setGrant(at int, result friend.Result) {
-	me.stored.Shares[at].Grant, me.stored.Shares[at].Veil = result.Signed, result.Veil
+	me.stored.Shares[at].Grant = result.Signed
+	me.stored.Shares[at].Veil = result.Veil
 }
 
 func (me *identity) setCertificate(signed []byte) { me.stored.Certificate = signed }
@@ -170,7 +187,8 @@ func (me *identity) setAuthority(a *friend.Answer, bulletin grant.Bulletin) {
 	if !bytes.Equal(me.stored.Authority, a.Authority) || !me.judge.Bulletin.Follows(bulletin) { // a friend may have brought a later one
 		me.stored.Bulletin = a.Bulletin
 	}
-	me.stored.Owner, me.stored.Authority = me.meta.owner(), a.Authority
+	me.stored.Owner = me.meta.owner()
+	me.stored.Authority = a.Authority
 }
 
 // learn takes a friend's bulletin, and says whether it is genuine and later than the device's.
@@ -192,11 +210,13 @@ func (me *identity) alias(owner commit.Owner, opening crdt.Actor) crdt.Actor {
 	if owner != me.owner {
 		return friend.Alias(me.scheme, owner, opening)
 	}
+
 	alias := me.aliases[opening]
 	if alias == 0 {
 		alias = friend.Alias(me.scheme, owner, opening)
 		me.aliases[opening], me.aliases[alias] = alias, opening
 	}
+
 	return alias
 }
 
@@ -221,6 +241,7 @@ func (me *identity) grantsFor(theirs []grant.Grant) (all [][]byte) {
 			all = append(all, s.Veil.Grant)
 		}
 	}
+
 	return all
 }
 
@@ -231,6 +252,7 @@ func (me *identity) locator(id wire.ID) (longest []byte) {
 			longest = s.Veil.Locator
 		}
 	}
+
 	return longest
 }
 

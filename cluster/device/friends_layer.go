@@ -18,6 +18,7 @@ func (ss *sharedSet) layer(v *variable) {
 	for _, one := range ss.get(v.id).layer {
 		v.join(ss.effect(v, one))
 	}
+
 	for _, r := range ss.get(v.id).removals { // a friend may have brought the addition back
 		v.join(v.ended(&r.Change, func(run crdt.Run, each func(crdt.Run)) {
 			if isAlias(run) {
@@ -38,6 +39,7 @@ func (ss *sharedSet) otherName(v *variable, run crdt.Run, each func(crdt.Run)) {
 	} else {
 		run.Actor = ss.identity.aliases[run.Actor]
 	}
+
 	if run.Actor != 0 {
 		each(run)
 	}
@@ -54,6 +56,7 @@ func (ss *sharedSet) effect(v *variable, one member) []byte {
 	if ss.shownOtherwise(v, one) {
 		return nil
 	}
+
 	alias := one.sequence.alias
 	naming := &crdt.Naming{
 		After: one.After, Writer: commit.Actor,
@@ -62,11 +65,13 @@ func (ss *sharedSet) effect(v *variable, one member) []byte {
 			return nil
 		},
 	}
+
 	delta, own, err := v.lattice.EffectAs(alias, v.rows[alias], one.Op, naming)
 	// The last condition: the operation must make exactly as many dots as the change claims.
 	if found := naming.Found; err != nil || found.Online != "" || found.Last-found.First != one.Last-one.After {
 		return nil
 	}
+
 	v.rows[alias] = own
 	return delta
 }
@@ -81,16 +86,21 @@ func (ss *sharedSet) namesOf(v *variable, one member, run crdt.Run, each func(cr
 	} else if seen := one.couldSee(run.Actor); !ss.identity.judge.Passes(friend.UnitReach, run.To <= seen) {
 		run.To = seen
 	}
+
 	stated := ss.byID[v.id].receipt(run.Actor)
 	_ = stated.Became(run, commit.Actor, each) // the rest still waits
 	name := ss.identity.aliases[run.Actor]
 	if r := find(v.receipts, name); r != nil {
 		_ = r.Became(run, commit.Actor, each)
 	}
-	if run.To = min(run.To, one.couldSee(run.Actor)); run.From > run.To {
+
+	run.To = min(run.To, one.couldSee(run.Actor))
+	if run.From > run.To {
 		return
 	}
-	if each(run); name != 0 {
+
+	each(run)
+	if name != 0 {
 		each(crdt.Run{Actor: name, From: run.From, To: run.To})
 	}
 }

@@ -44,9 +44,11 @@ func (l *friendLink) has(u *unit) {
 	if l.numbers == nil {
 		return
 	}
+
 	if len(l.numbers) > 2*friend.MaxHaves {
 		clear(l.numbers)
 	}
+
 	for _, one := range u.members {
 		l.numbers[one.sequence] = max(l.numbers[one.sequence], one.Number)
 	}
@@ -71,6 +73,7 @@ func (f *Friends) Connected() (principals []string) {
 			principals = append(principals, l.who.Principal)
 		}
 	}
+
 	return principals
 }
 

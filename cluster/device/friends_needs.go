@@ -32,12 +32,15 @@ func (us *unitIndex) causes(one member) (all []member) {
 	if v == nil {
 		return nil
 	}
+
 	for _, run := range v.observed(one.Op, false) {
 		s := sequenceID{one.sequence.variable, run.Actor}
+
 		// The dots are of a change in a log. bySequence has that change under its alias.
 		if run.Actor.IsOpening() {
 			s.alias = us.identity.alias(us.identity.owner, run.Actor)
 		}
+
 		// Dots up to changes[0].After belong to changes that no longer wait. Of the others, the one with the run's last dot
 		// is enough: a sequence takes effect in order.
 		if changes := us.bySequence[s]; s != one.sequence && len(changes) > 0 && run.To > changes[0].After {
@@ -45,11 +48,13 @@ func (us *unitIndex) causes(one member) (all []member) {
 			all = append(all, us.find(s, func(c member) bool { return c.Last >= to }))
 		}
 	}
+
 	for _, in := range us.earlierInsertions(one) {
 		if in.by.sequence != one.sequence {
 			all = append(all, in.by)
 		}
 	}
+
 	return all
 }
 
@@ -59,6 +64,7 @@ func (us *unitIndex) observesFriend(one member) bool {
 	if slices.ContainsFunc(us.earlierInsertions(one), func(in insertion) bool { return in.by.unit.ofFriend() }) {
 		return true
 	}
+
 	return slices.ContainsFunc(us.vars.byID[one.Variable].observed(one.Op, false), func(run crdt.Run) bool {
 		return slices.ContainsFunc(us.bySequence[sequenceID{one.sequence.variable, run.Actor}], func(c member) bool {
 			return c.unit.ofFriend() && c.After < run.To && c.Last >= run.From
@@ -72,6 +78,7 @@ func (us *unitIndex) needs(u *unit) (needs []friend.Need) {
 	for _, one := range u.members {
 		all = append(all, us.causes(one)...)
 	}
+
 	if u.members[0].Grouped() {
 		for _, changes := range us.bySequence {
 			if n := sort.Search(len(changes), func(i int) bool { return changes[i].unit.order >= u.order }); n > 0 {
@@ -79,16 +86,20 @@ func (us *unitIndex) needs(u *unit) (needs []friend.Need) {
 			}
 		}
 	}
+
 	sort.Slice(all, func(i, j int) bool {
 		a, b := all[i], all[j]
-		return cmp.Or(bytes.Compare(a.sequence.variable[:], b.sequence.variable[:]), cmp.Compare(a.sequence.alias, b.sequence.alias), cmp.Compare(b.Number, a.Number)) < 0
+		return cmp.Or(bytes.Compare(a.sequence.variable[:], b.sequence.variable[:]),
+			cmp.Compare(a.sequence.alias, b.sequence.alias), cmp.Compare(b.Number, a.Number)) < 0
 	})
+
 	// all is sorted by sequence, and then by falling number. So the first of each sequence is its need.
 	for i, one := range all {
 		if one.unit != u && (i == 0 || one.sequence != all[i-1].sequence) {
 			needs = append(needs, friend.Need{Variable: one.sequence.variable, Alias: one.sequence.alias, Number: one.Number, Dots: one.Last})
 		}
 	}
+
 	return us.shared.withCounted(u, needs)
 }
 
@@ -100,16 +111,19 @@ func (us *unitIndex) locate(body *friend.Unit) {
 	if !body.Changes[0].Grouped() {
 		return
 	}
+
 	for i, n := range body.Needs {
 		changes := us.bySequence[sequenceID{n.Variable, n.Alias}]
 		if len(changes) == 0 { // withCounted has added it, so its variable is one of the group's own, which the friend knows
 			continue
 		}
+
 		locator := us.identity.locator(changes[0].Variable)
 		at := slices.IndexFunc(body.Locators, func(l []byte) bool { return bytes.Equal(l, locator) })
 		if at < 0 && locator != nil {
 			at, body.Locators = len(body.Locators), append(body.Locators, locator)
 		}
+
 		body.Needs[i].Locator = uint64(at + 1) // 0 if the device shares no scope with that variable
 	}
 }
@@ -129,6 +143,7 @@ func (us *unitIndex) met(u *unit) bool {
 			u.unknown[n.Variable] = true
 			return false
 		}
+
 		number, _ := us.reach(c, sequenceID{n.Variable, n.Alias})
 		return number < n.Number
 	}))
@@ -142,9 +157,11 @@ func (ss *sharedSet) withCounted(u *unit, needs []friend.Need) []friend.Need {
 		if !friend.Overreaches(e.Run, e.seen, r) {
 			continue
 		}
+
 		needs = slices.DeleteFunc(needs, func(n friend.Need) bool { return n.Variable == e.variable && n.Alias == e.Actor })
 		needs = append(needs, friend.Need{Variable: e.variable, Alias: e.Actor, Number: r.Count, Dots: r.Dots})
 	}
+
 	return needs
 }
 
@@ -166,6 +183,7 @@ func (ss *sharedSet) excesses(u *unit, needs []friend.Need) (all []excess) {
 			}
 		}
 	}
+
 	return all
 }
 
@@ -173,8 +191,10 @@ func (ss *sharedSet) excesses(u *unit, needs []friend.Need) (all []excess) {
 // check with the ledger's receipts, so it would not take the unit. u.beyond caches the excess.
 func (ss *sharedSet) overreaches(u *unit) bool {
 	if !u.beyondKnown {
-		u.beyond, u.beyondKnown = ss.excesses(u, u.Needs), true
+		u.beyond = ss.excesses(u, u.Needs)
+		u.beyondKnown = true
 	}
+
 	return !ss.identity.judge.Passes(friend.UnitReach, !slices.ContainsFunc(u.beyond, func(e excess) bool {
 		return friend.Overreaches(e.Run, e.seen, ss.byTag[e.variable].receipt(e.Actor))
 	}))

@@ -61,6 +61,7 @@ func (p *party) noteIssued(r friend.Request, a friend.Answer) {
 	if len(a.Bulletin) > 0 {
 		p.bulletins = append(p.bulletins, a.Bulletin)
 	}
+
 	for i := range r.Scopes {
 		if signed := a.Results[i].Signed; signed != nil {
 			p.grants = append(p.grants, issued[grant.Grant]{must(grant.DecodeGrant(grant.Body(signed))), signed})
@@ -91,6 +92,7 @@ func (p *party) overhear(c *cable, m *friend.Message) {
 			p.require(false, "%s tells %s of %v without a grant", c.from.name, c.to.name, id)
 		}
 	}
+
 	if m.Hello != nil {
 		for _, signed := range m.Hello.Grants {
 			if id := must(grant.DecodeGrant(grant.Body(signed))).Scope.Variable; id.Kind() != "" {
@@ -98,19 +100,23 @@ func (p *party) overhear(c *cable, m *friend.Message) {
 			}
 		}
 	}
+
 	for _, s := range m.Stated {
 		tells(must(friend.DecodeStatement(grant.Body(s.Statement))).Variable)
 	}
+
 	for _, signed := range m.Units {
 		for _, change := range must(friend.Open(signed)).Changes {
 			tells(change.Variable)
 		}
 	}
+
 	if m.Inventory != nil {
 		for _, h := range m.Inventory.Haves {
 			tells(h.Variable)
 		}
 	}
+
 	p.statements, p.units = append(p.statements, m.Stated...), append(p.units, m.Units...)
 	if c.from == p.mallory && p.plan.dishonest && p.r.IntN(3) == 0 {
 		m.Stated, m.Units = someOf(p, m.Stated), someOf(p, m.Units)
@@ -122,12 +128,15 @@ func (p *party) effectAs(_ wire.ID, own, op []byte, n *crdt.Naming) ([]byte, []b
 	if id, _ := untrace(op); err == nil {
 		p.require(id != forgery, "the ledger applies a forgery")
 		p.require(p.applied&id == 0, "the ledger applies %b twice", id)
+
 		for _, g := range p.groups {
 			lacks := g.after &^ (p.applied | p.denied | p.givenUp)
 			p.require(g.members&id == 0 || lacks&^p.spoiled() == 0, "the ledger applies the group %b before %b", g.members, lacks)
 		}
+
 		p.applied |= id
 	}
+
 	return delta, own, err
 }
 
@@ -139,6 +148,7 @@ func (p *party) spoiled() ids {
 			all |= g.members
 		}
 	}
+
 	return all
 }
 
@@ -151,9 +161,11 @@ func (p *party) knowsItsBase(g *guest, v *variable) {
 	if c != nil {
 		stated, _ = untrace(c.stated.State)
 	}
+
 	if stated == base || v.id == forNobody {
 		return
 	}
+
 	cause := p.lapsed || p.shaken && (p.plan.twin && g.principal == "alice" || p.banned && g == p.mallory) // its grant has ended
 	p.require(cause && v.ofFriends == 0 && !g.f.shared.accounted(v), "%s has the base %b of %v, and a statement of %b", g.name, base, v.id, stated)
 }
@@ -169,27 +181,34 @@ func (p *party) look(g *guest, changed []wire.ID) {
 	if has := g.f.identity.judge.Bulletin.Serial; has != g.knows {
 		p.require(false, "%s has the bulletin %d, and was shown %d", g.name, has, g.knows)
 	}
+
 	for _, c := range g.f.shared.byID {
 		p.lapsed = p.lapsed || c.timedOut
 	}
+
 	if !p.trusts(g) {
 		p.noteGivenUp(g, changed)
 		return
 	}
+
 	if len(changed) == 0 {
 		return
 	}
+
 	var shown, waiting, unreadable ids
 	for _, id := range partyThings {
 		if slices.Contains(changed, id) {
 			p.lookAt(g, id)
 		}
+
 		if s := g.sights[id]; s != nil {
-			shown, waiting = shown|s.ids, waiting|s.ids&^s.base
+			shown = shown | s.ids
+			waiting = waiting | s.ids&^s.base
 		} else if !g.seemsEmpty(id) {
 			unreadable |= p.in(id)
 		}
 	}
+
 	p.seen |= waiting &^ (g.made | p.applied)
 	p.require(g.made&^(shown|p.denied|unreadable) == 0, "%s has lost its own %b", g.name, g.made&^shown)
 	p.showsWholeGroups(g, shown, unreadable)
@@ -212,23 +231,27 @@ func (p *party) in(id wire.ID) (all ids) {
 			all |= 1 << i
 		}
 	}
+
 	return all
 }
 
 // withWaiting adds the ids of changes that wait, and have no effect any more: others have removed what they remove.
 func (g *guest) withWaiting(id wire.ID, shown wire.Object) *tracedState {
-	state, v := *shown.(*tracedState), g.vars.byID[id]
+	state := *shown.(*tracedState)
+	v := g.vars.byID[id]
 	for _, e := range v.log {
 		if id, _ := untrace(e.Op); !e.hidden {
 			state.ids |= id
 		}
 	}
+
 	for i := range v.ofFriends {
 		if one := g.f.shared.byID[id].layer[i]; !g.f.shared.shownOtherwise(v, one) {
 			id, _ := untrace(one.Op)
 			state.ids |= id
 		}
 	}
+
 	return &state
 }
 
@@ -239,11 +262,14 @@ func (p *party) lookAt(g *guest, id wire.ID) {
 		p.require(s == nil, "%s has lost %v: %v", g.name, id, err)
 		return
 	}
+
 	if s == nil {
 		s = &sight{}
 		g.sights[id] = s
 	}
-	state, v := g.withWaiting(id, object), g.vars.byID[id]
+
+	state := g.withWaiting(id, object)
+	v := g.vars.byID[id]
 	base := v.baseState().(*tracedState).ids
 	p.require(state.ids&forgery == 0, "%s shows a forgery", g.name)
 	p.require(base&^p.applied == 0 && s.base&^base == 0, "%s had the base %b, and has %b", g.name, s.base, base)
@@ -255,28 +281,37 @@ func (p *party) lookAt(g *guest, id wire.ID) {
 		if !p.plan.twin && !p.lapsed { // its device finds the names all the same, unless a peer hands the change in
 			gone &^= p.applied
 		}
+
 		p.orphaned |= gone
 	}
+
 	p.knowsItsBase(g, v)
 	for i := range v.ofFriends {
 		change, _ := untrace(g.f.shared.byID[id].layer[i].Op)
 		if change != 0 { // its unit does not name a change that its author has given up, and that waits here
 			p.orphaned |= p.events[bits.TrailingZeros32(uint32(change))].saw & p.givenUp & state.ids &^ base
 		}
+
 		for _, group := range p.groups {
 			if lacks := group.after & p.in(id) &^ state.ids; group.members&change != 0 && lacks != 0 {
-				p.require(lacks&^(p.direct|p.denied|p.givenUp|p.spoiled()) == 0, "%s shows the group %b without what it follows: %b", g.name, group.members, lacks)
+				p.require(lacks&^(p.direct|p.denied|p.givenUp|p.spoiled()) == 0,
+					"%s shows the group %b without what it follows: %b", g.name, group.members, lacks)
 			}
 		}
 	}
-	if s.ids, s.base = state.ids, base; !p.awaitsPeersReceipt(g, v) {
+
+	s.ids = state.ids
+	s.base = base
+	if !p.awaitsPeersReceipt(g, v) {
 		p.judge(g.name, id, state)
 	}
 	if whole := must(g.Pull(id, &s.watcher)); whole != nil {
 		s.copy = whole.(wire.Copyable).Clone()
 	}
+
 	for _, n := range s.watcher.Novelties {
 		must(s.copy.Join(n))
 	}
+
 	p.require(s.copy.Hash() == object.Hash(), "a watcher of %s has %v, not %v", g.name, s.copy, state)
 }

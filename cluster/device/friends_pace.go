@@ -38,10 +38,13 @@ func (x *exchange) pause(id PeerID, size int) time.Duration {
 	if l == nil || l.peer {
 		return 0
 	}
+
 	now := x.clock.now()
 	owed := max(0, time.Duration(x.spentUntil[l.who.Principal]-now))
 	owed = min(owed+l.spent+time.Duration(size)*byteCost, burst+longestPause)
-	l.spent, x.spentUntil[l.who.Principal] = 0, now+int64(owed)
+	l.spent = 0
+	x.spentUntil[l.who.Principal] = now + int64(owed)
+
 	return max(0, owed-burst)
 }
 

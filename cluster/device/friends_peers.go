@@ -50,15 +50,19 @@ func (bs *backlogs) fromPeer(p *peer, message Message) error {
 		b = &backlog{}
 		bs.byPeer[p] = b
 	}
+
 	// The ignored base could be taken now, but what the peer has sent of that variable since is lost. A new connection
 	// brings it again.
 	if b.ignored != nil && bs.takesBase(b.ignored) {
 		return errSigned
 	}
-	if b.messages = append(b.messages, message); len(b.messages) == 1 {
+
+	b.messages = append(b.messages, message)
+	if len(b.messages) == 1 {
 		b.since = bs.clock.ticks
 		bs.read(p, b)
 	}
+
 	return b.err
 }
 
@@ -93,6 +97,7 @@ func (bs *backlogs) read(p *peer, b *backlog) {
 		} else if b.ignored == nil { // after one timeout, no later message of this peer waits again
 			b.since = bs.clock.ticks
 		}
+
 		b.messages[0], b.messages = Message{}, b.messages[1:]
 		b.err = bs.peerInput.receive(p, message)
 	}
@@ -105,10 +110,13 @@ func (bs *backlogs) statementOf(p *peer, s *Share) *pendingStatement {
 	if l == nil || l.series[s.Variable] == nil {
 		return nil
 	}
-	v, next := bs.vars.byID[s.Variable], l.series[s.Variable]
+
+	v := bs.vars.byID[s.Variable]
+	next := l.series[s.Variable]
 	if slices.ContainsFunc(s.Deltas, func(d []byte) bool { return len(d) > 0 && !v.covers(next.State, d) }) {
 		return nil
 	}
+
 	return next
 }
 
@@ -125,14 +133,17 @@ func (bs *backlogs) moveWith(p *peer) bool {
 	if l != nil {
 		all = bs.exchange.takeableStatements(l, max(bs.meta.cut, p.arrivals.cut.Position))
 	}
+
 	for _, a := range p.arrivals.waiting {
 		if bs.awaitsStatement(p, a) && !slices.Contains(all, bs.statementOf(p, a.share)) {
 			return false
 		}
 	}
+
 	if !bs.peerInput.covers(p) { // the series may have named new keys
 		return false
 	}
+
 	bs.exchange.takeAll(l, all)
 	bs.carrier.sweepIfDue()
 	return true
@@ -149,6 +160,7 @@ func (bs *backlogs) takesBase(s *Share) bool {
 	if weighShare(v.lattice, s) != nil { // the machine ignores it
 		return true
 	}
+
 	return bs.shared.accounted(v) && !slices.ContainsFunc(s.Deltas, func(d []byte) bool { return len(d) > 0 && !v.baseState().Covers(d) })
 }
 
@@ -167,5 +179,6 @@ func (bs *backlogs) whyIgnored() string {
 			return fmt.Sprintf("another device of this user has a newer copy of %.300v, without a silo's signature. Call Share there too", b.ignored.Variable)
 		}
 	}
+
 	return ""
 }

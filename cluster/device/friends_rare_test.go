@@ -14,6 +14,7 @@ import (
 
 func TestARemovalOutlastsTheRevocationOfTheFriendWhoAdded(t *testing.T) {
 	t.Parallel()
+
 	s := newScene("set", partyPlan{})
 	added := s.signed(s.newOpening(), forAll[0], adding(1))
 	s.tellBob(friend.Message{Units: added})
@@ -30,6 +31,7 @@ func TestARemovalOutlastsTheRevocationOfTheFriendWhoAdded(t *testing.T) {
 
 func TestSharingEndsWhileTheRemovalOfAFriendsElementWaitsForTheStore(t *testing.T) {
 	t.Parallel()
+
 	s := newScene("set", partyPlan{})
 	s.tellBob(friend.Message{Units: s.signed(s.newOpening(), forAll[0], adding(1))})
 	record := must(s.bob.Make(forAll[0], s.op(removing(1))))
@@ -37,6 +39,7 @@ func TestSharingEndsWhileTheRemovalOfAFriendsElementWaitsForTheStore(t *testing.
 	s.connect(s.bob)
 	s.drain()
 	require.Equal(t, "[1]", s.atSilo(forAll[0]))
+
 	s.bob.drafts = []Record{record}
 	s.rest()
 	require.Equal(t, "[]", s.atSilo(forAll[0]))
@@ -44,6 +47,7 @@ func TestSharingEndsWhileTheRemovalOfAFriendsElementWaitsForTheStore(t *testing.
 
 func TestOnlyTheStatementNamesWhatAPeersChangeRemoves(t *testing.T) {
 	t.Parallel()
+
 	s := newScene("set", partyPlan{twin: true})
 	twin := s.guests[3]
 	s.meet(twin, s.bob)
@@ -54,15 +58,18 @@ func TestOnlyTheStatementNamesWhatAPeersChangeRemoves(t *testing.T) {
 	s.connect(s.alice)
 	s.drain()
 	s.disconnect(s.alice)
+
 	for s.meet(twin, s.alice); len(s.alice.vars.byID[forAll[0]].log) == 0; {
 		require.True(t, s.happen())
 	}
+
 	require.Empty(t, s.alice.vars.byID[forAll[0]].receipts)
 	require.Equal(t, "[]", s.read(s.alice).elements)
 }
 
 func TestAFriendDoesNotBringARefusedGroupBack(t *testing.T) {
 	t.Parallel()
+
 	s := newScene("counter", partyPlan{})
 	group := s.alice.NewGroup()
 	op, e := s.operation(s.alice, forAll[0])
@@ -76,6 +83,7 @@ func TestAFriendDoesNotBringARefusedGroupBack(t *testing.T) {
 		return s.alice.f.exchange.admits(&friendLink{}, must(s.alice.f.units.open(friend.Carried{Signed: s.units[0]})), s.now)
 	}
 	require.True(t, admitted())
+
 	s.connect(s.alice)
 	s.rest()
 	require.False(t, admitted())
@@ -83,16 +91,20 @@ func TestAFriendDoesNotBringARefusedGroupBack(t *testing.T) {
 
 func TestAPeerDoesNotBringBackAGroupThatAStatementRefuses(t *testing.T) {
 	t.Parallel()
+
 	s := newScene("set", partyPlan{twin: true})
 	twin := s.guests[3]
 	twin.drafts = s.addToAll(twin.Machine, forAll[0], forNobody)
 	s.sync(twin)
+
 	refused := commit.HandIn{Shared: true}
 	for _, e := range twin.logs.since(0) {
 		c := e.Change
-		c.Op, c.Refusal = nil, commit.CauseDenied
+		c.Op = nil
+		c.Refusal = commit.CauseDenied
 		refused.Changes = append(refused.Changes, c)
 	}
+
 	s.handIn("alice", refused)
 	s.connect(s.alice)
 	s.do(s.alice, forAll[0], adding(2))
@@ -106,6 +118,7 @@ func TestAPeerDoesNotBringBackAGroupThatAStatementRefuses(t *testing.T) {
 
 func TestAPeerPassesOnAKeyThatAGroupHasLeftEmpty(t *testing.T) {
 	t.Parallel()
+
 	s := newScene("rwset", partyPlan{twin: true, prefix: true})
 	twin := s.guests[3]
 	s.alice.f.Unshare(grant.Scope{Variable: forAllKeys, Prefix: true})
@@ -116,9 +129,11 @@ func TestAPeerPassesOnAKeyThatAGroupHasLeftEmpty(t *testing.T) {
 	twin.drafts = must(twin.MakeGroup(group))
 	s.connect(twin)
 	s.rest()
+
 	for s.meet(twin, s.alice); filled(s.alice.Machine, forNobody) == 0; {
 		require.True(t, s.happen())
 	}
+
 	s.part(twin, s.alice)
 	s.alice.Presume(forAll[0])
 	s.do(s.alice, forAll[0], adding(1))
@@ -139,6 +154,7 @@ func TestAGroupWaitsForAChangeOfAnUnknownKey(t *testing.T) {
 		s.bob.f.carrier.sign(group, s.now)
 		s.deliver(s.meet(s.mallory, s.alice), friend.Message{Units: [][]byte{group.Signed}})
 		require.Zero(t, s.alice.Count())
+
 		s.meet(s.alice, s.bob)
 		s.rest()
 		require.Equal(t, 2, filled(s.alice.Machine, forAll[1], forTwo))
@@ -153,21 +169,25 @@ func missedChange(t *testing.T, subject string, hers action, his ...action) scen
 	s.meet(s.alice, s.bob)
 	s.do(s.alice, forAll[0], hers)
 	s.part(s.alice, s.bob)
+
 	for _, a := range his {
 		seen := must(s.bob.Read(forAll[0])).(*tracedState).inner
 		s.bob.drafts = []Record{must(s.bob.Make(forAll[0], trace(0, s.subject.operation(seen, a))))}
 		s.act(s.bob)
 		s.drain()
 	}
+
 	s.jammed = "alice"
 	s.connect(s.bob)
 	s.rest()
 	require.Zero(t, s.bob.Count(), "he has given the addition up")
+
 	return s
 }
 
 func TestAChangeOutlastsARepeatedRemovalThatFoundNoRoom(t *testing.T) {
 	t.Parallel()
+
 	s := missedRemoval(t)
 	s.disconnect(s.bob)
 	s.connect(s.alice)
@@ -177,6 +197,7 @@ func TestAChangeOutlastsARepeatedRemovalThatFoundNoRoom(t *testing.T) {
 	s.meet(s.alice, s.bob)
 	s.drain()
 	require.Equal(t, 1, s.bob.Count())
+
 	s.part(s.alice, s.bob)
 	s.bob.relaxed = nil
 	s.do(s.bob, forAll[0], adding(2))
@@ -200,10 +221,12 @@ func TestARemovalReachesAnAdditionThatComesLate(t *testing.T) {
 		if addsAgain {
 			s.do(s.alice, forAll[0], adding(1))
 		}
+
 		s.connect(s.alice)
 		for s.happen() {
 			require.Equal(t, want, s.read(s.bob).elements)
 		}
+
 		s.rest()
 		require.Equal(t, want, s.atSilo(forAll[0]))
 		s.sync(s.bob)

@@ -48,11 +48,13 @@ func (rs *removals) load(position uint64, value []byte) error {
 	if err := takeStoredBatch(value, &s); err != nil {
 		return err
 	}
+
 	for _, change := range s.changes {
 		c := rs.shared.get(change.Variable)
 		c.removals = append(c.removals, &removal{Change: change, position: position, stored: true})
 		rs.logs.notePosition(position)
 	}
+
 	return nil
 }
 
@@ -77,6 +79,7 @@ func (ss *sharedSet) keepRemoval(r *removal, keep bool) {
 	} else if !keep && r.stored {
 		ss.out.store(r.key(), nil)
 	}
+
 	r.stored = keep
 }
 
@@ -93,12 +96,14 @@ func (rs *removals) unlogged(v *variable, e *entry) {
 	if c == nil {
 		return
 	}
+
 	for _, r := range c.removals {
 		if e.Refusal != 0 && r.rest != nil && bytes.Equal(e.Op, r.rest) {
 			r.denied = true
 			rs.dueWork.sweepLater()
 		}
 	}
+
 	if v.mayMiss(e) {
 		c.removals = append(c.removals, &removal{Change: e.Change, position: e.position})
 		rs.dueWork.sweepLater()
@@ -114,13 +119,17 @@ func (rs *removals) reviewLater(id wire.ID) {
 
 // review follows a sweep. It finishes the removals whose additions have come, and stores those that still wait for some.
 func (rs *removals) review() {
-	due, turns := rs.due, rs.logs.turns
+	due := rs.due
+	turns := rs.logs.turns
 	rs.due = nil
+
 	for _, id := range due {
-		c, v := rs.shared.byID[id], rs.vars.byID[id]
+		c := rs.shared.byID[id]
+		v := rs.vars.byID[id]
 		if c == nil || v == nil {
 			continue
 		}
+
 		c.removals = slices.DeleteFunc(c.removals, func(r *removal) bool {
 			// A removal is also dropped when its opening is as old as the time for which the ledger remembers a device.
 			over := r.denied || rs.finish(c, v, r) || rs.clock.now()-r.Opening.Born > int64(commit.DeviceTime)
@@ -128,6 +137,7 @@ func (rs *removals) review() {
 			return over
 		})
 	}
+
 	if rs.logs.turns != turns { // a full disk may lose the rests and store later changes. A new opening avoids a gap
 		rs.openings.reopen(false)
 	}
@@ -142,13 +152,16 @@ func (rs *removals) finish(c *sharedVariable, v *variable, r *removal) bool {
 	if r.rest != nil && v.logs(r.rest) { // the last rest still waits for its answer
 		return false
 	}
+
 	if op := c.translated(v, v.baseState, r.Op); !bytes.Equal(op, r.Op) { // statements have those names only for a while
 		rs.shared.keepRemoval(r, false)
 		r.Op = op
 	}
+
 	allCame := !slices.ContainsFunc(v.observed(r.Op, false), func(run crdt.Run) bool {
 		return isAlias(run) && run.To > c.receipt(run.Actor).Dots
 	})
+
 	rest := v.ended(&r.Change, func(run crdt.Run, each func(crdt.Run)) {
 		if run.Actor == commit.Actor {
 			each(run)
@@ -157,12 +170,15 @@ func (rs *removals) finish(c *sharedVariable, v *variable, r *removal) bool {
 	if len(rest) == 0 || v.baseState().Covers(rest) {
 		return allCame
 	}
+
 	if v.byValue(r.Op) { // a set needs an operation with its elements. For other types the delta is an operation
 		var more bool
-		if rest, more = rs.restOfSet(v.baseState(), rest, r.Last == r.After); rest == nil {
+		rest, more = rs.restOfSet(v.baseState(), rest, r.Last == r.After)
+		if rest == nil {
 			return allCame && !more
 		}
 	}
+
 	switch {
 	case bytes.Equal(rest, r.rest), v.logs(rest): // it was made already
 		r.rest = rest
@@ -172,6 +188,7 @@ func (rs *removals) finish(c *sharedVariable, v *variable, r *removal) bool {
 		r.rest = rest
 		rs.logRest(v, rest)
 	}
+
 	return false
 }
 
@@ -190,6 +207,7 @@ func (m *Machine) logRest(v *variable, op []byte) {
 	if err != nil || found.Rows || found.Stamps { // a type whose Join returns more than is new would count that twice
 		return
 	}
+
 	e := &entry{Change: commit.Change{Variable: v.id, After: after, Last: after + found.Last - found.First, Op: op}, own: true, timely: true}
 	m.addDraft(e)
 	m.out.write(e.record())

@@ -30,10 +30,12 @@ func (v *variable) ended(c *commit.Change, by crdt.Renaming) (delta []byte) {
 		if err == nil && len(delta) > 0 {
 			delta, err = state.Join(delta)
 		}
+
 		if err != nil { // this build cannot apply it
 			return nil
 		}
 	}
+
 	return delta
 }
 
@@ -46,6 +48,7 @@ func (v *variable) ended(c *commit.Change, by crdt.Renaming) (delta []byte) {
 // the change has no dots of its own. Its rest need not wait.
 func restOfSet(base wire.Object, ended []byte, onlyRemoves bool) (op []byte, more bool) {
 	verbatim := crdt.StringCodec[string]()
+
 	// An RWSet is encoded as a Set of marks. The type has just made both encodings.
 	held, _ := crdt.DecodeSet(base.State(), verbatim)
 	dead, _ := crdt.DecodeSet(ended, verbatim)
@@ -54,11 +57,13 @@ func restOfSet(base wire.Object, ended []byte, onlyRemoves bool) (op []byte, mor
 	for e := range held.All() {
 		dots := held.Dots(e)
 		missed := slices.DeleteFunc(slices.Clone(dots), func(d crdt.Dot) bool { return !dead.Context().Contains(d) })
-		shows, list := true, &rest.Remove
+		shows := true
+		list := &rest.Remove
 		if removalWins {
 			e, shows = removedBy(e)
 			list = &rest.Add
 		}
+
 		switch {
 		case len(missed) == 0 || !shows:
 		case onlyRemoves || missed[0] == dots[0]:
@@ -67,9 +72,11 @@ func restOfSet(base wire.Object, ended []byte, onlyRemoves bool) (op []byte, mor
 			more = true
 		}
 	}
+
 	if rest.IsZero() {
 		return nil, more
 	}
+
 	return crdt.AppendSetOp(nil, rest, verbatim), more
 }
 

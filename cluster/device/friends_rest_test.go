@@ -36,6 +36,7 @@ func TestAWriteReplacesAChangeThatComesLate(t *testing.T) {
 
 func TestAnAdditionIsFinishedOnlyWhenItsElementIsRemoved(t *testing.T) {
 	t.Parallel()
+
 	s := missedChange(t, "set", adding(1), adding(1))
 	s.connect(s.mallory)
 	s.rest()
@@ -46,6 +47,7 @@ func TestAnAdditionIsFinishedOnlyWhenItsElementIsRemoved(t *testing.T) {
 	s.rest()
 	require.Equal(t, "[1]", s.atSilo(forAll[0]))
 	require.Equal(t, turns, s.bob.logs.turns, "a rule would see a removal that nobody has asked for")
+
 	s.connect(s.mallory)
 	s.rest()
 	require.Equal(t, "[]", s.atSilo(forAll[0]))
@@ -53,6 +55,7 @@ func TestAnAdditionIsFinishedOnlyWhenItsElementIsRemoved(t *testing.T) {
 
 func TestARemovalOutlastsUnshareAndRelease(t *testing.T) {
 	t.Parallel()
+
 	s := missedRemoval(t)
 	s.bob.f.Unshare(grant.Scope{Variable: forAll[0]})
 	s.bob.Release(forAll[0])
@@ -62,9 +65,11 @@ func TestARemovalOutlastsUnshareAndRelease(t *testing.T) {
 	s.connect(s.alice)
 	s.rest()
 	require.Equal(t, "[1]", s.atSilo(forAll[0]))
+
 	s.connect(s.bob)
 	s.rest()
 	require.Equal(t, "[]", s.atSilo(forAll[0]))
+
 	s.bob.Release(forAll[0])
 	require.False(t, s.bob.Asked(forAll[0]))
 }

@@ -31,9 +31,11 @@ func (x *exchange) collect(l *friendLink, next *pendingStatement) {
 		l.missed = true
 		return
 	}
+
 	if l.series == nil {
 		l.series = map[wire.ID]*pendingStatement{}
 	}
+
 	l.series[id] = next
 }
 
@@ -47,6 +49,7 @@ func (x *exchange) takeAll(l *friendLink, all []*pendingStatement) {
 			x.bases.noteGrouped(Kinds(s.Grouped))
 			x.cuts.noteReach(s.Ties.Last())
 		}
+
 		x.statements.take(x.vars.byID[s.Variable], l.id, next.Stated, s)
 		l.pass(s)
 	}
@@ -54,7 +57,8 @@ func (x *exchange) takeAll(l *friendLink, all []*pendingStatement) {
 
 // pass takes a statement out of the series, and notes that the other side has it.
 func (l *friendLink) pass(s *friend.Statement) {
-	if delete(l.series, s.Variable); l.statements != nil {
+	delete(l.series, s.Variable)
+	if l.statements != nil {
 		l.statements[s.Variable] = s.Version()
 	}
 }
@@ -71,22 +75,26 @@ func (ss *sharedSet) movesBase(next *pendingStatement) bool {
 func (x *exchange) usable(l *friendLink) (all []*pendingStatement) {
 	for id, next := range l.series {
 		grouped := x.meta.grouped.Has(id) || next.statement.Ties.Last() > 0
-		if next.heldBack = false; !x.shared.supersedes(next.statement) {
+		next.heldBack = false
+		if !x.shared.supersedes(next.statement) {
 			l.pass(next.statement)
 		} else if !grouped || !x.silo.serves() || !x.shared.movesBase(next) {
 			all = append(all, next)
 		}
 	}
+
 	sort.Slice(all, func(i, j int) bool { return compareIDs(all[i].statement.Variable, all[j].statement.Variable) < 0 })
 	for _, next := range all { // before any is judged, because one may take the place of another
 		if id := next.statement.Variable; x.shared.isNew(id) && len(next.State) > 0 { // anybody can get statements of keys that were never written
 			x.holds.presume(id)
 		}
 	}
+
 	return slices.DeleteFunc(all, func(next *pendingStatement) bool {
 		if x.mayTake(next) {
 			return false
 		}
+
 		delete(l.series, next.statement.Variable)
 		l.missed = true
 		return true
@@ -108,6 +116,7 @@ func (x *exchange) mayTake(next *pendingStatement) bool {
 	if v == nil || !v.asked || v.barred || !x.identity.granted(v.id, x.clock.now()) {
 		return false
 	}
+
 	tooEarly := !x.cuts.includes(v) && x.meta.grouped.Has(v.id) && next.statement.Head().Position < x.cuts.lastGroup() // for a first copy
 	return !tooEarly && (x.shared.accounted(v) || v.within(next.State))
 }
@@ -118,19 +127,23 @@ func (x *exchange) takeableStatements(l *friendLink, cut uint64) []*pendingState
 	if l.inSeries || len(l.series) == 0 || x.identity.proof() == nil {
 		return nil
 	}
+
 	all := x.usable(l)
 	t := tieCheck{
 		env: x.env, ranges: x.ranges, cuts: x.cuts, shared: x.shared,
 		cut: cut, series: map[wire.ID]*pendingStatement{}, dependents: map[*pendingStatement][]*pendingStatement{},
 	}
+
 	for _, next := range all {
 		t.series[next.statement.Variable] = next
 	}
+
 	for _, next := range all {
 		if !x.identity.judge.Passes(friend.StatementTies, t.fits(next)) {
 			t.holdBack(next)
 		}
 	}
+
 	l.checked = len(t.byTag) + t.ties
 	return slices.DeleteFunc(all, func(next *pendingStatement) bool { return next.heldBack })
 }
@@ -154,6 +167,7 @@ func (t *tieCheck) holdBack(next *pendingStatement) {
 	if next.heldBack {
 		return
 	}
+
 	next.heldBack = true
 	for _, other := range t.dependents[next] {
 		t.holdBack(other)
@@ -173,6 +187,7 @@ func (t *tieCheck) fits(next *pendingStatement) bool {
 	if ties.Last() <= has || !t.shared.movesBase(next) {
 		return true
 	}
+
 	t.ties += len(ties.All)
 	return ties.Forgotten <= has && !slices.ContainsFunc(ties.All, func(tie commit.Tie) bool { return tie.Position > has && !t.holds(next, tie) })
 }
@@ -187,13 +202,16 @@ func (t *tieCheck) holds(next *pendingStatement, tie commit.Tie) bool {
 			return (p.confirmed != 0 || t.silo.online()) && commit.FamilyOf(p.id.Kind()) == tie.Family
 		})
 	}
+
 	if !v.asked || t.position(v.id) >= tie.Position {
 		return true
 	}
+
 	other := t.series[v.id]
 	if other == nil {
 		return !t.cuts.includes(v) && !t.silo.online()
 	}
+
 	t.dependents[other] = append(t.dependents[other], next)
 	return !other.heldBack && other.statement.Head().Position >= tie.Position && grant.Lineage(other.statement.Lineage).Agrees(next.statement.Lineage)
 }
@@ -205,6 +223,7 @@ func (t *tieCheck) variable(tag commit.Tag) *variable {
 			t.byTag[t.shared.tagOf(id)] = v
 		}
 	}
+
 	return t.byTag[tag]
 }
 
@@ -217,9 +236,12 @@ func (x *exchange) whyHeldBack() string {
 				first = &id
 			}
 		}
+
 		if first != nil {
-			return fmt.Sprintf("a device of %q has a newer copy of %.300v, and has not sent all that groups may have changed with it. Go online, or share all variables of those groups", l.who.Principal, *first)
+			return fmt.Sprintf("a device of %q has a newer copy of %.300v, and has not sent all that groups may have changed with it. "+
+				"Go online, or share all variables of those groups", l.who.Principal, *first)
 		}
 	}
+
 	return ""
 }

@@ -41,10 +41,12 @@ func TestAFriendCannotSplitAnAppliedGroup(t *testing.T) {
 		old := s.freshStatements(forAll[1])
 		s.applyGroup(s.alice, forAll[1], forTwo)
 		s.applyGroup(s.alice, forAll...)
+
 		for _, part := range [][]friend.Stated{s.freshStatements(forAll[0]), old, s.freshStatements(forAll[1])} {
 			s.tellBob(friend.Message{Stated: part})
 			require.Zero(t, filled(s.bob.Machine, partyThings...))
 		}
+
 		require.Contains(t, s.bob.f.Why(), `"mallory" has a newer copy`)
 		s.chat(s.alice, s.bob)
 		require.Equal(t, 3, filled(s.bob.Machine, partyThings...), "she holds nothing up")
@@ -54,6 +56,7 @@ func TestAFriendCannotSplitAnAppliedGroup(t *testing.T) {
 
 func TestAGroupWithAnUnsharedVariableHoldsUpOnlyItsOwn(t *testing.T) {
 	t.Parallel()
+
 	s := newScene("counter", partyPlan{})
 	s.applyGroup(s.alice, forAll[0], forNobody)
 	s.applyGroup(s.alice, forAll[1], forTwo)
@@ -61,6 +64,7 @@ func TestAGroupWithAnUnsharedVariableHoldsUpOnlyItsOwn(t *testing.T) {
 	s.rest()
 	require.Zero(t, filled(s.bob.Machine, forAll[0], forNobody))
 	require.Equal(t, 2, filled(s.bob.Machine, forAll[1], forTwo))
+
 	s.release(s.bob, forNobody)
 	s.rest()
 	require.Equal(t, 1, filled(s.bob.Machine, forAll[0]))
@@ -68,6 +72,7 @@ func TestAGroupWithAnUnsharedVariableHoldsUpOnlyItsOwn(t *testing.T) {
 
 func TestAStatementWaitsForGroupsThatItsTiesLeaveOut(t *testing.T) {
 	t.Parallel()
+
 	s := newScene("counter", partyPlan{})
 	s.applyGroup(s.alice, forAll...)
 	stated := s.freshStatements(forAll[0])
@@ -92,6 +97,7 @@ func TestAFirstCopyHasTheGroupsThatFriendsHaveBrought(t *testing.T) {
 		s.sync(s.alice)
 		s.crash(s.alice)
 		require.Equal(t, 1, filled(s.alice.Machine, forAll[0]))
+
 		ok(s.alice.Hold(id))
 		s.chat(twin, s.alice)
 		_, err := s.alice.Read(id)
@@ -101,6 +107,7 @@ func TestAFirstCopyHasTheGroupsThatFriendsHaveBrought(t *testing.T) {
 
 func TestAPeerPassesOnNoPartOfWhatAFriendHasBrought(t *testing.T) {
 	t.Parallel()
+
 	s := newScene("counter", partyPlan{twin: true})
 	twin := s.guests[3]
 	twin.f.Unshare(grant.Scope{Variable: forAll[0]})
@@ -109,6 +116,7 @@ func TestAPeerPassesOnNoPartOfWhatAFriendHasBrought(t *testing.T) {
 	s.chat(s.bob, s.alice)
 	s.chat(s.alice, twin)
 	require.Zero(t, filled(twin.Machine, forAll[0]))
+
 	s.release(twin, forNobody)
 	s.chat(s.alice, twin)
 	require.Equal(t, 1, filled(twin.Machine, forAll[0]))
@@ -116,12 +124,15 @@ func TestAPeerPassesOnNoPartOfWhatAFriendHasBrought(t *testing.T) {
 
 func TestAPeerPassesOnAGroupThatIsSharedInPart(t *testing.T) {
 	t.Parallel()
+
 	s := newScene("counter", partyPlan{twin: true})
 	twin := s.guests[3]
 	s.applyGroup(twin, forAll[0], forNobody)
+
 	for s.meet(twin, s.alice); s.happen(); {
 		require.NotEqual(t, 1, filled(s.alice.Machine, forAll[0], forNobody))
 	}
+
 	require.Equal(t, 2, filled(s.alice.Machine, forAll[0], forNobody))
 	require.True(t, s.alice.f.shared.accounted(s.alice.vars.byID[forAll[0]]))
 }

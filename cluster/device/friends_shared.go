@@ -63,6 +63,7 @@ func (ss *sharedSet) get(id wire.ID) *sharedVariable {
 		c = &sharedVariable{id: id, tag: ss.tagOf(id)}
 		ss.byID[id], ss.byTag[c.tag] = c, c
 	}
+
 	return c
 }
 
@@ -78,6 +79,7 @@ func (ss *sharedSet) sorted() []*sharedVariable {
 	for _, c := range ss.byID {
 		all = append(all, c)
 	}
+
 	sort.Slice(all, func(i, j int) bool { return compareIDs(all[i].id, all[j].id) < 0 })
 	return all
 }
@@ -95,6 +97,7 @@ func (c *sharedVariable) receipt(alias crdt.Actor) commit.Receipt {
 			return all[i].Receipt
 		}
 	}
+
 	return commit.Receipt{}
 }
 
@@ -119,6 +122,7 @@ func (ss *sharedSet) follows(v *variable) bool {
 	if ss.byID[v.id] != nil && slices.ContainsFunc(ss.logs.drafts, func(e *entry) bool { return e.Variable == v.id }) {
 		return true // a change that waits for the store may need the names in the statement
 	}
+
 	return slices.ContainsFunc(ss.identity.stored.Shares, func(s friend.Share) bool { return s.Scope.Covers(v.id) }) || ss.owesRemoval(v)
 }
 
@@ -145,6 +149,7 @@ func (ss *sharedSet) fate(c *commit.Change) (counted, refused bool) {
 	if sharedVariable == nil {
 		return false, false
 	}
+
 	r := sharedVariable.receipt(ss.identity.alias(ss.identity.owner, c.Opening.Name))
 	_, refused = r.Refused(c.Number)
 	return c.Number <= r.Count, refused
@@ -159,11 +164,14 @@ func (ss *sharedSet) loadStatement(value []byte) error {
 	if err != nil {
 		return err
 	}
+
 	s, err := friend.DecodeStatement(grant.Body(stated.Statement))
 	if err == nil {
 		c := ss.get(s.Variable)
-		c.stated, c.statement = stated, s
+		c.stated = stated
+		c.statement = s
 	}
+
 	return err
 }
 
@@ -182,10 +190,13 @@ func (ss *sharedSet) dropStatement(c *sharedVariable) {
 	for _, one := range c.layer {
 		one.unit.gone = true
 	}
+
 	if c.statement != nil {
 		ss.out.store(statementKey(c.id), nil)
 	}
-	c.stated, c.statement = friend.Stated{}, nil
+
+	c.stated = friend.Stated{}
+	c.statement = nil
 	ss.dueWork.sweepLater()
 }
 
@@ -212,7 +223,9 @@ func (ss *sharedSet) onlyStated(v *variable, run crdt.Run) bool {
 	if !run.Actor.IsOpening() {
 		return false
 	}
-	stated, own := ss.byID[v.id].receipt(ss.identity.alias(ss.identity.owner, run.Actor)), find(v.receipts, run.Actor)
+
+	stated := ss.byID[v.id].receipt(ss.identity.alias(ss.identity.owner, run.Actor))
+	own := find(v.receipts, run.Actor)
 	return run.From <= stated.Dots && (own == nil || own.Dots < stated.Dots)
 }
 
@@ -223,6 +236,7 @@ func (v *variable) observed(op []byte, all bool) (runs []crdt.Run) {
 			runs = append(runs, r)
 		}
 	})
+
 	return runs
 }
 
@@ -248,12 +262,14 @@ func (c *sharedVariable) translated(v *variable, base func() wire.Copyable, op [
 	if c.lineage() == nil || !slices.ContainsFunc(v.observed(op, false), counted) {
 		return op
 	}
+
 	// right is the dots of the ledger that may be added: all, unless op names its elements.
 	right := []crdt.Run{{Actor: commit.Actor, From: 1, To: 1 << 62}}
 	if v.byValue(op) {
 		again, _ := base().Prepare(0, op) // byValue has just prepared it
 		right = v.observed(again, true)
 	}
+
 	renamed, err := v.renamed(op, func(run crdt.Run, each func(crdt.Run)) {
 		r := c.receipt(run.Actor)
 		_ = r.Became(run, commit.Actor, func(became crdt.Run) {
@@ -263,10 +279,12 @@ func (c *sharedVariable) translated(v *variable, base func() wire.Copyable, op [
 				}
 			}
 		})
+
 		each(run) // the ledger ignores an alias, and some types cannot decode an operation that has observed nothing
 	})
 	if err != nil { // the ledger refuses what cannot be decoded
 		return op
 	}
+
 	return renamed
 }

@@ -116,10 +116,12 @@ func (rq *requests) send() {
 	if rq.statements.session == 0 {
 		return
 	}
+
 	for e, next := range [requestKinds]func() *Ask{rq.askGrants, rq.statements.ask, rq.askToApply} {
 		if rq.asks[e] != nil || rq.dueWork.ticks < rq.pauses[e] {
 			continue
 		}
+
 		if a := next(); a != nil {
 			a.kind, a.tick, rq.asks[e], rq.unsent = requestKind(e), rq.dueWork.ticks, a, append(rq.unsent, a)
 		}
@@ -134,26 +136,32 @@ func (f *Friends) Answered(a *Ask, answer friend.Answer, err error) {
 // answered is [Friends.Answered].
 func (rq *requests) answered(a *Ask, answer friend.Answer, err error) {
 	r := &a.Request
+
 	// Ignore the answer to a request of an earlier session.
 	if rq.asks[a.kind] != a || rq.statements.session != rq.silo.number {
 		return
 	}
+
 	parts := len(r.Scopes) + len(r.Wants) + len(r.Units)
 	if err == nil && len(answer.Results) != parts {
 		err = errors.New("the silo has answered something else than it was asked")
 	}
+
 	rq.asks[a.kind], rq.why = nil, ""
 	rq.out.wake()
+
 	// A failed request gets zero results. Their outcome is Again, so each part is asked for again after the pause.
 	if err != nil {
 		rq.why, rq.pauses[a.kind], answer = wire.WithoutFate(err.Error()), rq.dueWork.ticks+retryTicks, friend.Answer{Results: make([]friend.Result, parts)}
 	}
+
 	if errors.Is(err, wire.ErrUnsupported) || errors.Is(err, wire.ErrDenied) {
 		rq.close(err)
 		for i := range answer.Results {
 			answer.Results[i].Outcome = friend.Later
 		}
 	}
+
 	switch a.kind {
 	case forGrants:
 		rq.takeGrants(r, &answer)
@@ -179,6 +187,7 @@ func (rq *requests) askGrants() *Ask {
 		rq.scopes, rq.revoked = nil, false
 		return nil
 	}
+
 	renews := rq.clock.now() >= rq.renewAt
 	if renews {
 		rq.scopes = nil
@@ -186,6 +195,7 @@ func (rq *requests) askGrants() *Ask {
 			rq.scopes = append(rq.scopes, s.Scope)
 		}
 	}
+
 	var r friend.Request
 	if renews || len(rq.scopes) > 0 {
 		n := min(len(rq.scopes), friend.MaxScopes)
@@ -193,6 +203,7 @@ func (rq *requests) askGrants() *Ask {
 	} else if !rq.revoked || rq.dueWork.ticks < rq.quiet {
 		return nil
 	}
+
 	rq.revoked = false
 	return &Ask{Request: r}
 }
@@ -206,7 +217,9 @@ func (rq *requests) takeGrants(r *friend.Request, a *friend.Answer) {
 		rq.renewAt, rq.pauses[forGrants] = 0, rq.dueWork.ticks+retryTicks
 		return
 	}
+
 	rq.identity.setAuthority(a, bulletin)
+
 	// All devices fetch each bulletin. So the longer it is, the less often they do.
 	rq.quiet = rq.dueWork.ticks + len(bulletin.Revocations)
 	if own, err := grant.DecodeCertificate(grant.Body(a.Certificate)); err == nil && len(r.Key) > 0 {
@@ -215,6 +228,7 @@ func (rq *requests) takeGrants(r *friend.Request, a *friend.Answer) {
 			rq.renewAt = now + max(min(renewTime, (own.Until-now)/4), int64(time.Second))
 		}
 	}
+
 	var later []grant.Scope
 	for i, scope := range r.Scopes {
 		switch at, result := rq.identity.shareOf(scope), a.Results[i]; {
@@ -229,6 +243,7 @@ func (rq *requests) takeGrants(r *friend.Request, a *friend.Answer) {
 			rq.scopes = append(rq.scopes, scope)
 		}
 	}
+
 	rq.scopes = append(rq.scopes, later...) // last, so that a hook which hangs holds up no other
 	rq.exchange.identityChanged()
 	rq.reviewGrants(now)
@@ -239,13 +254,16 @@ func (rq *requests) reviewGrants(now int64) {
 	if rq.identity.judge.Revoked(rq.identity.certificate) {
 		rq.renewAt, rq.pauses[forGrants] = 0, rq.dueWork.ticks+1
 	}
+
 	for _, v := range rq.vars.sorted() {
 		if !rq.shared.follows(v) {
 			continue
 		}
+
 		if c := rq.shared.get(v.id); c.statement == nil && !c.asking {
 			rq.statements.outdate(v.id)
 		}
+
 		for i, g := range rq.identity.grants {
 			if g.Scope.Covers(v.id) && rq.identity.judge.Allows(rq.identity.grants[i:i+1], v.id, false, now) < 0 && !slices.Contains(rq.scopes, g.Scope) {
 				rq.scopes, rq.pauses[forGrants] = append(rq.scopes, g.Scope), max(rq.pauses[forGrants], rq.dueWork.ticks+1)

@@ -26,9 +26,15 @@ const partySteps, longEvery = 28, 31
 // playParty plays the history of a seed.
 func playParty(seed uint64, subjects []subject, plan partyPlan) (p *party, err error) {
 	r := rand.New(rand.NewPCG(seed, 1))
-	plan.twin, plan.prefix, plan.peeks, plan.groups, plan.maxBytes = r.IntN(4) == 0, r.IntN(3) == 0, r.IntN(2) == 0, r.IntN(3) > 0, 1<<20
+	plan.twin = r.IntN(4) == 0
+	plan.prefix = r.IntN(3) == 0
+	plan.peeks = r.IntN(2) == 0
+	plan.groups = r.IntN(3) > 0
+	plan.maxBytes = 1 << 20
 	plan.dishonest, plan.stormy = plan.dishonest || r.IntN(4) > 0, plan.stormy || r.IntN(2) == 0
-	plan.narrow, plan.tangled = r.IntN(3) == 0, seed%19 >= 14
+	plan.narrow = r.IntN(3) == 0
+	plan.tangled = seed%19 >= 14
+
 	p = newParty(seed, &subjects[seed%uint64(len(subjects))], plan)
 	defer func() {
 		violation := recover()
@@ -36,26 +42,33 @@ func playParty(seed uint64, subjects []subject, plan partyPlan) (p *party, err e
 			violation = fmt.Sprintf("%v\n%s", violation, debug.Stack())
 		}
 		if violation != nil {
-			err = fmt.Errorf("go test -run TestFriendsHistories -parties 1 -seed %d: %s: %v\n%s", seed, p.subject.kind.Name(), violation, strings.Join(p.story, "\n"))
+			err = fmt.Errorf("go test -run TestFriendsHistories -parties 1 -seed %d: %s: %v\n%s",
+				seed, p.subject.kind.Name(), violation, strings.Join(p.story, "\n"))
 		}
 	}()
+
 	p.gather()
 	steps := partySteps
 	if seed%longEvery == 0 {
 		steps *= 4
 	}
+
 	for range steps {
 		p.step()
 	}
-	if p.steady = true; r.IntN(2) == 0 {
+
+	p.steady = true
+	if r.IntN(2) == 0 {
 		p.picnic()
 	}
+
 	p.finish()
 	return p, nil
 }
 
 func TestFriendsHistories(t *testing.T) {
 	t.Parallel()
+
 	var next, changes, seen, varied, failures atomic.Uint64
 	var workers sync.WaitGroup
 	for range runtime.GOMAXPROCS(0) {
@@ -68,15 +81,19 @@ func TestFriendsHistories(t *testing.T) {
 					_, told := playParty(*firstSeed+n-1, subjects, partyPlan{told: true})
 					t.Error(cmp.Or(told, err))
 				}
+
 				changes.Add(uint64(len(p.events)))
-				if seen.Add(uint64(bits.OnesCount32(uint32(p.seen)))); p.varied {
+				seen.Add(uint64(bits.OnesCount32(uint32(p.seen))))
+				if p.varied {
 					varied.Add(1)
 				}
 			}
 		})
 	}
+
 	workers.Wait()
-	t.Logf("%d histories with %d changes, of which another device showed %d before the silos had them; in %d, a removal has missed a change that was given up, or hit one that was signed twice",
+	t.Logf("%d histories with %d changes, of which another device showed %d before the silos had them; in %d, "+
+		"a removal has missed a change that was given up, or hit one that was signed twice",
 		*parties, changes.Load(), seen.Load(), varied.Load())
 }
 
@@ -97,6 +114,7 @@ func TestRareHistoriesOfFriends(t *testing.T) {
 
 func TestFriendsChecksAreNeeded(t *testing.T) {
 	t.Parallel()
+
 	mutations.Need(t)
 	checks := [len(friend.Faults{})]struct{ name, device, silo string }{
 		friend.CertificateSignature:    {"the signature of a certificate", "forgery", "forgery"},
@@ -126,20 +144,26 @@ func TestFriendsChecksAreNeeded(t *testing.T) {
 		friend.UnitReach:               {}, // see TestAFriendCannotRemoveWhatAThirdAddsLater
 		friend.ReadGrant:               {"the right to read", "without a grant", ""},
 	}
+
 	caught := func(name, says string, plan partyPlan) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			subjects := plain()[:1]
-			plan.dishonest, plan.stormy = true, true
+			plan.dishonest = true
+			plan.stormy = true
+
 			for seed := range uint64(1_000) {
 				if _, err := playParty(seed, subjects, plan); err != nil && strings.Contains(strings.SplitN(err.Error(), "\n", 2)[0], says) {
 					t.Logf("caught by history %d", seed)
 					return
 				}
 			}
+
 			t.Fatal("no history has noticed it")
 		})
 	}
+
 	for check, c := range checks {
 		var off friend.Faults
 		off[check] = true

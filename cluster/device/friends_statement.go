@@ -55,25 +55,36 @@ type statements struct {
 // A new session asks for a statement of each shared variable, unless nothing of it waits and its statement is less than a
 // day old and equal to its base.
 func (st *statements) changeSession() {
-	st.session, st.closed, st.outdated, st.waitsSince = st.silo.number, nil, nil, 0
+	st.session = st.silo.number
+	st.closed = nil
+	st.outdated = nil
+	st.waitsSince = 0
 	clear(st.noStatement)
+
 	for _, c := range st.shared.byID {
 		if c.next != nil {
-			c.next, c.doubts = nil, max(c.doubts, 1)
+			c.next = nil
+			c.doubts = max(c.doubts, 1)
 		}
 	}
+
 	st.dueWork.progressed()
 	if !st.silo.online() {
 		return
 	}
+
 	st.identity.identify()
 	for _, c := range st.shared.byID {
-		c.outdated, c.asking, c.retry = false, false, 0
+		c.outdated = false
+		c.asking = false
+		c.retry = 0
 	}
+
 	for _, v := range st.vars.sorted() {
 		if !st.shared.follows(v) {
 			continue
 		}
+
 		c := st.shared.get(v.id)
 		staged := len(v.early)+len(v.staged)+len(v.answered)+len(v.log)+v.ofFriends > 0
 		if staged || c.statement == nil || st.clock.now()-c.statement.At > int64(24*time.Hour) || !bytes.Equal(c.stated.State, v.baseState().State()) {
@@ -84,9 +95,12 @@ func (st *statements) changeSession() {
 
 // close lets all bases move without statements, because the silo serves no friends.
 func (st *statements) close(why error) {
-	if st.closed, st.outdated = why, nil; errors.Is(why, wire.ErrUnsupported) {
+	st.closed = why
+	st.outdated = nil
+	if errors.Is(why, wire.ErrUnsupported) {
 		st.closed = ErrNoFriends
 	}
+
 	for _, c := range st.shared.sorted() {
 		st.stopWaiting(c)
 	}
@@ -97,6 +111,7 @@ func (st *statements) heard(message Message) {
 	for _, d := range message.Deltas {
 		st.outdate(d.Variable)
 	}
+
 	if h := message.Handed; h != nil {
 		st.dueWork.handInLater()
 		for _, a := range h.Sequences {
@@ -105,6 +120,7 @@ func (st *statements) heard(message Message) {
 			}
 		}
 	}
+
 	if message.Fetched != nil {
 		for _, v := range st.fetcher.running[message.Fetched.Number] {
 			if st.shared.byID[v.id].lineage() == nil {
@@ -119,12 +135,14 @@ func (st *statements) outdate(id wire.ID) {
 	if st.session == 0 || st.closed != nil {
 		return
 	}
+
 	if !st.shared.follows(st.vars.byID[id]) {
 		if st.shared.byID[id] != nil { // or the cut would wait for a statement that nobody asks for
 			st.dueWork.sweepLater()
 		}
 		return
 	}
+
 	c := st.shared.get(id)
 	if !c.outdated && !c.asking {
 		c.since = st.dueWork.ticks
@@ -141,7 +159,8 @@ func (st *statements) doubt(id wire.ID) {
 	st.outdate(id)
 	if c := st.shared.byID[id]; c != nil {
 		// doubts counts the statements that must come. One that is under way may be too old, so it takes two then.
-		if c.doubts = 1; c.asking {
+		c.doubts = 1
+		if c.asking {
 			c.doubts++
 		}
 	}
@@ -174,6 +193,7 @@ func (st *statements) tick(asking *Ask) {
 	if asking != nil {
 		waiting = slices.Concat(waiting, asking.variables)
 	}
+
 	for _, c := range waiting {
 		if v := st.vars.byID[c.id]; v != nil && !st.silo.follows(v) {
 			c.since = st.dueWork.ticks // it waits for its fetch
@@ -181,6 +201,7 @@ func (st *statements) tick(asking *Ask) {
 			st.stopWaiting(c)
 		}
 	}
+
 	st.stopWaitingForCut(waiting)
 }
 
@@ -203,14 +224,17 @@ func (st *statements) baseMoved(v *variable, delta []byte) {
 	if !c.unaccounted && st.identity.judge.Passes(friend.LooseBase, c.statement != nil && v.covers(c.stated.State, delta)) {
 		return
 	}
+
 	for _, one := range c.layer {
 		one.unit.gone = true
 		st.dueWork.sweepLater()
 	}
+
 	if !c.unaccounted {
 		c.unaccounted = true
 		st.shared.storeStatement(c)
 	}
+
 	st.outdate(v.id)
 }
 
@@ -228,53 +252,70 @@ func (st *statements) ask() *Ask {
 	if len(st.outdated) == 0 {
 		return nil
 	}
-	a, size := &Ask{fetches: st.fetcher.last}, 0
+
+	a := &Ask{fetches: st.fetcher.last}
+	size := 0
 	st.outdated = slices.DeleteFunc(st.outdated, func(c *sharedVariable) bool {
 		v := st.vars.byID[c.id]
 		if st.shared.byID[c.id] != c || v == nil {
 			return true
 		}
+
 		// The right to read a new variable may come with a friend's change, or never.
 		fetched := st.silo.follows(v) || v.awaitsRight && len(c.layer) > 0 && c.layer[0].unit.counted
 		if len(a.variables) == friend.MaxBatch || size > friend.MaxState || !fetched || st.dueWork.ticks < c.retry {
 			return false
 		}
+
 		state := st.vars.joinStaged(v, v.base).State()
 		sum := st.identity.scheme.Hash(state)
 		a.Request.Wants = append(a.Request.Wants, friend.Want{Variable: c.id, Hash: sum[:]})
 		a.variables, a.states, size = append(a.variables, c), append(a.states, state), size+len(state)
-		c.outdated, c.asking = false, true
+		c.outdated = false
+		c.asking = true
+
 		return true
 	})
+
 	if len(a.variables) == 0 {
 		return nil
 	}
+
 	for _, u := range st.units.all {
 		if u.counted {
 			a.units = append(a.units, u)
 		}
 	}
+
 	return a
 }
 
 // answered takes the answer to such a request.
 func (st *statements) answered(a *Ask, results []friend.Result) {
 	for i, c := range a.variables {
-		v, result := st.vars.byID[c.id], results[i]
+		v := st.vars.byID[c.id]
+		result := results[i]
 		if st.shared.byID[c.id] != c {
 			continue
 		}
+
 		if s, err := friend.DecodeStatement(grant.Body(result.Signed)); err == nil && s.Variable == c.id {
 			if bytes.Equal(s.Hash, a.Request.Wants[i].Hash) {
 				result.State = a.states[i]
 			}
+
 			st.outdateTied(s)
 			if !st.takeOfSilo(v, &pendingStatement{Stated: friend.Stated{Statement: result.Signed, State: result.State}, statement: s}) {
-				result, c.retry = friend.Result{Outcome: friend.Again}, st.dueWork.ticks+1
-			} else if st.stated(c, a); v.awaitsRight {
-				st.ranges.askForNew()
+				result = friend.Result{Outcome: friend.Again}
+				c.retry = st.dueWork.ticks + 1
+			} else {
+				st.stated(c, a)
+				if v.awaitsRight {
+					st.ranges.askForNew()
+				}
 			}
 		}
+
 		switch result.Outcome {
 		case friend.Done:
 		case friend.Never:
@@ -286,11 +327,14 @@ func (st *statements) answered(a *Ask, results []friend.Result) {
 		default:
 			st.outdate(c.id)
 		}
+
 		// A statement was taken, the next is due already, and no fetch has begun since the request. While arrived is set,
 		// Machine.Current is false.
-		if c.asking = false; c.outdated && c.next == nil && len(result.Signed) > 0 && a.fetches == st.fetcher.last && st.silo.follows(v) {
+		c.asking = false
+		if c.outdated && c.next == nil && len(result.Signed) > 0 && a.fetches == st.fetcher.last && st.silo.follows(v) {
 			v.arrived = false // the statement has all that the fetch has brought, and a busy variable may never settle
 		}
+
 		st.bases.settle(v)
 	}
 }
@@ -298,8 +342,12 @@ func (st *statements) answered(a *Ask, results []friend.Result) {
 // stated notes that the silo has answered a with a statement of c. It gives up each unit that the silo had counted before
 // the request and that the statement lacks, because no later statement will have it.
 func (st *statements) stated(c *sharedVariable, a *Ask) {
-	c.since, c.timedOut, c.noStatement, c.doubts = st.dueWork.ticks, false, "", max(0, c.doubts-1)
+	c.since = st.dueWork.ticks
+	c.timedOut = false
+	c.noStatement = ""
+	c.doubts = max(0, c.doubts-1)
 	delete(st.noStatement, c.id)
+
 	for _, one := range c.layer {
 		if one.unit.counted && one.Number > c.latest().receipt(one.sequence.alias).Count && slices.Contains(a.units, one.unit) {
 			st.units.decline(one.unit, true)
@@ -315,18 +363,22 @@ func (st *statements) take(v *variable, from PeerID, stated friend.Stated, s *fr
 	if err != nil { // without its marks, nobody would notice if the cluster lost that state
 		return
 	}
+
 	st.history.takeMarks(from, &past)
 	if c.statement == nil || c.unaccounted || st.display.unreadable(v) != nil { // its changes may have been passed over
 		st.links.offerUnits()
 	}
+
 	// A friend may have brought a later statement of the same history while the request was under way. That one stays.
 	overtaken := from == Silo && c.statement != nil && c.statement.Version().After(s.Version()) && c.lineage().Has(s.Head())
 	c.unaccounted = c.unaccounted && c.outdated && !v.within(stated.State) // a silo states all that the base had when it was asked
 	if !overtaken {
 		own := *s // so it shares no memory with a message
-		own.Hash, own.Past = slices.Clone(s.Hash), nil
+		own.Hash = slices.Clone(s.Hash)
+		own.Past = nil
 		c.stated, c.statement = friend.Stated{Statement: slices.Clone(stated.Statement), State: slices.Clone(stated.State)}, &own
 	}
+
 	st.shared.storeStatement(c)
 	st.links.offerStatement(v.id)
 	if at := min(s.At, st.clock.now()); at > v.confirmed {
@@ -335,6 +387,7 @@ func (st *statements) take(v *variable, from PeerID, stated friend.Stated, s *fr
 		}
 		st.vars.confirm(v, at)
 	}
+
 	// The log knows its changes by opening, so look up the statement's receipts by alias, and pass them on by opening.
 	var receipts []Receipt
 	for _, e := range v.log {
@@ -342,15 +395,18 @@ func (st *statements) take(v *variable, from PeerID, stated friend.Stated, s *fr
 			receipts = append(receipts, Receipt{Opening: e.Opening.Name, Receipt: r})
 		}
 	}
+
 	for _, e := range v.log {
 		if r := find(receipts, e.Opening.Name); r != nil {
 			st.conclude(v, e, &r.Receipt)
 		}
 	}
+
 	st.bases.absorb(v, nil, [][]byte{stated.State}, receipts, true, func(e *entry) bool {
 		r := find(receipts, e.Opening.Name)
 		return e.done && (e.Refusal != 0 || r != nil && e.Number <= r.Count)
 	})
+
 	for _, e := range v.log {
 		// The entries that stay may have observed dots whose names in the ledger this statement is the first to tell.
 		st.translate(v, e)
@@ -359,6 +415,7 @@ func (st *statements) take(v *variable, from PeerID, stated friend.Stated, s *fr
 			st.out.changed(v)
 		}
 	}
+
 	st.dueWork.sweepLater()
 	st.dueWork.progressed()
 	st.out.wake()
@@ -387,6 +444,7 @@ func (st *statements) translate(v *variable, e *entry) {
 	if bytes.Equal(op, e.Op) {
 		return
 	}
+
 	st.logs.setOperation(e, op)
 	v.rebuild()
 	st.out.changed(v)

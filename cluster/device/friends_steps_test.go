@@ -13,10 +13,12 @@ func (p *party) operation(g *guest, id wire.ID) ([]byte, event) {
 	if g.Presume(id) {
 		p.act(g)
 	}
+
 	object, err := g.Read(id)
 	if err != nil || !p.mayWrite(g.principal, id) || !p.trusts(g) || p.awaitsPeersReceipt(g, g.vars.byID[id]) {
 		return nil, event{}
 	}
+
 	op, e := p.propose(g.withWaiting(id, object))
 	return op, e
 }
@@ -28,6 +30,7 @@ func (p *party) change(g *guest, id wire.ID) {
 	if op == nil {
 		return
 	}
+
 	if record := must(g.Make(id, op)); record.Key != "" {
 		p.say("%s makes %+v in %v, having seen %b", g.name, e.action, id, e.saw)
 		p.note(e, id)
@@ -36,11 +39,14 @@ func (p *party) change(g *guest, id wire.ID) {
 }
 
 func (p *party) draft(g *guest, made ids, records ...Record) {
-	if p.act(g); p.plan.stormy && p.r.IntN(10) == 0 {
+	p.act(g)
+	if p.plan.stormy && p.r.IntN(10) == 0 {
 		p.say("that will be denied")
 		p.denied, p.shaken = p.denied|made, true
 	}
-	g.drafts, g.drafted = records, made
+
+	g.drafts = records
+	g.drafted = made
 }
 
 func (p *party) changeAtSilo(id wire.ID) {
@@ -48,6 +54,7 @@ func (p *party) changeAtSilo(id wire.ID) {
 	if op == nil {
 		return
 	}
+
 	p.say("a silo makes %+v in %v, having seen %b", e.action, id, e.saw)
 	delta, own, err := p.lattice.Effect(1<<63, p.owns[id], must(p.states[id].Prepare(p.now, op)))
 	p.note(e, id)
@@ -65,6 +72,7 @@ func (p *party) revoke(name string, subject grant.Subject) {
 	p.say("the grants of %s end", name)
 	p.bulletin = p.bulletin.Revoke(subject, p.now)
 	p.revocations, p.shaken = append(p.revocations, revocation{name, p.bulletin.Serial}), true
+
 	for _, g := range p.guests {
 		if g.principal == name {
 			p.disconnect(g)
@@ -77,7 +85,8 @@ func (p *party) revoke(name string, subject grant.Subject) {
 
 // storm ends some rights.
 func (p *party) storm() {
-	switch p.banned = p.banned || p.r.IntN(4) == 0; p.r.IntN(3) {
+	p.banned = p.banned || p.r.IntN(4) == 0
+	switch p.r.IntN(3) {
 	case 0:
 		name := pick(p.r, []string{"mallory", "mallory", "bob"})
 		p.revoke(name, grant.OfPrincipal(modelScheme{}, name))
@@ -87,6 +96,7 @@ func (p *party) storm() {
 		p.say("days pass")
 		p.now, p.shaken = p.now+int64(partyGrantTime)*int64(2+p.r.IntN(3))/4, true
 	}
+
 	if p.plan.dishonest && p.r.IntN(3) == 0 { // she gets new papers at once, and mixes them with the old
 		p.connect(p.mallory)
 		p.connect(p.bob)
@@ -133,6 +143,7 @@ func (p *party) step() {
 			p.tick(g)
 		}
 	}
+
 	for n := p.r.IntN(8); p.happen() && n > 0; n-- {
 	}
 }
@@ -143,6 +154,7 @@ func (g *guest) shows(all ...wire.ID) (shown ids) {
 			shown |= s.ids
 		}
 	}
+
 	return shown
 }
 
@@ -151,6 +163,7 @@ func (p *party) picnic() {
 	for _, g := range p.guests {
 		p.disconnect(g)
 	}
+
 	p.meet(p.alice, p.bob)
 	p.rest()
 	var ready []wire.ID // a first fetch that was cut off needs the silo
@@ -159,12 +172,15 @@ func (p *party) picnic() {
 			ready = append(ready, id)
 		}
 	}
+
 	hers, his := p.alice.shows(ready...), p.bob.shows(ready...)
 	hindered := p.shaken || p.lapsed || p.private || len(p.groups) > 0 && (p.plan.twin || len(ready) < 3)
 	p.require(hers == his || hindered, "alice shows %b, and bob %b", hers, his)
+
 	if hindered && p.r.IntN(16) > 0 { // Bob's patience takes many ticks
 		return
 	}
+
 	p.shaken = hindered
 	p.connect(p.bob)
 	p.rest()
@@ -177,16 +193,19 @@ func (p *party) finish() {
 	for _, g := range p.guests {
 		p.connect(g)
 	}
+
 	p.rest()
 	var final ids
 	for _, id := range partyThings {
 		p.judgeAtRest(id)
 		final |= p.states[id].ids
 	}
+
 	p.require(final&p.denied == 0, "%b were denied and applied", final&p.denied)
 	for _, group := range p.groups {
 		p.require(final&group.members == 0 || final&group.members == group.members, "a part of the group %b is applied", group.members)
 	}
+
 	for _, g := range p.guests {
 		if p.trusts(g) {
 			p.isAtRest(g, final)
@@ -197,13 +216,16 @@ func (p *party) finish() {
 func (p *party) isAtRest(g *guest, final ids) {
 	p.require(g.Count() == 0 && g.logs.bytes == 0 && g.f.carrier.total == 0 && len(g.f.units.all) == 0, "%s still has %d changes", g.name, g.Count())
 	refused := refusedIDs(&simDevice{Machine: g.Machine})
-	p.require(refused == g.made&p.denied && g.made&^refused&^final == 0, "%s has made %b, of which %b are refused and %b applied", g.name, g.made, refused, g.made&final)
+	p.require(refused == g.made&p.denied && g.made&^refused&^final == 0,
+		"%s has made %b, of which %b are refused and %b applied", g.name, g.made, refused, g.made&final)
+
 	for _, id := range partyThings {
 		p.require(!p.mayRead(g.principal, id) || g.shows(id) == p.states[id].ids, "%s ends with %b of %v, not %b", g.name, g.shows(id), id, p.states[id].ids)
 		if v := g.vars.byID[id]; v != nil {
 			p.require(v.baseState().Hash() == p.states[id].Hash(), "%s has another state of %v than the silo", g.name, id)
 		}
 	}
+
 	write(g.disk, g.relaxed...)
 	for key := range g.disk {
 		p.require(!strings.HasPrefix(key, "fp"), "a unit stays on a disk")

@@ -25,9 +25,11 @@ func newScene(kind string, plan partyPlan) scene {
 	if plan.maxBytes == 0 {
 		plan.maxBytes = 1 << 20
 	}
+
 	p := newParty(1, &all[slices.IndexFunc(all, func(s subject) bool { return s.kind.Name() == kind })], plan)
 	p.gather()
 	p.steady, p.shaken = true, true
+
 	return scene{p}
 }
 
@@ -76,14 +78,17 @@ func TestAFriendTakesAQuarterOfTheRoom(t *testing.T) {
 
 func TestManyChangesTravelInSeveralMessages(t *testing.T) {
 	t.Parallel()
+
 	s := newScene("counter", partyPlan{maxBytes: 4 << 20})
 	const n = 2*friend.MaxBatch + 1
 	for range n {
 		s.do(s.alice, forAll[0], action{})
 	}
+
 	s.meet(s.alice, s.bob)
 	s.drain()
 	require.EqualValues(t, n, s.read(s.bob).sum)
+
 	s.connect(s.bob)
 	s.rest()
 	require.EqualValues(t, 3, s.ledger.Pos(), "the changes of a request share an entry")
@@ -93,6 +98,7 @@ func TestManyChangesTravelInSeveralMessages(t *testing.T) {
 
 func TestAFriendsWriteFromTheFutureDoesNotWinForEver(t *testing.T) {
 	t.Parallel()
+
 	s := newScene("register", partyPlan{})
 	s.now += int64(time.Hour)
 	early := s.signed(s.newOpening(), forAll[0], adding(1))
@@ -107,6 +113,7 @@ func TestAFriendsWriteFromTheFutureDoesNotWinForEver(t *testing.T) {
 
 func TestTwoVersionsOfAChangeMisleadNoRemoval(t *testing.T) {
 	t.Parallel()
+
 	s := newScene("set", partyPlan{})
 	o := s.newOpening()
 	s.tellBob(friend.Message{Units: s.signed(o, forAll[0], adding(1))})
@@ -120,37 +127,44 @@ func TestTwoVersionsOfAChangeMisleadNoRemoval(t *testing.T) {
 
 func TestAFriendsChangeThatNeverArrivesHoldsUpLittle(t *testing.T) {
 	t.Parallel()
+
 	s := newScene("set", partyPlan{})
 	s.tellBob(friend.Message{Units: s.signed(s.newOpening(), forAll[0], adding(1), unmet)})
 	s.do(s.bob, forAll[0], adding(1))
 	s.do(s.bob, forTwo, adding(2))
+
 	wait := func(ticks int) {
 		for s.connect(s.bob); ticks > 0; ticks-- {
 			s.drain()
 			s.tick(s.bob)
 		}
 	}
+
 	s.connect(s.alice)
 	s.do(s.alice, forAll[0], adding(3))
 	wait(3 * stallTicks)
 	require.Equal(t, "[2]", s.atSilo(forTwo), "other variables go on")
 	require.Equal(t, "[1 3]", s.read(s.bob).elements, "and so does the base")
 	require.Contains(t, s.bob.f.Why(), `a change of "mallory" waits`)
+
 	for range 3 { // patience ends although no run lasts that long
 		require.Equal(t, "[3]", s.atSilo(forAll[0]))
 		s.sync(s.bob)
 		s.crash(s.bob)
 		wait(giveUpTicks / 3)
 	}
+
 	require.Equal(t, "[1 3]", s.atSilo(forAll[0]))
 	require.Zero(t, s.bob.Count())
 }
 
 func TestAStatementOfAnotherHistoryIsIgnored(t *testing.T) {
 	t.Parallel()
+
 	s := newScene("set", partyPlan{})
 	s.connect(s.alice)
 	s.do(s.alice, forAll[0], adding(1))
+
 	for _, c := range []struct {
 		era   uint64
 		shows string
@@ -177,12 +191,14 @@ func TestWhatFriendsHaveSentLeavesTheStore(t *testing.T) {
 		s := newScene("set", partyPlan{})
 		s.tellBob(friend.Message{Units: s.signed(s.newOpening(), forAll[0], adding(1))})
 		s.sync(s.bob)
+
 		kept := func() []string {
 			return slices.DeleteFunc(slices.Collect(maps.Keys(s.bob.disk)), func(key string) bool {
 				return !strings.HasPrefix(key, "fp") && key != statementKey(forAll[0])
 			})
 		}
 		require.Len(t, kept(), 2)
+
 		end(s.bob)
 		write(s.bob.disk, s.bob.Take().Records)
 		require.Empty(t, kept(), name)
@@ -192,11 +208,13 @@ func TestWhatFriendsHaveSentLeavesTheStore(t *testing.T) {
 
 func TestSharesAreBounded(t *testing.T) {
 	t.Parallel()
+
 	f := newScene("set", partyPlan{}).bob.f
 	var err error
 	for i := range friend.MaxScopes {
 		err = errors.Join(err, f.Share(grant.Scope{Variable: wire.NewID("v", fmt.Sprint(i))}))
 	}
+
 	require.ErrorIs(t, err, wire.ErrTooLarge)
 	require.Len(t, f.identity.stored.Shares, friend.MaxScopes)
 }

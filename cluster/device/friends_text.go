@@ -32,9 +32,11 @@ func (us *unitIndex) footprints(one member) []crdt.Footprint {
 	for _, next := range u.members[len(u.footprints):] {
 		u.footprints = append(u.footprints, us.vars.footprints(next.Change))
 	}
+
 	if i := slices.IndexFunc(u.members, func(o member) bool { return o.Change == one.Change }); i >= 0 {
 		return u.footprints[i]
 	}
+
 	return nil
 }
 
@@ -71,6 +73,7 @@ func (us *unitIndex) awaitsReturned(one member) bool {
 	if us.vars.ofFriends == 0 || !slices.ContainsFunc(us.builtOn(one), returned) {
 		return false
 	}
+
 	own.waitsUntil = cmp.Or(own.waitsUntil, us.dueWork.ticks+giveUpTicks)
 	return us.dueWork.ticks < own.waitsUntil && slices.ContainsFunc(us.all, func(u *unit) bool { return waits(u) && !us.overtakes(u, nil) })
 }
@@ -80,6 +83,7 @@ func (us *unitIndex) builtOn(one member) (found []insertion) {
 	if len(us.insertions) == 0 || one.unit == nil {
 		return nil
 	}
+
 	for _, s := range us.footprints(one) {
 		for run := range s.Needs.Runs() {
 			all := us.insertions[textWriter{one.sequence.variable, run.Actor}]
@@ -88,6 +92,7 @@ func (us *unitIndex) builtOn(one member) (found []insertion) {
 			}
 		}
 	}
+
 	return found
 }
 
@@ -98,15 +103,18 @@ func (us *unitIndex) insertedBefore(one member) *crdt.Context {
 	for _, in := range us.earlierInsertions(one) {
 		earlier.AddRun(in.Run)
 	}
+
 	for i, o := range one.unit.members {
 		if o.Change == one.Change || len(us.footprints(one)) == 0 {
 			break
 		}
+
 		for _, s := range one.unit.footprints[i] {
 			if o.Variable == one.Variable {
 				earlier.Join(&s.Made)
 			}
 		}
 	}
+
 	return &earlier
 }

@@ -57,18 +57,22 @@ func TestASecretPenGoesToNoFriend(t *testing.T) {
 func TestAnEditWaitsForAFriendsChangeThatHasComeBack(t *testing.T) {
 	t.Parallel()
 	for _, jammed := range []string{"", "alice"} {
-		s, text := textScene(), crdt.NewText()
+		s := textScene()
+		text := crdt.NewText()
 		s.meet(s.alice, s.bob)
+
 		for i, g := range []*guest{s.alice, s.bob} {
 			op := must(text.Splice(crdt.NewPen(g.principal, 7, 0).Draft(), i, 0, "x")).Append(nil)
 			g.drafts = []Record{must(g.Make(forAll[0], trace(0, op)))}
 			s.act(g)
 			s.drain()
 		}
+
 		s.part(s.alice, s.bob)
 		s.bob.f.units.giveUp(func(*unit) bool { return true })
 		s.act(s.bob)
 		require.Equal(t, 1, s.bob.Count())
+
 		s.meet(s.alice, s.bob)
 		s.drain()
 		s.part(s.alice, s.bob)
@@ -76,10 +80,12 @@ func TestAnEditWaitsForAFriendsChangeThatHasComeBack(t *testing.T) {
 
 		s.jammed = "alice"
 		s.connect(s.bob)
+
 		for range giveUpTicks / 2 {
 			s.drain()
 			s.tick(s.bob)
 		}
+
 		require.True(t, s.states[forAll[0]].inner.Empty())
 		s.jammed = jammed
 		s.rest()

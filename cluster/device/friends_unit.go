@@ -95,13 +95,16 @@ func (us *unitIndex) addEntry(e *entry) member {
 	if n := len(us.all); n > 0 && !us.all[n-1].ofFriend() {
 		u = us.all[n-1]
 	}
+
 	if u == nil || !e.Group.Follows(u.members[len(u.members)-1].Group) {
 		u = &unit{position: e.position}
 		us.add(u)
 	}
+
 	one := member{&e.Change, u, e, us.shared.sequenceOf(us.identity.owner, &e.Change)}
 	u.members = append(u.members, one)
 	us.index(one)
+
 	return one
 }
 
@@ -112,6 +115,7 @@ func (us *unitIndex) index(one member) {
 	if one.entry != nil {
 		us.byEntry[one.entry] = one.unit
 	}
+
 	us.noteInsertions(one)
 }
 
@@ -150,15 +154,20 @@ func (us *unitIndex) memberOf(e *entry) member {
 // reach returns the last number and the last dot that the device has of a sequence.
 func (us *unitIndex) reach(c *sharedVariable, s sequenceID) (number, dots uint64) {
 	r := c.receipt(s.alias)
-	number, dots = r.Count, r.Dots
+	number = r.Count
+	dots = r.Dots
 	if all := us.bySequence[s]; len(all) > 0 {
-		number, dots = max(number, all[len(all)-1].Number), max(dots, all[len(all)-1].Last)
+		number = max(number, all[len(all)-1].Number)
+		dots = max(dots, all[len(all)-1].Last)
 	}
+
 	if name := us.identity.aliases[s.alias]; name != 0 && c != nil && us.vars.byID[c.id] != nil {
 		if own := find(us.vars.byID[c.id].receipts, name); own != nil { // a peer's base may be ahead of the statement
-			number, dots = max(number, own.Count), max(dots, own.Dots)
+			number = max(number, own.Count)
+			dots = max(dots, own.Dots)
 		}
 	}
+
 	return number, dots
 }
 
@@ -180,19 +189,24 @@ func (us *unitIndex) continues(u *unit) bool {
 		if _, refused := r.Refused(one.Number); refused {
 			return false
 		}
+
 		number, dots := us.reach(c, one.sequence)
 		if one.Number <= r.Count || u.owner == us.identity.owner && one.Number <= number {
 			continue
 		}
+
 		for _, earlier := range u.members[:i] {
 			if earlier.sequence == one.sequence && earlier.Number > number {
-				number, dots = earlier.Number, earlier.Last
+				number = earlier.Number
+				dots = earlier.Last
 			}
 		}
+
 		if one.Number != number+1 || one.After != dots {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -202,11 +216,13 @@ func (us *unitIndex) open(c friend.Carried) (*unit, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	u := &unit{Carried: c, Opened: &opened, unknown: map[commit.Tag]bool{}, owner: friend.OwnerOf(us.identity.scheme, opened.Author.Principal)}
 	for i := range u.Changes {
 		c := &u.Changes[i]
 		u.members = append(u.members, member{c, u, nil, sequenceID{us.shared.tagOf(c.Variable), friend.Alias(us.identity.scheme, u.owner, c.Opening.Name)}})
 	}
+
 	return u, nil
 }
 
@@ -217,12 +233,14 @@ func (us *unitIndex) load(position uint64, value []byte) error {
 	if err != nil {
 		return err
 	}
+
 	u, err := us.open(carried)
 	if err == nil {
 		u.position = position
 		us.logs.notePosition(position)
 		us.add(u)
 	}
+
 	return err
 }
 
@@ -250,6 +268,7 @@ func (us *unitIndex) decline(u *unit, final bool) {
 	if len(us.declined) >= maxDeclined {
 		clear(us.declined)
 	}
+
 	// The ledger may have counted other versions of the first changes of a group.
 	first := u.members[max(0, slices.IndexFunc(u.members, func(one member) bool { return !us.shared.inBase(one) }))]
 	// A sequence keeps only its lowest declined number, because continues keeps the later changes out. A number that the
@@ -257,6 +276,7 @@ func (us *unitIndex) decline(u *unit, final bool) {
 	if earlier := us.declined[first.sequence].number; earlier <= us.shared.byID[first.Variable].receipt(first.sequence.alias).Count || first.Number < earlier {
 		us.declined[first.sequence] = decline{first.Number, final}
 	}
+
 	u.gone = true
 	us.dueWork.sweepLater()
 }
@@ -277,8 +297,10 @@ func (us *unitIndex) overtakes(u *unit, going map[*unit]bool) bool {
 		if before.entry != nil {
 			return !before.entry.done
 		}
+
 		return !before.unit.counted && !going[before.unit]
 	}
+
 	return slices.ContainsFunc(u.members, func(one member) bool { return behind(one.sequence, one.Number-1) }) ||
 		slices.ContainsFunc(u.Needs, func(n friend.Need) bool { return behind(sequenceID{n.Variable, n.Alias}, n.Number) })
 }

@@ -28,6 +28,7 @@ func (modelScheme) Hash(b []byte) (sum [32]byte) {
 	if bytes.HasPrefix(b, []byte("clients ")) || bytes.HasPrefix(b, []byte("\x00\x00\x00\x01v")) {
 		return sha256.Sum256(b)
 	}
+
 	cheap := xxh3.Hash128(b).Bytes()
 	copy(sum[:], cheap[:])
 	return sum
@@ -128,10 +129,12 @@ func newParty(seed uint64, s *subject, plan partyPlan) *party {
 		world: w, plan: plan, authority: grant.NewSigner(modelScheme{}, []byte("silos")), bulletin: grant.Bulletin{Serial: 1},
 		states: map[wire.ID]*tracedState{}, owns: map[wire.ID][]byte{}, partyTruth: partyTruth{ideals: map[ids]ideal{}},
 	}
+
 	p.ledger = commit.NewLedger(commit.Config{Object: func(wire.ID) wire.Object { return w.lattice.New() }, EffectAs: p.effectAs})
 	for _, id := range partyThings {
 		p.states[id] = w.lattice.New().(*tracedState)
 	}
+
 	return p
 }
 
@@ -141,6 +144,7 @@ func (p *party) gather() {
 	if p.plan.twin {
 		p.invite("twin", "alice")
 	}
+
 	p.steady = true
 	for _, g := range p.guests {
 		p.connect(g)
@@ -148,6 +152,7 @@ func (p *party) gather() {
 		p.disconnect(g)
 		p.sync(g)
 	}
+
 	p.steady = false
 }
 
@@ -155,6 +160,7 @@ func (p *party) invite(name, principal string) *guest {
 	g := &guest{name: name, principal: principal, disk: map[string][]byte{}}
 	p.guests = append(p.guests, g)
 	p.open(g)
+
 	for _, id := range partyThings {
 		switch {
 		case !p.mayRead(principal, id):
@@ -166,6 +172,7 @@ func (p *party) invite(name, principal string) *guest {
 			ok(errors.Join(g.Hold(id), g.f.Share(grant.Scope{Variable: id})))
 		}
 	}
+
 	return g
 }
 
@@ -181,14 +188,18 @@ func (p *party) open(g *guest) {
 		Kinds: map[string]wire.Kind{"v": wire.NewVariable("v", wire.VariableKind{Lattice: p.lattice})},
 		Now:   func() int64 { return p.now }, Random: p.r.Uint64, Keep: 1 << 62, MaxPending: 1 << 20, Peers: true,
 	})
+
 	g.f = NewFriends(g.Machine, FriendsConfig{Scheme: modelScheme{}, MaxBytes: p.plan.maxBytes, faults: p.plan.devices})
 	g.f.removals.restOfSet = restOfTracedSet
+
 	for _, key := range slices.Sorted(maps.Keys(g.disk)) {
 		ok(g.Load(key, g.disk[key]))
 	}
+
 	g.Start()
 	g.f.Start()
-	g.knows, g.sights = g.f.identity.judge.Bulletin.Serial, map[wire.ID]*sight{}
+	g.knows = g.f.identity.judge.Bulletin.Serial
+	g.sights = map[wire.ID]*sight{}
 	p.act(g)
 	p.look(g, partyThings)
 }
@@ -199,15 +210,18 @@ func (p *party) cable(from *guest, id PeerID) *cable {
 			return c
 		}
 	}
+
 	return &cable{}
 }
 
 // act does what a device asks for, and checks what it shows and sends.
 func (p *party) act(g *guest) {
-	effects, ofFriends := g.Take(), g.f.Take()
+	effects := g.Take()
+	ofFriends := g.f.Take()
 	if len(effects.Records) > 0 {
 		g.relaxed = append(g.relaxed, effects.Records)
 	}
+
 	for _, s := range effects.Sends {
 		if b, c := s.Message.Append(nil), p.cable(g, s.To); s.To == Silo {
 			g.visit.up = append(g.visit.up, b)
@@ -215,6 +229,7 @@ func (p *party) act(g *guest) {
 			c.queue = append(c.queue, func() { p.deliverToPeer(c, must(DecodeOfDevice(b))) })
 		}
 	}
+
 	for _, s := range ofFriends.Sends {
 		if c := p.cable(g, s.To); c.to != nil {
 			p.overhear(c, &s.Message)
@@ -222,9 +237,11 @@ func (p *party) act(g *guest) {
 			c.queue = append(c.queue, func() { p.deliver(c, must(friend.DecodeMessage(b))) })
 		}
 	}
+
 	for _, a := range ofFriends.Asks {
 		g.visit.requests = append(g.visit.requests, func() { p.answer(g, a) })
 	}
+
 	p.look(g, effects.Changed)
 	for _, id := range ofFriends.Ended {
 		p.part(g, p.cable(g, id).to)
@@ -233,7 +250,8 @@ func (p *party) act(g *guest) {
 
 func (p *party) deliverToPeer(c *cable, m Message) {
 	err := c.to.Receive(c.id, m)
-	if p.act(c.to); errors.Is(err, errSigned) {
+	p.act(c.to)
+	if errors.Is(err, errSigned) {
 		p.part(c.from, c.to)
 		p.meet(c.from, c.to)
 	} else {
@@ -255,8 +273,10 @@ func (p *party) deliver(c *cable, m friend.Message) {
 	if m.Hello != nil {
 		p.learn(c.to, m.Hello.Bulletin)
 	}
+
 	err := c.to.f.Receive(c.id, m)
-	if p.act(c.to); err != nil {
+	p.act(c.to)
+	if err != nil {
 		p.require(c.from == p.mallory && p.plan.dishonest, "%s blames the honest %s: %v", c.to.name, c.from.name, err)
 		p.part(c.from, c.to)
 	}
@@ -266,18 +286,24 @@ func (p *party) sync(g *guest) {
 	write(g.disk, append(g.relaxed, g.drafts)...)
 	g.Stored(min(1, len(g.drafts)))
 	g.made |= g.drafted
-	g.relaxed, g.drafts, g.drafted = nil, nil, 0
+	g.relaxed = nil
+	g.drafts = nil
+	g.drafted = 0
 	p.act(g)
 }
 
 func (p *party) crash(g *guest) {
 	p.say("%s crashes", g.name)
 	p.disconnect(g)
+
 	for _, other := range p.guests {
 		p.part(g, other)
 	}
+
 	write(g.disk, g.relaxed[:p.r.IntN(len(g.relaxed)+1)]...)
-	g.relaxed, g.drafts, g.drafted = nil, nil, 0
+	g.relaxed = nil
+	g.drafts = nil
+	g.drafted = 0
 	p.open(g)
 }
 
@@ -306,23 +332,28 @@ func (p *party) meet(a, b *guest) *cable {
 	if i := slices.IndexFunc(p.cables, func(c *cable) bool { return c.from == a && c.to == b }); i >= 0 {
 		return p.cables[i]
 	}
+
 	isA, errA := b.f.Credentials().Check(a.f.Credentials().Prove(nil), nil, p.now)
 	isB, errB := a.f.Credentials().Check(b.f.Credentials().Prove(nil), nil, p.now)
 	if a == b || errA != nil || errB != nil {
 		return nil
 	}
+
 	p.say("%s meets %s", a.name, b.name)
 	p.met++
 	there := &cable{id: p.met, from: a, to: b}
 	p.cables = append(p.cables, there, &cable{id: p.met, from: b, to: a})
+
 	greet := func(g *guest, who *grant.Certificate) {
 		if a.principal == b.principal {
 			g.Meet(p.met)
 			who = nil
 		}
+
 		g.f.Meet(p.met, who)
 		p.act(g)
 	}
+
 	greet(a, &isB)
 	greet(b, &isA)
 	return there
@@ -335,6 +366,7 @@ func (p *party) part(a, b *guest) {
 			c.from.Part(c.id)
 			c.from.f.Part(c.id)
 		}
+
 		return between
 	})
 }
@@ -346,13 +378,19 @@ func (p *party) happen() bool {
 		if len(g.drafts) > 0 {
 			due = append(due, func() { p.sync(g) })
 		}
+
 		v := g.visit
 		if v != nil && len(v.up) > 0 {
 			due = append(due, func() { p.hear(g) })
 		}
+
 		if v != nil && len(v.down) > 0 {
-			due = append(due, func() { ok(g.Receive(Silo, must(DecodeMessage(shift(&v.down))))); p.act(g) })
+			due = append(due, func() {
+				ok(g.Receive(Silo, must(DecodeMessage(shift(&v.down)))))
+				p.act(g)
+			})
 		}
+
 		if v != nil && len(v.requests) > 0 {
 			due = append(due, func() {
 				i := p.r.IntN(len(v.requests))
@@ -361,14 +399,18 @@ func (p *party) happen() bool {
 			})
 		}
 	}
+
 	for _, c := range p.cables {
 		if len(c.queue) > 0 {
 			due = append(due, func() { shift(&c.queue)() })
 		}
 	}
-	if p.due, p.now = due, p.now+int64(time.Millisecond); len(due) > 0 {
+
+	p.due, p.now = due, p.now+int64(time.Millisecond)
+	if len(due) > 0 {
 		pick(p.r, due)()
 	}
+
 	return len(due) > 0
 }
 
@@ -395,6 +437,7 @@ func (p *party) rest() {
 		if p.drain() || slices.ContainsFunc(p.guests, (*guest).hasBacklog) {
 			idle = 0
 		}
+
 		p.require(ticks < 4*giveUpTicks, "it does not come to rest")
 		for _, g := range p.guests {
 			p.tick(g)

@@ -11,6 +11,7 @@ import (
 
 func TestGoldenBytes(t *testing.T) {
 	t.Parallel()
+
 	// Made-up changes and receipts are invalid, and package commit has their samples.
 	c := commit.Change{Opening: commit.Opening{Name: crdt.FirstOpening + 1, Born: 1}, Variable: wire.NewID("k", "v"), Number: 1, Op: []byte("op")}
 	receipts := []Receipt{{Opening: c.Opening.Name, Receipt: commit.Receipt{Count: 3}}, {Opening: c.Opening.Name + 1, Untold: 2}}
@@ -21,14 +22,19 @@ func TestGoldenBytes(t *testing.T) {
 		if m.Handed != nil {
 			m.Handed.Sequences = nil
 		}
+
 		if m.Share != nil {
-			m.Share.Changes, m.Share.Receipts = []commit.Change{c, c}, receipts
+			m.Share.Changes = []commit.Change{c, c}
+			m.Share.Receipts = receipts
 		}
+
 		if m.Group != nil {
 			m.Group.Changes = []commit.Change{c}
 		}
+
 		return m.Append(nil)
 	}
+
 	decodetest.Golden(t, "Message", message, DecodeMessage)
 	decodetest.Golden(t, "Message/device", message, DecodeOfDevice)
 
@@ -38,17 +44,26 @@ func TestGoldenBytes(t *testing.T) {
 		m.kept.keep(&variable{}, []*entry{{Change: c, own: true, ahead: ahead}}, nil)
 		return last()
 	}, decodeBatch)
+
 	decodetest.Golden(t, "Share+LeftoverEnd", func(id wire.ID, principal string) []byte {
 		m.leftovers.keep(&Share{Variable: id, Deltas: [][]byte{{1}}}, principal)
 		return last()
 	}, func(b []byte, to *leftoverList) error { return to.load(numberedKey(leftoverPrefix, 1), b) })
+
 	decodetest.Golden(t, "Prefix", putPrefix, takePrefix)
-	decodetest.Golden(t, "Meta", func(v meta) []byte { m.meta.meta = v; m.meta.store(); return last() }, (*metaRecord).load)
+	decodetest.Golden(t, "Meta", func(v meta) []byte {
+		m.meta.meta = v
+		m.meta.store()
+		return last()
+	}, (*metaRecord).load)
+
 	decodetest.Golden(t, "Header", func(v *variable) []byte {
-		v.receipts, v.answered = receipts, receipts[:1]
+		v.receipts = receipts
+		v.answered = receipts[:1]
 		m.vars.storeHeader(v)
 		return last()
 	}, (*variable).loadHeader)
+
 	decodetest.Golden(t, "StoredChange", func(e *entry, owner string) []byte {
 		group := e.Group
 		e.Change = c
@@ -60,6 +75,7 @@ func TestGoldenBytes(t *testing.T) {
 		for _, v := range to.vars.byID {
 			return to.handBack.loadedOwner, v.handBacks, err
 		}
+
 		return "", nil, err
 	})
 }

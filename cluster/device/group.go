@@ -48,16 +48,20 @@ func (g *Group) view(d *display, v *variable) wire.Copyable {
 	if t == nil {
 		return d.view(v)
 	}
+
 	// Make the preview from what is shown: at the first use, and again if the base has arrived since.
 	if t.state == nil || v.complete && !t.based {
 		*t = groupPreview{entries: t.entries, state: d.view(v).Clone(), based: v.complete}
 	}
+
 	for ; t.joined < len(t.entries); t.joined++ {
 		var delta []byte
-		if delta, t.own = d.effect(v, t.entries[t.joined], t.own, false); len(delta) > 0 {
+		delta, t.own = d.effect(v, t.entries[t.joined], t.own, false)
+		if len(delta) > 0 {
 			_, _ = t.state.Join(delta) // the variable's own type has just encoded it
 		}
 	}
+
 	return t.state
 }
 
@@ -75,30 +79,36 @@ func (m *Machine) Add(g *Group, id wire.ID, op []byte) error {
 	if err := m.refused.checkRoom(); err != nil {
 		return err
 	}
+
 	v, err := m.vars.declared(id)
 	if err == nil {
 		_, err = m.add(g, v, op)
 		m.vars.forgetIfUnused(v)
 	}
+
 	return err
 }
 
 // add adds an operation to a group, and returns its entry; nil if it changes nothing.
 func (m *Machine) add(g *Group, v *variable, op []byte) (*entry, error) {
-	t, after := g.of[v.id], uint64(0)
+	t := g.of[v.id]
+	after := uint64(0)
 	if t == nil {
 		t = &groupPreview{}
 	} else {
 		after = t.entries[len(t.entries)-1].Last
 	}
+
 	e, err := m.prepare(v, g.view(&m.display, v), op, g.name, after)
 	if e == nil {
 		return nil, err
 	}
+
 	e.Group = commit.Group{ID: uint64(g.name), Index: uint32(len(g.entries))}
 	if err := m.fitsGroup(len(g.entries)+1, g.bytes+e.Size()); err != nil {
 		return nil, err
 	}
+
 	g.entries, t.entries = append(g.entries, e), append(t.entries, e)
 	g.of[v.id], g.bytes = t, g.bytes+e.Size()
 	return e, nil
@@ -121,32 +131,40 @@ func (m *Machine) MakeGroup(g *Group) (records []Record, err error) {
 	case g.device != m.meta.device: // what it has observed may mean something else now
 		return nil, fmt.Errorf("the device has started over while the group was made. Make it again: %w", wire.ErrNotExecuted)
 	}
+
 	m.openings.reopenIfOld()
 	bytes := 0
 	for _, e := range g.entries {
 		// Move the dots from the temporary actor to the current opening, after those that the opening has used in this
 		// variable.
 		v := &variable{lattice: m.vars.lattice(e.Variable)}
-		moves, dots := names{}, m.openings.dots(e.Variable)
+		moves := names{}
+		dots := m.openings.dots(e.Variable)
 		moves.add(g.name, m.openings.current.Name, commit.Fold{Last: e.After, To: dots})
+
 		if e.After > 0 {
-			if e.Op, err = v.renamed(e.Op, moves.of); err != nil {
+			e.Op, err = v.renamed(e.Op, moves.of)
+			if err != nil {
 				return nil, err
 			}
 		}
+
 		e.After, e.Last, e.Group.Size = e.After+dots, e.Last+dots, uint32(len(g.entries))
 		bytes += e.Size()
 	}
+
 	if err := m.fitsGroup(len(g.entries), bytes); err != nil {
 		return nil, err
 	}
 	if err := m.logs.roomFor(bytes); err != nil {
 		return nil, err
 	}
+
 	for _, e := range g.entries {
 		m.addDraft(e)
 		records = append(records, e.record())
 	}
+
 	return append(records, groupRecord(uint64(g.name))), nil
 }
 
@@ -160,7 +178,8 @@ func groupRecord(id uint64) Record {
 // new drafts, delete the refusals, and map the old dots to the new ones (refused.go).
 func (m *Machine) remakeGroup(of commit.Group) ([]Record, error) {
 	all := m.refused.ofGroup(of)
-	g, moves := m.NewGroup(), map[wire.ID]names{}
+	g := m.NewGroup()
+	moves := map[wire.ID]names{}
 	for _, r := range all {
 		switch {
 		case r == nil:
@@ -170,10 +189,12 @@ func (m *Machine) remakeGroup(of commit.Group) ([]Record, error) {
 		case moves[r.Variable] == nil:
 			moves[r.Variable] = names{}
 		}
+
 		if err := m.addAgain(g, r, moves[r.Variable]); err != nil {
 			return nil, err
 		}
 	}
+
 	records, err := m.MakeGroup(g)
 	if len(records) == 0 {
 		if err == nil {
@@ -181,12 +202,15 @@ func (m *Machine) remakeGroup(of commit.Group) ([]Record, error) {
 		}
 		return nil, err
 	}
+
 	for _, r := range all { // some may change nothing now
 		records = append(records, r.deletions()...)
 	}
+
 	for _, e := range g.entries {
 		records = append(records, e.replace(e.remakes)...)
 	}
+
 	return records, nil
 }
 
@@ -197,14 +221,17 @@ func (m *Machine) addAgain(g *Group, r *refusal, moves names) error {
 		return err
 	}
 	defer m.vars.forgetIfUnused(v)
+
 	op, err := m.operationOf(v, r, moves)
 	if err != nil {
 		return err
 	}
+
 	e, err := m.add(g, v, op)
 	if e != nil {
 		e.remakes = r
 		moves.add(r.Opening.Name, g.name, commit.Fold{After: r.After, Last: r.Last, To: e.After})
 	}
+
 	return err
 }

@@ -25,8 +25,10 @@ const noBarrier = math.MaxUint64
 // add is called for each entry that joins a log, in a group or not.
 func (gs *groupOrder) add(e *entry) {
 	if e.Grouped() {
-		gs.byID[e.Group.ID], gs.lastTurn = append(gs.byID[e.Group.ID], e), e.turn
+		gs.byID[e.Group.ID] = append(gs.byID[e.Group.ID], e)
+		gs.lastTurn = e.turn
 	}
+
 	if e.Grouped() || len(gs.ordered) > 0 {
 		gs.ordered = append(gs.ordered, e)
 	}
@@ -35,7 +37,8 @@ func (gs *groupOrder) add(e *entry) {
 // remove is called when an entry of a group has left its log. If that entry was refused, the rest of the group is hidden.
 func (gs *groupOrder) remove(e *entry) {
 	id := e.Group.ID
-	if gs.byID[id] = slices.DeleteFunc(gs.byID[id], func(other *entry) bool { return other == e }); len(gs.byID[id]) == 0 {
+	gs.byID[id] = slices.DeleteFunc(gs.byID[id], func(other *entry) bool { return other == e })
+	if len(gs.byID[id]) == 0 {
 		delete(gs.byID, id)
 		gs.out.store(groupRecord(id).Key, nil)
 	} else if e.Refusal != 0 {
@@ -66,9 +69,11 @@ func (gs *groupOrder) barrier() uint64 {
 	for len(gs.ordered) > 0 && (gs.ordered[0].done || !gs.ordered[0].Grouped()) {
 		gs.ordered[0], gs.ordered = nil, gs.ordered[1:]
 	}
+
 	if len(gs.ordered) == 0 {
 		return noBarrier
 	}
+
 	return gs.ordered[0].turn
 }
 
@@ -82,9 +87,12 @@ func (gs *groupOrder) sizeWith(e *entry) (changes, bytes int) {
 	if !e.Grouped() {
 		return 1, e.Size()
 	}
+
 	for _, member := range gs.byID[e.Group.ID] {
-		changes, bytes = changes+1, bytes+member.Size()
+		changes = changes + 1
+		bytes = bytes + member.Size()
 	}
+
 	return changes, bytes
 }
 
@@ -102,5 +110,6 @@ func (gs *groupOrder) mayTakeFirstCopy(v *variable) bool {
 			return false
 		}
 	}
+
 	return isEmpty(v)
 }

@@ -55,11 +55,15 @@ func (w *world) beginGroups() {
 		if w.r.IntN(3) > 0 {
 			ok(d.Hold(w.key("some")))
 		}
+
 		ok(d.HoldPrefix(w.key("p/"), false))
 	}
-	if ok(w.devices[0].Create(w.key("new"))); w.r.IntN(4) == 0 {
+
+	ok(w.devices[0].Create(w.key("new")))
+	if w.r.IntN(4) == 0 {
 		w.oldPeer = w.devices[2]
 	}
+
 	w.rest()
 }
 
@@ -72,6 +76,7 @@ func (w *world) shows(d *simDevice) (shown, readable ids) {
 		if err == nil {
 			shown |= state.(*tracedState).ids
 		}
+
 		switch {
 		case err != nil && d.Asked(id) && unlisted != nil:
 		case err != nil && d.Asked(id) && d.ranges.includes(id): // its key is missing. Changes that wait have no base to show on
@@ -84,6 +89,7 @@ func (w *world) shows(d *simDevice) (shown, readable ids) {
 			readable |= w.in[id]
 		}
 	}
+
 	return shown, readable | shown
 }
 
@@ -92,28 +98,35 @@ func (w *world) isLikeNew(state wire.Copyable) bool {
 	if !state.Empty() {
 		return false
 	}
+
 	l := w.subject.lattice()
 	for x := range 3 {
-		used, fresh := state.Clone(), l.New()
+		used := state.Clone()
+		fresh := l.New()
 		op := w.subject.operation(fresh, adding(x))
 		if op == nil {
 			continue
 		}
+
 		if delta, _, err := l.Effect(idealActor(-1), nil, must(fresh.Prepare(1, op))); len(must(delta, err)) > 0 {
 			must(used.Join(delta))
 			must(fresh.Join(delta))
 		}
+
 		if !reflect.DeepEqual(w.subject.read(used), w.subject.read(fresh)) {
 			return false
 		}
 	}
+
 	return true
 }
 
 // changeSome makes a group, or a single change.
 func (w *world) changeSome(d *simDevice) {
 	defer w.act(d)
-	g, size := d.NewGroup(), w.r.IntN(5)
+
+	g := d.NewGroup()
+	size := w.r.IntN(5)
 	made := simGroup{}
 	var records []Record
 	for range max(size, 1) {
@@ -123,28 +136,40 @@ func (w *world) changeSome(d *simDevice) {
 		if err != nil || size > 0 && id.Key() == "single" || !w.canTell(d.vars.byID[id], object.(*tracedState)) {
 			continue
 		}
+
 		op, e := w.propose(object.(*tracedState))
 		if op == nil {
 			continue
 		}
+
 		if before := len(g.entries); size == 0 {
-			if records = []Record{must(d.Make(id, op))}; records[0].Key == "" {
+			records = []Record{must(d.Make(id, op))}
+			if records[0].Key == "" {
 				return
 			}
-		} else if ok(d.Add(g, id, op)); len(g.entries) == before {
-			continue
+		} else {
+			ok(d.Add(g, id, op))
+			if len(g.entries) == before {
+				continue
+			}
 		}
+
 		w.say("%s makes %+v in %v, in a group: %v", d.name, e.action, id, size > 0)
 		w.events, w.in[id], made.members = append(w.events, e), w.in[id]|1<<e.id, made.members|1<<e.id
 	}
+
 	if made.members == 0 {
 		return
 	}
-	if made.saw, _ = w.shows(d); size > 0 {
+
+	made.saw, _ = w.shows(d)
+	if size > 0 {
 		records, w.groups = must(d.MakeGroup(g)), append(w.groups, made)
 	}
+
 	last := len(w.events) - 1
-	if d.drafts = append(d.drafts, draft{Record: records[0], id: last, rest: records[1:], group: made.members}); w.r.IntN(5) == 0 {
+	d.drafts = append(d.drafts, draft{Record: records[0], id: last, rest: records[1:], group: made.members})
+	if w.r.IntN(5) == 0 {
 		w.say("%b will be refused", made.members)
 		w.denied, w.spared = w.denied|made.members, w.spared|made.members&^(1<<last)
 	}
@@ -158,13 +183,17 @@ func (w *world) groupStep() {
 	case n < 3:
 		w.oldSilo = !w.oldSilo
 	case n < 5:
-		d, id := pick(w.r, w.devices), w.key("some")
-		if w.say("%s holds %v: %v", d.name, id, !d.Asked(id)); d.Asked(id) {
+		d := pick(w.r, w.devices)
+		id := w.key("some")
+		w.say("%s holds %v: %v", d.name, id, !d.Asked(id))
+
+		if d.Asked(id) {
 			d.Release(id)
 			w.released |= w.in[id]
 		} else {
 			ok(d.Hold(id))
 		}
+
 		w.act(d)
 	case n < 45:
 		if all := w.due(); len(all) > 0 {
@@ -186,16 +215,19 @@ func (w *world) holdBack(s *simSession, h *commit.HandIn) (later []commit.Answer
 			if w.mutated.ungrouped {
 				c.Group = commit.Group{}
 			}
+
 			if !waits {
 				h.Changes, w.born = append(h.Changes, c), w.born || c.Variable.Key() == "new"
 			} else if !inOrder || h.Changes == nil {
 				later = append(later, commit.Answered{Sequence: c.Sequence(), Stop: commit.CauseLater, Reason: "stuck"})
 			}
 		}
+
 		if waits && inOrder {
 			break
 		}
 	}
+
 	return later
 }
 
@@ -205,11 +237,13 @@ func (w *world) list(s *simSession, f Follow) {
 	for s.replica.pos < s.step.Pos {
 		w.replicate(s.replica)
 	}
+
 	for _, key := range simKeys {
 		if id := w.key(key); Under(id, f.Prefix) && !s.held[id] && !vacant(w.stateAt(s.replica, id)) {
 			l.Keys = append(l.Keys, key)
 		}
 	}
+
 	s.follows = f
 	w.catchUp(s, f.Prefix)
 	s.send(0, Message{Listed: l})
@@ -223,6 +257,7 @@ func (w *world) checkGroups() {
 		w.require(applied == 0 || applied == g.members, "the ledger has applied %b, a part of the group %b", applied, g.members)
 		w.require(applied == 0 || !sure || g.saw&^w.applied&^w.denied == 0, "the ledger has applied %b before %b", applied, g.saw&^w.applied)
 	}
+
 	for _, d := range w.devices {
 		shown, readable := w.shows(d)
 		for _, g := range w.groups {
@@ -230,14 +265,17 @@ func (w *world) checkGroups() {
 			if some == 0 {
 				continue
 			}
+
 			w.require(some == g.members&readable, "%s shows %b, a part of the group %b", d.name, some, g.members)
 			lacks := g.saw & readable &^ shown &^ w.denied
 			if everywhere := w.in[w.id] | w.in[w.key("b")] | w.in[w.key("single")]; w.peers { // one may have lacked another base
 				lacks &= everywhere | ^w.applied
 			}
+
 			w.require(lacks == 0 || !sure, "%s shows the group %b without %b, which its maker saw", d.name, g.members, lacks)
 		}
 	}
+
 	_, err := w.devices[0].Read(w.key("new"))
 	w.require(err == nil || w.lostEra != 0, "A cannot read what it has created: %v", err)
 }
@@ -246,15 +284,18 @@ func (w *world) checkGroups() {
 func (w *world) finishGroups() {
 	w.say("all come to rest")
 	w.stuck, w.oldSilo = wire.ID{}, false
+
 	for _, d := range w.devices {
 		if d.session != nil && d.session.old {
 			w.disconnect(d)
 		}
 	}
+
 	w.rest()
 	for _, d := range w.devices { // a copy of the store may have earned the right to the new variable
 		d.session.send(0, Message{Confirmed: true})
 	}
+
 	w.rest()
 	w.checkGroups()
 	var refused ids
@@ -263,19 +304,25 @@ func (w *world) finishGroups() {
 		for key := range d.disk {
 			w.require(key[0] != metaPrefix || len(key) == 1, "%s still keeps earlier builds out", d.name)
 		}
+
 		own := refusedIDs(d)
-		if refused |= own; w.mutated.keepsLittle {
+		refused |= own
+		if w.mutated.keepsLittle {
 			refused |= leftoverIDs(d) | w.everApplied&w.released // beyond the limit, only a copy keeps a change
 		}
+
 		w.require(own&^w.denied == 0 || w.aged || w.lostEra != 0 || w.copies || w.peers, "%s has refusals without a reason: %b", d.name, own&^w.denied)
 		for _, g := range w.groups {
 			w.require(own&g.members == 0 || own&g.members == g.members || w.aged || w.lostEra != 0, "%s reports a part of the group %b", d.name, g.members)
 		}
+
 		w.restart(d)
 		var want []string
 		for _, key := range simKeys {
 			final := w.stateAt(w.replicas[0], w.key(key)).(*tracedState)
-			w.require(final.ids == w.applied&w.in[w.key(key)] && w.wrong(final, true) == "", "a replica of %q has %b, or %s", key, final.ids, w.wrong(final, true))
+			w.require(final.ids == w.applied&w.in[w.key(key)] && w.wrong(final, true) == "",
+				"a replica of %q has %b, or %s", key, final.ids, w.wrong(final, true))
+
 			if strings.HasPrefix(key, "p/") && !final.Empty() {
 				want = append(want, key)
 			}
@@ -283,9 +330,11 @@ func (w *world) finishGroups() {
 				w.require(bytes.Equal(must(state, err).State(), final.State()), "%s has stored %v in %q, not %v", d.name, state, key, final)
 			}
 		}
+
 		keys, _, err := d.Keys(w.key("p/"), true)
 		w.require(err == nil && slices.Equal(keys, want), "%s has the keys %v, not %v: %v", d.name, keys, want, err)
 	}
+
 	w.require(w.acknowledged&^w.applied&^refused == 0, "changes %b were acknowledged and are lost", w.acknowledged&^w.applied&^refused)
 	w.require(w.applied&w.denied == 0, "changes %b were denied and applied", w.applied&w.denied)
 }
@@ -300,25 +349,32 @@ func (w *world) playGroups() {
 		} else if w.mutated.restores && i == groupSteps*2/3 {
 			restore(w.r.IntN(2) == 0)
 		}
+
 		w.groupStep()
 		w.checkGroups()
 	}
+
 	w.finishGroups()
 }
 
 // Groups, new keys and prefixes, through all events of TestHistories, and with variables that wait, earlier builds and restores.
 func TestHistoriesWithGroups(t *testing.T) {
 	t.Parallel()
+
 	subjects := slices.Concat(plain(), drafted())
 	var groups, applied, handedBack int
 	for seed := *firstSeed; seed < *firstSeed+(*histories+5)/6; seed++ {
 		w, err := run(seed, subjects, mutation{groups: true, restores: seed%3 == 0, keepsLittle: seed%15 == 0})
 		require.NoError(t, err)
+
 		for _, g := range w.groups {
-			groups, applied = groups+1, applied+int(min(g.members&w.applied, 1))
+			groups = groups + 1
+			applied = applied + int(min(g.members&w.applied, 1))
 		}
+
 		handedBack += w.handedBack
 	}
+
 	require.GreaterOrEqual(t, 2*applied, groups)
 	t.Logf("%d of %d groups were applied; %d changes again after a restore", applied, groups, handedBack)
 }
@@ -326,6 +382,7 @@ func TestHistoriesWithGroups(t *testing.T) {
 func TestMutationsOfGroupsAreCaught(t *testing.T) {
 	t.Parallel()
 	mutations.Need(t)
+
 	for name, c := range map[string]struct {
 		mutation
 		says string
@@ -344,13 +401,16 @@ func TestMutationsOfGroupsAreCaught(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			c.groups = true
-			subjects, says := plain(), regexp.MustCompile("^.*"+c.says)
+			subjects := plain()
+			says := regexp.MustCompile("^.*" + c.says)
 			for seed := range uint64(2_000) {
 				if _, err := run(seed, subjects, c.mutation); err != nil && says.MatchString(err.Error()) {
 					return
 				}
 			}
+
 			t.Fatal("no history has noticed it")
 		})
 	}

@@ -35,7 +35,8 @@ func TestARefusedGroupIsMadeAgainAsOne(t *testing.T) {
 	for _, s := range slices.Concat(plain(), drafted()) {
 		w, d := alone(&s)
 		w.mutated.groups = true
-		g, empty := d.NewGroup(), w.shown(d)
+		g := d.NewGroup()
+		empty := w.shown(d)
 		w.collect(d, g, 0, 11)
 		want := s.read(must(d.ReadIn(g, w.id)).(*tracedState).inner)
 		require.Equal(t, empty, w.shown(d), s.kind.Name())
@@ -62,17 +63,20 @@ func TestARefusedGroupIsMadeAgainAsOne(t *testing.T) {
 // The ledger counts no refusal of a principal that has had too many. The later changes of that sequence cannot be applied then.
 func TestAGroupAfterAnUncountedDenialBlamesNoClone(t *testing.T) {
 	t.Parallel()
+
 	w, d := alone(&plain()[0])
 	other := w.key("other")
 	ok(d.Hold(other))
 	w.rest()
 	w.disconnect(d)
+
 	flood := commit.HandIn{Owner: commit.OwnerOf("p"), Now: w.now}
 	for i := range 1 << 12 {
 		c := commit.Change{Opening: commit.Opening{Name: crdt.FirstOpening + 1, Device: 1, Born: w.now}, Variable: w.key(fmt.Sprint(i)), Number: 1}
 		c.Refusal = commit.CauseDenied
 		flood.Changes = append(flood.Changes, c)
 	}
+
 	w.apply(commit.EncodeEntry(flood))
 
 	add := func(id int) []byte {
@@ -87,6 +91,7 @@ func TestAGroupAfterAnUncountedDenialBlamesNoClone(t *testing.T) {
 	w.denied = 1
 	w.rest()
 	require.Len(t, d.Refused(), 4)
+
 	for _, r := range d.Refused() {
 		require.Equal(t, commit.CauseDenied, r.Refusal, "change %d of %v", r.Number, r.Variable)
 	}
@@ -94,18 +99,21 @@ func TestAGroupAfterAnUncountedDenialBlamesNoClone(t *testing.T) {
 
 func TestAGroupRemovesNothingThatWasAddedBesideIt(t *testing.T) {
 	t.Parallel()
+
 	w, d := alone(&plain()[0])
 	g := d.NewGroup()
 	w.collect(d, g, 0, 3) // adds 0, adds 1 and 0, removes 0
 	w.do(d, action{id: 5, x: 2, y: 2, how: 1})
 	w.storeGroup(d, must(d.MakeGroup(g)))
 	require.Equal(t, "[1 2]", w.shown(d).elements)
+
 	w.rest()
 	require.Equal(t, "[1 2]", w.atSilo().elements)
 }
 
 func TestAGroupDoesNotOutliveStartOver(t *testing.T) {
 	t.Parallel()
+
 	w, d := alone(&plain()[0])
 	g := d.NewGroup()
 	w.collect(d, g, 0, 1)
@@ -123,17 +131,23 @@ func TestAGroupKeepsEarlierReleasesFromTheStore(t *testing.T) {
 
 func TestAPrefixKeepsWhatHoldsSomething(t *testing.T) {
 	t.Parallel()
+
 	w, d := alone(&plain()[0])
-	prefix, full, empty := w.key("p/"), w.key("p/1"), w.key("p/2")
+	prefix := w.key("p/")
+	full := w.key("p/1")
+	empty := w.key("p/2")
 	w.disconnect(d)
 	ok(d.HoldPrefix(prefix, false))
 	require.False(t, d.Presume(full), "no silo has listed the prefix")
+
 	w.rest()
 	require.True(t, d.Presume(empty))
 	w.storeGroup(d, []Record{must(d.Make(full, trace(1, w.subject.operation(w.subject.lattice().New(), action{how: 1}))))})
 	w.rest()
+
 	for d.Release(full); d.Shed(); {
 	}
+
 	require.Equal(t, []wire.ID{w.id, full}, d.Held(""))
 	d.ReleasePrefix(prefix)
 	w.rest()

@@ -56,6 +56,7 @@ func (hb *handBack) begin() {
 	for _, v := range hb.vars.sorted() {
 		all := v.handBacks
 		v.handBacks = nil
+
 		for _, e := range all {
 			e.rank, e.position = max(1, e.order()), hb.logs.nextPosition()
 			hb.add(v, e)
@@ -71,16 +72,20 @@ func (hb *handBack) abandonForeign() {
 	if hb.logs.handingBack == 0 || hb.loadedOwner == hb.meta.owner() {
 		return
 	}
+
 	_, principal, _ := strings.Cut(hb.loadedOwner, " ")
 	for _, v := range hb.queue.parked {
 		waiting := &variable{id: v.id, handBacks: v.handBacks}
 		v.handBacks = nil
+
 		for _, e := range waiting.handBacks { // the earlier release may have used their positions
 			hb.out.store(numberedKey(handBackPrefix, e.position), nil)
 			e.position = hb.logs.nextPosition()
 		}
+
 		hb.leftovers.keep(hb.giveUp(waiting, nil, false), principal)
 	}
+
 	hb.refused.noteCluster(earlierCluster)
 }
 
@@ -88,20 +93,24 @@ func (hb *handBack) abandonForeign() {
 // each variable that has all its receipts. If there are groups, it waits until all variables are ready, and reviews them
 // together.
 func (hb *handBack) inquire(take func(*entry) bool) {
-	together, ready := hb.hasGroups || len(hb.groups.byID) > 0, 0
+	together := hb.hasGroups || len(hb.groups.byID) > 0
+	ready := 0
 	for i := 0; hb.logs.handingBack > 0 && i < len(hb.queue.parked); i++ {
 		v := hb.queue.parked[i]
 		if len(v.handBacks) == 0 || v.paused || v.asked && !hb.silo.follows(v) {
 			continue
 		}
+
 		var last crdt.Actor
 		for _, e := range v.handBacks {
 			if name := e.Opening.Name; name != last && v.inquiries[name] == nil {
-				if last = name; !take(e.inquiry()) {
+				last = name
+				if !take(e.inquiry()) {
 					return
 				}
 			}
 		}
+
 		switch {
 		// An inquiry of v is in this hand-in, or a draft waits. review gives the log new positions, and that of a draft
 		// cannot be changed.
@@ -113,6 +122,7 @@ func (hb *handBack) inquire(take func(*entry) bool) {
 			hb.bases.settle(v)
 		}
 	}
+
 	if ready > 0 && ready == hb.logs.handingBack {
 		hb.reviewAll()
 	}
@@ -131,6 +141,7 @@ func (v *variable) inquired(e *entry, a *commit.Answered) {
 	if v.inquiries == nil {
 		v.inquiries = map[crdt.Actor]*commit.Answered{}
 	}
+
 	v.inquiries[a.Opening] = a
 	merge(&v.answered, Receipt{a.Opening, a.Receipt, e.Number - 1})
 	v.stale = v.asked // the base must have what the receipt counts
@@ -141,12 +152,15 @@ func (v *variable) inquired(e *entry, a *commit.Answered) {
 // acknowledged by the earlier ledger. next has the last number of each sequence that has joined the log.
 func (hb *handBack) review(v *variable) {
 	handBacks := hb.logs.takeHandBacks(v)
-	translate, next := hb.translation(v, handBacks), map[crdt.Actor]uint64{}
+	translate := hb.translation(v, handBacks)
+	next := map[crdt.Actor]uint64{}
 	var log, counted []*entry
 	for _, e := range handBacks {
-		name, acknowledged := e.Opening.Name, e.done
+		name := e.Opening.Name
+		acknowledged := e.done
 		a := v.inquiries[name]
 		e.rank, e.position, e.done, e.exposed = e.order(), hb.logs.nextPosition(), false, true
+
 		switch forgotten := a.Stop == commit.CauseForgotten; {
 		case forgotten && acknowledged: // the ledger forgets a young opening only when its device has all answers
 		case e.Number <= a.Before: // the ledger has counted it
@@ -161,17 +175,22 @@ func (hb *handBack) review(v *variable) {
 			} else {
 				hb.giveUpLost(e)
 			}
+
 			next[name], log = e.Number, append(log, e)
 			hb.logs.count(v)
 			hb.logs.addBytes(e.Size())
 		}
 	}
+
 	hb.kept.keep(v, counted, slices.Concat(v.answered, v.receipts))
-	v.log, v.inquiries = append(log, v.log...), nil
+	v.log = append(log, v.log...)
+	v.inquiries = nil
 	hb.queue.retryParked()
+
 	for _, e := range v.log {
 		hb.logs.storeAnew(e)
 	}
+
 	v.rebuild()
 	hb.out.changed(v)
 }
@@ -182,10 +201,12 @@ func (hb *handBack) reviewAll() {
 	for _, v := range reviewed {
 		hb.review(v)
 	}
+
 	hb.hasGroups = false
 	hb.logs.restoreOrder(hb.giveUpLost)
 	hb.peers.offerAgain()
 	hb.queue.requeue()
+
 	for _, v := range reviewed {
 		hb.bases.settle(v)
 	}
@@ -194,7 +215,8 @@ func (hb *handBack) reviewAll() {
 // giveUpLost tells the application that a change is lost. An empty change keeps the numbers of its sequence consecutive.
 func (hb *handBack) giveUpLost(e *entry) {
 	hb.refused.lose(e)
-	e.Change, e.own = voided(e.Change), false
+	e.Change = voided(e.Change)
+	e.own = false
 }
 
 // translation returns a function that rewrites the operation of a hand-back, so that it observes the same elements in the
@@ -205,7 +227,8 @@ func (hb *handBack) giveUpLost(e *entry) {
 func (hb *handBack) translation(v *variable, handBacks []*entry) func(*entry) ([]byte, bool) {
 	// own maps the earlier ledger's dots back to this store's openings; entry.became is the first such dot of a change. An
 	// opening that this ledger has forgotten was applied before the backup. So both ledgers have the dots up to shared.
-	own, shared := names{}, uint64(0)
+	own := names{}
+	shared := uint64(0)
 	for _, e := range handBacks {
 		switch last := e.became + e.Last - e.After - 1; {
 		case e.became == 0:
@@ -215,32 +238,39 @@ func (hb *handBack) translation(v *variable, handBacks []*entry) func(*entry) ([
 			own.add(commit.Actor, e.Opening.Name, commit.Fold{After: e.became - 1, Last: last, To: e.After})
 		}
 	}
+
 	if v.lattice == nil {
 		return func(*entry) ([]byte, bool) { return nil, false }
 	}
+
 	base := hb.vars.joinStaged(v, v.base)
 	return func(e *entry) ([]byte, bool) {
 		var live []crdt.Run // the dots that the base has for the elements of the operation
-		op, missing := e.Op, false
+		op := e.Op
+		missing := false
 		adds := v.lattice.Blind(op)
 		byElement := (adds || e.Last == e.After) && v.byValue(op) // a write of a register observes whatever is there
 		if byElement {
 			prepared, _ := base.Prepare(0, op) // byValue has prepared it
 			_, _ = v.renamed(prepared, func(r crdt.Run, _ func(crdt.Run)) { live = append(live, r) })
 		}
+
 		renamed, err := v.renamed(op, func(observed crdt.Run, each func(crdt.Run)) {
 			own.of(observed, func(r crdt.Run) {
 				if !hb.history.mayDiffer(r.Actor, true) {
 					each(r)
 					return
 				}
+
 				known := live
 				if r.Actor == commit.Actor {
 					known = append([]crdt.Run{{Actor: commit.Actor, From: 1, To: shared}}, live...)
 				}
+
 				missing = !within(r, known, each) || missing
 			})
 		})
+
 		return renamed, err == nil && (!missing || byElement && adds)
 	}
 }
@@ -252,8 +282,10 @@ func within(r crdt.Run, others []crdt.Run, each func(crdt.Run)) (all bool) {
 	for _, o := range others {
 		if from, to := max(r.From, o.From), min(r.To, o.To); o.Actor == r.Actor && from <= to {
 			each(crdt.Run{Actor: r.Actor, From: from, To: to})
-			all, r.From = all && from == r.From, to+1
+			all = all && from == r.From
+			r.From = to + 1
 		}
 	}
+
 	return all && r.From > r.To
 }

@@ -24,21 +24,26 @@ func (w *world) backUp() (restore func(fromCopy bool)) {
 		for len(r.queue) > 0 {
 			w.replicate(r)
 		}
+
 		replicas[i] = replica{state: r.state.(wire.Copyable).Clone(), own: r.own, pos: r.pos, more: map[wire.ID]wire.Object{}}
 		for id, state := range r.more {
 			replicas[i].more[id] = state.(wire.Copyable).Clone()
 		}
 	}
-	snapshot, applied := snapshotOf(w.ledger), w.applied
+
+	snapshot := snapshotOf(w.ledger)
+	applied := w.applied
 	w.era++
 	return func(fromCopy bool) {
 		w.say("the silos go back to it, from a copy: %v", fromCopy)
 		for _, d := range w.devices {
 			w.disconnect(d)
 		}
+
 		if !fromCopy {
 			w.cluster, w.replicaIDs, replicas[0].own, replicas[1].own = "restored", 2, nil, nil
 		}
+
 		w.sessions, w.replicas, w.applied = nil, [2]*replica{&replicas[0], &replicas[1]}, applied
 		w.lostEra, w.era, w.steps = w.era, w.era+1, nil
 		ok(errors.Join(w.ledger.Restore(bytes.NewReader(snapshot)), w.follower.Restore(bytes.NewReader(snapshot))))
@@ -56,6 +61,7 @@ func (w *world) judge(p *Past) Verdict {
 	case w.lostEra != 0 && slices.ContainsFunc(p.Marks, func(m Mark) bool { return m.Era == w.lostEra }):
 		return WentBack
 	}
+
 	return Same
 }
 
@@ -65,6 +71,7 @@ func (w *world) greet(d *simDevice, maxMessage int) error {
 	if !w.oldSilo {
 		past.Can = Can
 	}
+
 	past.Verdict = w.judge(new(must(DecodePast([]byte(d.Past())))))
 	return d.Connect(Welcome{Cluster: w.cluster, Principal: "p", Now: w.now, MaxMessage: maxMessage, Past: string(past.Append(nil))})
 }
@@ -74,6 +81,7 @@ func (w *world) handBack(d *simDevice) {
 	for _, other := range w.devices {
 		w.part(d, other)
 	}
+
 	w.sync(d)
 	ok(d.HandBack())
 	d.answered = 0
@@ -86,14 +94,17 @@ func (w *world) stepsWithARestore() {
 	for range w.r.IntN(steps / 2) {
 		w.step()
 	}
+
 	restore := w.backUp()
 	for range steps / 2 {
 		w.step()
 		w.check()
 	}
+
 	if w.r.IntN(2) == 0 {
 		w.rest()
 	}
+
 	restore(w.r.IntN(2) == 0)
 	for range steps {
 		w.step()
@@ -110,16 +121,20 @@ func leftoverIDs(d *simDevice) (left ids) {
 // Each change that a device has acknowledged to its application is applied once, or is refused, and removes only what it saw.
 func TestHistoriesWithARestore(t *testing.T) {
 	t.Parallel()
+
 	subjects := slices.Concat(plain(), drafted())
 	handedBack, refused := 0, 0
 	for seed := *firstSeed; seed < *firstSeed+*histories/4; seed++ {
 		w, err := run(seed, subjects, mutation{restores: true, keepsLittle: seed%5 == 0})
 		require.NoError(t, err)
+
 		for _, d := range w.devices {
 			refused += d.CountRefused()
 		}
+
 		handedBack += w.handedBack
 	}
+
 	require.Greater(t, handedBack, refused)
 	t.Logf("%d changes were applied again after a restore; %d were refused, for any cause", handedBack, refused)
 }
@@ -133,9 +148,11 @@ func afterBackup(s *subject, before, after []action) (w *world, d *simDevice, re
 			w.rest()
 		}
 	}
+
 	do(before)
 	restore = w.backUp()
 	do(after)
+
 	return w, d, restore
 }
 
@@ -151,20 +168,26 @@ func TestADeviceHandsBackAllThatItHasMade(t *testing.T) {
 				if id == 12 {
 					restore = w.backUp()
 				}
-				if w.doSome(d, id, id+1); runs { // the ledger keeps only the last
+
+				w.doSome(d, id, id+1)
+				if runs { // the ledger keeps only the last
 					w.restart(d)
 				}
+
 				if id < 21 {
 					w.rest()
 					w.disconnect(d)
 				}
 			}
+
 			want := w.shown(d)
 			restore(runs)
 			require.True(t, w.greet(d, 400).(*Mismatch).Earlier)
+
 			w.handBack(d)
 			w.restart(d)
 			require.True(t, d.Waits(wire.ID{}, 0))
+
 			w.rest()
 			require.Empty(t, d.Refused(), s.kind.Name())
 			require.Equal(t, want, w.atSilo(), s.kind.Name())
@@ -180,16 +203,21 @@ func TestARemovalOfWhatTheBackupLacksIsRefused(t *testing.T) {
 		for _, inBackup := range []bool{false, true} {
 			w := newWorld(2, &s, mutation{})
 			w.reliable = true
-			phone, laptop, tablet := w.devices[0], w.devices[1], w.devices[2]
+			phone := w.devices[0]
+			laptop := w.devices[1]
+			tablet := w.devices[2]
 			ok(tablet.Hold(w.id))
 			var restore func(bool)
 			if !inBackup {
 				restore = w.backUp()
 			}
+
 			w.do(laptop, action{id: 0, x: 1, y: 1, how: 1})
-			if w.rest(); inBackup {
+			w.rest()
+			if inBackup {
 				restore = w.backUp()
 			}
+
 			w.do(phone, action{id: 1, x: 1})
 			w.rest()
 			restore(false)
@@ -200,11 +228,13 @@ func TestARemovalOfWhatTheBackupLacksIsRefused(t *testing.T) {
 			newer := w.atSilo()
 			w.devices = append(w.devices, phone)
 			w.rest()
+
 			if inBackup && s.kind.Name() == "set" { // the operation names its element, and the base has that under the same dot
 				require.Empty(t, phone.Refused())
 				require.Equal(t, "[2]", w.atSilo().elements)
 				continue
 			}
+
 			require.Equal(t, newer, w.atSilo(), s.kind.Name())
 			require.EqualValues(t, 0b10, refusedIDs(phone))
 			require.Equal(t, ErrLost.Error(), phone.Refused()[0].Reason)
@@ -214,28 +244,35 @@ func TestARemovalOfWhatTheBackupLacksIsRefused(t *testing.T) {
 
 func TestWhatIsKeptForHandingBackIsBounded(t *testing.T) {
 	t.Parallel()
+
 	w, d, restore := afterBackup(&plain()[3], nil, nil)
 	d.config.MaxAcknowledged = 1000
+
 	for id := range 20 {
 		w.doSome(d, id, id+1)
 		w.rest()
 	}
+
 	stored := 0
 	for key, value := range d.disk {
 		if key[0] == acknowledgedPrefix {
 			stored += len(key) + len(value)
 		}
 	}
+
 	require.True(t, 0 < stored && stored <= 1000)
 	restore(true)
 	w.rest()
 	require.Zero(t, w.applied, "the sequence has a gap")
 	require.EqualValues(t, 1<<20-1, leftoverIDs(d))
+
 	kept := refusedIDs(d)
 	require.True(t, kept.has(19) && !kept.has(0))
+
 	for _, r := range d.Refused() {
 		require.NoError(t, w.remake(d, r))
 	}
+
 	w.rest()
 	require.Equal(t, kept, w.applied)
 }
@@ -249,15 +286,19 @@ func TestStartOverListsWhatTheSilosMayLack(t *testing.T) {
 				d.Release(w.id)
 				w.act(d)
 			}
+
 			w.disconnect(d)
-			if w.do(d, action{id: 2}); goesBack {
+			w.do(d, action{id: 2})
+			if goesBack {
 				restore(true)
 			}
+
 			d.StartOver() // it knows of no restore
 			w.act(d)
 			w.sync(d)
 			w.restart(d)
 			require.Equal(t, []ids{0b011, 0b100}, []ids{leftoverIDs(d), refusedIDs(d)})
+
 			w.rest()
 			require.Equal(t, goesBack, len(d.Leftovers()) > 0, "one that the silos have is deleted")
 			require.Equal(t, goesBack, d.meta.wentBack)
@@ -266,6 +307,7 @@ func TestStartOverListsWhatTheSilosMayLack(t *testing.T) {
 			d.config.Keep = time.Hour
 			w.now += int64(2 * time.Hour)
 			w.rest()
+
 			for key := range d.disk {
 				require.False(t, strings.ContainsAny(key[:1], "akl"), "%q", key)
 			}
@@ -289,6 +331,7 @@ func TestStartOverListsTheChangesOfPeers(t *testing.T) {
 // A silo that has gone back has the same id, and its replicas give their dots out again too.
 func TestRedoDoesNotRemoveByTheDotsOfALostTime(t *testing.T) {
 	t.Parallel()
+
 	w, d, restore := afterBackup(&drafted()[0], nil, nil)
 	w.join(w.replicas[0], w.id, trace(0, crdt.NewSet[int]().Add(&crdt.Minter{Actor: 1 << 63}, 1).Append(nil, ints)))
 	w.join(w.replicas[1], w.id, w.replicas[0].state.State())
@@ -320,10 +363,13 @@ func TestChangesAreHandedBackOnlyForTheirPrincipal(t *testing.T) {
 
 func TestAFullDiskGivesUpAcknowledgedChanges(t *testing.T) {
 	t.Parallel()
+
 	_, d, _ := afterBackup(&plain()[3], nil, []action{{id: 0}, {id: 1}, {id: 2}})
 	require.False(t, d.holds.shedForRoom())
+
 	for d.Shed() {
 	}
+
 	batch, rest, _ := MakeRoom(d.Take().Records)
 	require.Equal(t, "3 0", fmt.Sprint(len(batch), len(rest)))
 }
@@ -331,8 +377,11 @@ func TestAFullDiskGivesUpAcknowledgedChanges(t *testing.T) {
 // A fetch that ends deletes its pieces, and writes the base in the same step.
 func TestAFullDiskIsNotGivenTheBaseOfAFetchThatEnds(t *testing.T) {
 	t.Parallel()
+
 	id := wire.NewID("kind", "key")
-	piece, header, base := Record{Key: pieceKey(id, 1)}, Record{headerKey(id), []byte("complete")}, Record{deltaKey(id, 1), []byte("large")}
+	piece := Record{Key: pieceKey(id, 1)}
+	header := Record{headerKey(id), []byte("complete")}
+	base := Record{deltaKey(id, 1), []byte("large")}
 	batch, rest, incomplete := MakeRoom([]Record{piece, header, base})
 	require.ElementsMatch(t, []Record{piece, {header.Key, []byte{}}, {Key: base.Key}}, batch)
 	require.Equal(t, []Record{header, base}, rest)

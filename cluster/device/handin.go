@@ -57,14 +57,21 @@ type window struct{ size, last, carried int }
 
 func (w *window) answered(atOnce bool) {
 	w.carried += w.last
-	if w.size = w.carried / 8; atOnce {
+	w.size = w.carried / 8
+	if atOnce {
 		w.size = max(w.size, 2*w.last)
 	}
 }
 
 func (hi *handIns) reset() {
-	hi.handing, hi.sent, hi.failed, hi.device, hi.probing = nil, 0, false, 0, false
-	hi.window, hi.fromParked, hi.later = window{}, false, nil
+	hi.handing = nil
+	hi.sent = 0
+	hi.failed = false
+	hi.device = 0
+	hi.probing = false
+	hi.window = window{}
+	hi.fromParked = false
+	hi.later = nil
 	hi.pace = pace{turns: hi.logs.turns, hurried: hi.logs.turns, givesWay: hi.pace.givesWay}
 }
 
@@ -79,9 +86,11 @@ func (hi *handIns) tick() {
 	if hi.handing != nil && hi.clock.ticks-hi.sent > stallTicks {
 		hi.stall("the silo has not answered yet")
 	}
+
 	if hi.clock.ticks%retryTicks != 0 {
 		return
 	}
+
 	for _, v := range hi.later {
 		v.paused = false
 		hi.fetcher.enqueue(v)
@@ -89,6 +98,7 @@ func (hi *handIns) tick() {
 			hi.vars.setWaits(v, "") // a peer has brought the receipts
 		}
 	}
+
 	hi.later = nil
 	hi.queue.retryParked()
 }
@@ -100,21 +110,27 @@ func (hi *handIns) send() {
 	if hi.logs.pending+len(hi.logs.drafts) == 0 {
 		hi.openings.noteNothingWaits()
 	}
+
 	// After a failure, wait for the next tick. Before a renewal, wait until no draft is left.
 	if !hi.silo.online() || hi.handing != nil || hi.failed && hi.sent == hi.clock.ticks || hi.ageing.renewing && len(hi.logs.drafts) > 0 {
 		return
 	}
+
 	if hi.ageing.renewing {
 		hi.ageing.renew()
 	}
-	if hi.chooseChanges(); hi.handing == nil {
+
+	hi.chooseChanges()
+	if hi.handing == nil {
 		return
 	}
+
 	h := &commit.HandIn{Device: hi.openings.current.Device, Open: min(hi.meta.open, hi.openings.current.Born), Shared: hi.config.Peers}
 	h.Changes = make([]commit.Change, len(hi.handing))
 	for i, e := range hi.handing {
 		v := hi.vars.byID[e.Variable]
-		if h.Changes[i] = e.Change; e.own && v.lattice == nil {
+		h.Changes[i] = e.Change
+		if e.own && v.lattice == nil {
 			h.Changes[i].Refusal = commit.CauseWithdrawn // it is not to wait for a silo that declares the variable
 		}
 		if hi.friends != nil {
@@ -123,11 +139,15 @@ func (hi *handIns) send() {
 		if hi.clock.earlyBy(e) > longestWait/2 { // awaitsDate has let it pass, so it was beyond longestWait a moment ago
 			MakeVoid(&h.Changes[i])
 		}
+
 		// What is staged now has come before this hand-in. Set it apart for bases.settlePart.
-		if v.earlyComplete = hi.silo.follows(v); v.earlyComplete {
-			v.early, v.staged = v.compactDeltas(append(v.early, v.staged...)), nil
+		v.earlyComplete = hi.silo.follows(v)
+		if v.earlyComplete {
+			v.early = v.compactDeltas(append(v.early, v.staged...))
+			v.staged = nil
 		}
 	}
+
 	// HandIn.Open tells the ledger from which opening on it must remember this device. Lower it to the oldest that has a
 	// change waiting.
 	needs := func(oldest []*entry) { // a peer may have brought back changes of a copy
@@ -135,24 +155,32 @@ func (hi *handIns) send() {
 			h.Open = min(h.Open, oldest[i].Opening.Born)
 		}
 	}
+
 	needs(hi.queue.entries)
 	needs(hi.logs.drafts)
+
 	for _, v := range hi.queue.parked {
 		needs(v.log)
 	}
+
 	if of := hi.handing[0].Opening.Device; hi.probing && of != h.Device {
 		h.Device, h.Open = of, 0 // the answer has the tombstone of that one
 	}
-	hi.sent, hi.failed, hi.device = hi.clock.ticks, false, h.Device
+
+	hi.sent = hi.clock.ticks
+	hi.failed = false
+	hi.device = h.Device
 	hi.pace.used++
 	hi.out.send(Silo, Message{HandIn: h, AskTombstone: hi.probing})
 }
 
 // chooseChanges chooses the changes of the next hand-in. It alternates between the queue and the parked variables.
 func (hi *handIns) chooseChanges() {
-	hi.window.last, hi.probing = 0, false
+	hi.window.last = 0
+	hi.probing = false
 	limit := min(max(hi.window.size, leastWindow), batchBytes, hi.meta.maxMessage)
 	var inserts handInInserts
+
 	// take adds e to the hand-in, or says false if e must wait. Once the first change of a group is in, the rest always
 	// follows.
 	take := func(e *entry) bool {
@@ -171,25 +199,33 @@ func (hi *handIns) chooseChanges() {
 				return false
 			}
 		}
+
 		inserts.add(e.Sequence(), hi.vars.footprints(&e.Change))
 		hi.clock.noteAhead(hi.vars.byID[e.Variable], e, 0)
 		e.exposed = true
 		hi.handing, hi.window.last = append(hi.handing, e), hi.window.last+e.Size()
+
 		return true
 	}
-	if hi.handBack.inquire(take); hi.handing != nil {
+
+	hi.handBack.inquire(take)
+	if hi.handing != nil {
 		return
 	}
+
 	for range 2 {
-		if hi.fromParked = !hi.fromParked; hi.fromParked {
+		hi.fromParked = !hi.fromParked
+		if hi.fromParked {
 			hi.queue.offerParked(hi.due, take)
 		} else {
 			hi.queue.offerQueued(hi.due, take)
 		}
+
 		if hi.handing != nil {
 			return
 		}
 	}
+
 	hi.offerFromBarrier(take)
 }
 
@@ -199,22 +235,29 @@ func (hi *handIns) offerFromBarrier(take func(*entry) bool) {
 	if hi.groups.barrier() == noBarrier || hi.waitsBefore(hi.groups.ordered[0]) || !hi.due(hi.groups.ordered[0].turn) {
 		return
 	}
-	first, paused, waited := hi.groups.ordered[0], false, false
+
+	first := hi.groups.ordered[0]
+	paused := false
+	waited := false
 	for _, e := range slices.Clone(hi.groups.byID[first.Group.ID]) {
 		if v := hi.vars.byID[e.Variable]; !e.done {
 			if !v.paused && hi.silo.can&CanGroup == 0 {
 				hi.postpone(v, errOldSilo)
 			}
-			paused, waited = paused || v.paused, waited || v.waits != ""
+			paused = paused || v.paused
+			waited = waited || v.waits != ""
 		}
 	}
+
 	if paused {
 		return
 	}
+
 	for _, e := range hi.groups.ordered {
 		if e.done {
 			continue
 		}
+
 		enough := waited && e.Group.ID != first.Group.ID                 // one group tells whether the silo takes them now
 		passed := !e.Grouped() && hi.vars.byID[e.Variable].onlyRelayed() // its log may begin before the barrier
 		if enough || passed || !take(e) {
@@ -229,17 +272,21 @@ func (hi *handIns) waitsBefore(first *entry) bool {
 	if hi.logs.handingBack > 0 || len(hi.queue.entries) > 0 && hi.queue.entries[0].turn < first.turn {
 		return true
 	}
+
 	return !hi.config.faults.hastyGroups.On() && slices.ContainsFunc(hi.queue.parked, func(v *variable) bool {
-		log, unseen := v.unanswered(), first.own && v.onlyRelayed()
+		log := v.unanswered()
+		unseen := first.own && v.onlyRelayed()
 		return log != nil && log[0].turn < first.turn && !unseen
 	})
 }
 
 // postpone has a variable tried again later.
 func (hi *handIns) postpone(v *variable, why string) {
-	if hi.vars.setWaits(v, cmp.Or(why, "the silo cannot serve it now")); !v.paused {
+	hi.vars.setWaits(v, cmp.Or(why, "the silo cannot serve it now"))
+	if !v.paused {
 		v.paused, hi.later = true, append(hi.later, v)
 	}
+
 	hi.queue.park(v)
 	hi.peerInput.exchangeWithPeers(v)
 }
@@ -255,6 +302,7 @@ func (hi *handIns) stall(why string) {
 	if !hi.silo.stall(why) {
 		return
 	}
+
 	hi.out.wake()
 	for _, v := range hi.vars.sorted() {
 		hi.peerInput.exchangeWithPeers(v)
@@ -268,26 +316,32 @@ func (hi *handIns) handed(h *commit.Handed, t *commit.Tombstone) {
 	for i, a := range h.Sequences {
 		answers[a.Sequence] = &h.Sequences[i]
 	}
+
 	handing := hi.handing
 	hi.handing = nil
 	hi.silo.resume()
 	hi.history.notePosition(h.Pos)
 	hi.window.answered(hi.clock.ticks-hi.sent <= 1)
+
 	if hi.probing && handing != nil {
 		hi.ageing.probed(hi.device, answers[handing[0].Sequence()], t)
 	}
+
 	var touched []*entry // the first of each variable
 	seen := map[wire.ID]*variable{}
 	counted := map[*variable]bool{} // the ledger has counted a change of this store for the first time
 	for _, e := range handing {
-		a, v := answers[e.Sequence()], hi.vars.byID[e.Variable]
+		a := answers[e.Sequence()]
+		v := hi.vars.byID[e.Variable]
 		if v == nil { // a peer had its receipt first
 			continue
 		}
+
 		if seen[v.id] == nil {
 			seen[v.id], touched = v, append(touched, e)
 			hi.vars.setWaits(v, "")
 		}
+
 		switch {
 		case a == nil && len(answers) > 0: // the hand-in had no room or time for it, and it keeps its place
 		case a == nil:
@@ -302,6 +356,7 @@ func (hi *handIns) handed(h *commit.Handed, t *commit.Tombstone) {
 			counted[v] = counted[v] || e.own && a.Before < e.Number && e.Number <= a.Receipt.Count
 		}
 	}
+
 	for _, d := range h.Deltas {
 		switch v := hi.vars.byID[d.Variable]; {
 		case v == nil || !v.asked:
@@ -313,22 +368,28 @@ func (hi *handIns) handed(h *commit.Handed, t *commit.Tombstone) {
 			hi.bases.stage(v, d.Bytes)
 		}
 	}
+
 	// The ledger knows a newer opening of this device id, so this store is a copy, and takes another id.
 	if hi.device == hi.openings.current.Device && h.Newest > hi.openings.current.Born {
 		hi.openings.reopen(true)
 	}
+
 	hi.meta.store()
 	sort.Slice(touched, func(i, j int) bool { return touched[i].position < touched[j].position })
+
 	for _, e := range touched {
 		v := seen[e.Variable]
 		hi.fetcher.enqueue(v)
-		if hi.bases.settle(v); counted[v] {
+		hi.bases.settle(v)
+
+		if counted[v] {
 			hi.bases.settlePart(v)
 		}
 		if v.asked && len(v.answered) > 0 {
 			hi.vars.storeHeader(v)
 		}
 	}
+
 	for _, e := range handing {
 		hi.logs.storeAnswer(e)
 	}
@@ -339,7 +400,9 @@ func (hi *handIns) answer(v *variable, e *entry, a *commit.Answered) {
 	if !e.done {
 		hi.openings.conclude(e, &a.Receipt)
 	}
+
 	hi.explainGap(e, a)
+
 	// A stop refuses the changes that were not counted. It also refuses those that were counted before this hand-in: nobody
 	// knows at which change a clone's sequence began to differ.
 	if a.Stop != 0 && (e.Number > a.Receipt.Count || e.Number <= a.Before) {
@@ -351,6 +414,7 @@ func (hi *handIns) answer(v *variable, e *entry, a *commit.Answered) {
 			hi.logs.refuseRest(v, e)
 		}
 	}
+
 	merge(&v.answered, Receipt{e.Opening.Name, a.Receipt, e.Number - 1})
 	if v.asked && (e.Number <= a.Before || a.Stop != 0) {
 		v.stale = true // what was applied before is not among the deltas
@@ -364,14 +428,18 @@ func (hi *handIns) explainGap(e *entry, a *commit.Answered) {
 	if a.Stop != commit.CauseForked || !e.Grouped() || e.Number <= a.Receipt.Count {
 		return
 	}
+
 	explain := func(other *commit.Change) {
 		if other.Refusal == commit.CauseDenied || other.Refusal == commit.CauseInvalid {
-			a.Stop, a.Reason = other.Refusal, other.Reason
+			a.Stop = other.Refusal
+			a.Reason = other.Reason
 		}
 	}
+
 	for _, other := range hi.groups.byID[e.Group.ID] {
 		explain(&other.Change)
 	}
+
 	for _, other := range hi.refused.ofGroup(e.Group) { // those that have left their logs
 		if other != nil {
 			explain(&other.Change)

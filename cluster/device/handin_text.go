@@ -52,19 +52,23 @@ func (hi *handIns) buildsOnOthers(e *entry, all handInInserts) bool {
 	if e.Grouped() {
 		together = hi.groups.byID[e.Group.ID]
 	}
+
 	for _, member := range together {
 		var found []crdt.Footprint
 		for i := range all {
 			if by := all[i].by; by.Variable != member.Variable || by == member.Sequence() {
 				continue
 			}
+
 			if found == nil {
 				found = hi.vars.footprints(&member.Change)
 			}
+
 			if slices.ContainsFunc(found, func(f crdt.Footprint) bool { return f.BuildsOn(&all[i].ids) }) {
 				return true
 			}
 		}
 	}
+
 	return false
 }

@@ -42,12 +42,14 @@ func (h *holds) ask(id wire.ID, why reason) error {
 	if err != nil {
 		return err
 	}
+
 	if why == byHold {
 		v.heldAt = h.fetcher.last
 	}
 	if v.asked {
 		v.denied = "" // The caller waits for the fetch that follows an outdated refusal.
 	}
+
 	switch {
 	case v.asked && why == byHold && v.reason != byHold:
 		v.reason = byHold
@@ -61,15 +63,21 @@ func (h *holds) ask(id wire.ID, why reason) error {
 	case v.reason != byHold: // byHold stays, even after the silos have refused the variable
 		v.reason = why
 	}
+
 	h.uses++
 	h.asks++
-	v.asked, v.used, v.denied, v.broken = true, h.uses, "", nil
+	v.asked = true
+	v.used = h.uses
+	v.denied = ""
+	v.broken = nil
 	v.newKey = h.ranges.includes(id)
 	h.vars.storeHeader(v)
 	h.fetcher.refresh(id)
+
 	if why == byRead { // a reader waits, so fetch it before the copies that are only compared
 		h.fetcher.preferLast()
 	}
+
 	h.peers.askAll(v)
 	h.out.wake() // see Machine.Missing
 	return nil
@@ -82,12 +90,14 @@ func (h *holds) holdsTheMost() bool {
 	if len(h.vars.byID) < MaxHeld {
 		return false
 	}
+
 	held := 0
 	for _, v := range h.vars.byID {
 		if v.asked {
 			held++
 		}
 	}
+
 	return held >= MaxHeld
 }
 
@@ -115,15 +125,21 @@ func (h *holds) drop(v *variable, denied string) {
 	if denied != "" && denied != ErrDropped.Error() {
 		h.leftovers.discard(func(l *Leftover) bool { return l.Variable == v.id })
 	}
+
 	if v.asked {
 		h.bases.drop(v)
-		v.asked, v.stale, v.fetch = false, false, 0
+		v.asked = false
+		v.stale = false
+		v.fetch = 0
 		h.out.store(headerKey(v.id), nil)
+
 		if h.silo.online() {
 			h.out.send(Silo, Message{Release: []wire.ID{v.id}})
 		}
+
 		h.peers.release(v.id)
 	}
+
 	v.denied = denied
 	h.out.wake()
 	h.vars.bar(v, denied != "")
@@ -152,9 +168,11 @@ func (h *holds) logChange(v *variable, e *entry) {
 	h.display.showNext(v, e)
 	h.logs.add(v, e)
 	h.holdIfInRange(v)
+
 	if h.friends != nil {
 		h.friends.logs.logged(v, e)
 	}
+
 	h.out.changed(v)
 }
 

@@ -44,9 +44,14 @@ func (ls *leftoverList) begin(v *variable) (s *Share, based bool) {
 	if !v.complete && !v.kept || ls.clock.tooOld(v.confirmed) {
 		return s, false
 	}
-	if s.Deltas, s.Confirmed = v.unread, v.confirmed; v.complete && v.base != nil && v.base.Hash() != 0 {
-		s.Deltas, s.Receipts = [][]byte{v.base.State()}, v.receipts
+
+	s.Deltas = v.unread
+	s.Confirmed = v.confirmed
+	if v.complete && v.base != nil && v.base.Hash() != 0 {
+		s.Deltas = [][]byte{v.base.State()}
+		s.Receipts = v.receipts
 	}
+
 	return s, true
 }
 
@@ -55,11 +60,13 @@ func (ls *leftoverList) keep(s *Share, principal string) {
 	if len(s.Deltas)+len(s.Changes) == 0 {
 		return
 	}
+
 	ls.lastLeftover++
 	since := max(ls.clock.now(), ls.meta.contact)
 	if len(s.Deltas) == 0 {
 		s.Confirmed = since
 	}
+
 	value := putLeftoverEnd(putShare(nil, s), &Leftover{Since: since, principal: principal})
 	ls.leftovers = append(ls.leftovers, &Leftover{s.Variable, since, ls.lastLeftover, principal, s.Confirmed, value})
 	ls.out.store(numberedKey(leftoverPrefix, ls.lastLeftover), value)
@@ -73,9 +80,11 @@ func (ls *leftoverList) load(key string, value []byte) error {
 	if err != nil || len(key) != 9 {
 		return cmp.Or(err, errKey)
 	}
+
 	ls.lastLeftover = binary.BigEndian.Uint64([]byte(key[1:]))
 	l := &Leftover{Variable: s.Variable, number: ls.lastLeftover, confirmed: s.Confirmed, value: value}
 	ls.leftovers = append(ls.leftovers, l)
+
 	return takeLeftoverEnd(value, l)
 }
 
@@ -91,6 +100,7 @@ func (m *Machine) Leftovers() (all []*Leftover) {
 			all = append(all, l)
 		}
 	}
+
 	return all
 }
 
@@ -107,14 +117,17 @@ func (ls *leftoverList) state(l *Leftover) wire.Object {
 	if v.lattice == nil {
 		return nil
 	}
+
 	for _, delta := range s.Deltas {
 		if _, err := v.baseState().Join(delta); err != nil {
 			return nil
 		}
 	}
+
 	for _, c := range s.Changes {
 		v.log = append(v.log, &entry{Change: c})
 	}
+
 	return ls.display.view(v)
 }
 
@@ -127,9 +140,11 @@ func (ls *leftoverList) discard(gone func(*Leftover) bool) {
 		if !gone(l) {
 			return false
 		}
+
 		ls.out.store(numberedKey(leftoverPrefix, l.number), nil)
 		l.value = nil
 		ls.out.wake()
+
 		return true
 	})
 }

@@ -17,6 +17,7 @@ func away() (w *world, d *simDevice, restore func(bool)) {
 	w.do(w.devices[1], action{id: 1})
 	w.rest()
 	w.disconnect(d)
+
 	return w, d, restore
 }
 
@@ -90,12 +91,14 @@ func TestARevocationDeletesLeftovers(t *testing.T) {
 
 func TestStartOverKeepsWhatWasNotHandedBackYet(t *testing.T) {
 	t.Parallel()
+
 	w, d, restore := afterBackup(&plain()[3], nil, nil)
 	d.Release(w.id)
 	w.do(d, action{id: 0})
 	w.rest()
 	restore(false)
 	require.Error(t, w.greet(d, 400))
+
 	w.handBack(d)
 	require.NoError(t, w.greet(d, 400)) // it gets a mark of the new cluster, and no further
 	d.Disconnect()
@@ -106,9 +109,11 @@ func TestStartOverKeepsWhatWasNotHandedBackYet(t *testing.T) {
 
 func TestADeviceThatIsAheadRefusesPeersAfterARestart(t *testing.T) {
 	t.Parallel()
+
 	w, d, restore := away()
 	restore(true)
 	require.Error(t, w.greet(d, 400))
+
 	hears := func() error {
 		w.reopen(d)
 		d.Meet(1)
@@ -116,12 +121,14 @@ func TestADeviceThatIsAheadRefusesPeersAfterARestart(t *testing.T) {
 		return d.Receive(1, Message{Release: []wire.ID{w.id}})
 	}
 	require.ErrorAs(t, hears(), new(*Mismatch))
+
 	w.lostEra = 0 // the silos run from the right directories again
 	require.NoError(t, w.greet(d, 400))
 	d.Disconnect()
 	require.NoError(t, hears())
 	w.lostEra = w.era
 	require.Error(t, w.greet(d, 400))
+
 	d.StartOver()
 	require.NoError(t, hears())
 }

@@ -42,15 +42,20 @@ func (l list) count(b []byte) (n int, err error) {
 		if f.Number != l.number {
 			return nil
 		}
-		if n++; n > l.most {
+
+		n++
+		if n > l.most {
 			return f.Errorf("more than %d %s", l.most, l.what)
 		}
+
 		element, err := f.Bytes()
 		if err == nil && len(element) < l.least {
 			return f.Errorf("one of the %s has only %d bytes", l.what, len(element))
 		}
+
 		return err
 	})
+
 	return n, err
 }
 
@@ -84,15 +89,20 @@ func decodeHandIn(b []byte) (h commit.HandIn, err error) {
 	if !siloLinked {
 		return h, errElsewhere
 	}
-	if _, err = handInChanges.count(b); err == nil {
+
+	_, err = handInChanges.count(b)
+	if err == nil {
 		h, err = commit.DecodeHandIn(b)
 	}
+
 	names := 0
 	for i := 0; i < len(h.Changes) && err == nil; i++ {
 		n := nameBytes(h.Changes[i].Variable)
-		if names += n; n > maxName || names > batchBytes {
+		names += n
+		if n > maxName || names > batchBytes {
 			err = fmt.Errorf("the name of a variable has more than %d bytes, or those of a hand-in more than %d", maxName, batchBytes)
 		}
 	}
+
 	return h, err
 }

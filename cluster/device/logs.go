@@ -54,6 +54,7 @@ func (m *Machine) Pending() (all []Pending) {
 				p.Others++
 			}
 		}
+
 		if m.silo.online() && p.Waits == "" {
 			p.Waits = m.silo.stalled
 		}
@@ -67,6 +68,7 @@ func (m *Machine) Pending() (all []Pending) {
 			all = append(all, p)
 		}
 	}
+
 	return all
 }
 
@@ -83,6 +85,7 @@ func (m *Machine) Waits(id wire.ID, mark uint64) bool {
 	if id.IsZero() && m.friends.carries(mark) {
 		return true
 	}
+
 	waits := func(v *variable) bool {
 		first := 0
 		if v != nil && id.IsZero() { // applied changes do not count: their base may take longer to come than the application runs
@@ -90,14 +93,17 @@ func (m *Machine) Waits(id wire.ID, mark uint64) bool {
 		}
 		return v != nil && (len(v.handBacks) > 0 || first < len(v.log) && v.log[first].turn <= mark && !v.onlyRelayed())
 	}
+
 	if !id.IsZero() || m.logs.pending == 0 {
 		return waits(m.vars.byID[id])
 	}
+
 	for _, v := range m.vars.byID {
 		if waits(v) {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -109,6 +115,7 @@ func (ls *changeLogs) whyWaiting() string {
 			first = id
 		}
 	}
+
 	switch {
 	case !ls.silo.online():
 		return ""
@@ -117,6 +124,7 @@ func (ls *changeLogs) whyWaiting() string {
 	case first.IsZero():
 		return ""
 	}
+
 	return fmt.Sprintf("variable %.300v: %s", first, ls.vars.waiting[first])
 }
 
@@ -158,6 +166,7 @@ func (ls *changeLogs) dropDrafts() []*entry {
 	for _, e := range drafts {
 		ls.bytes -= e.Size()
 	}
+
 	ls.drafts = nil
 	return drafts
 }
@@ -172,7 +181,8 @@ func (ls *changeLogs) add(v *variable, e *entry) {
 
 // count counts one more entry in the log of a variable.
 func (ls *changeLogs) count(v *variable) {
-	if ls.pending++; v.lattice == nil {
+	ls.pending++
+	if v.lattice == nil {
 		ls.unshown++
 	}
 }
@@ -180,26 +190,35 @@ func (ls *changeLogs) count(v *variable) {
 // load appends an entry that was stored.
 func (ls *changeLogs) load(e *entry) {
 	v := ls.vars.get(e.Variable)
+
 	// variable.flushed is the turn up to which all loaded entries are applied. Machine.Waits skips those.
 	flushed := v.after(v.flushed) == len(v.log)
 	ls.add(v, e)
-	if ls.countApplied(e); e.applied && flushed {
+	ls.countApplied(e)
+
+	if e.applied && flushed {
 		v.flushed = e.turn
 	}
+
 	ls.bytes += e.Size() - len(e.Reason)
 }
 
 // remove takes an entry out of the store. The caller takes it out of its log.
 func (ls *changeLogs) remove(v *variable, e *entry) {
 	ls.pending, ls.bytes, e.done = ls.pending-1, ls.bytes-e.Size()+len(e.Reason), true
-	if e.left = true; e.applied {
+	e.left = true
+	if e.applied {
 		ls.applied, ls.appliedBytes = ls.applied-1, ls.appliedBytes-e.Size()+len(e.Reason)
 	}
-	if ls.out.store(numberedKey(changePrefix, e.position), nil); e.Grouped() {
+
+	ls.out.store(numberedKey(changePrefix, e.position), nil)
+	if e.Grouped() {
 		ls.groups.remove(e)
 	}
+
 	if v.lattice == nil {
-		if ls.unshown--; e.Refusal == 0 {
+		ls.unshown--
+		if e.Refusal == 0 {
 			ls.vars.outdateUnread(v)
 		}
 	}
@@ -219,6 +238,7 @@ func (ls *changeLogs) storeAnswer(e *entry) {
 	if !e.done || e.left || ls.config.faults.forgetsAnswers.On() {
 		return
 	}
+
 	ls.out.write(e.record())
 	ls.out.wake()
 	ls.countApplied(e)
@@ -264,6 +284,7 @@ func (ls *changeLogs) addHandBack(v *variable, e *entry) {
 		ls.queue.park(v)
 		ls.handingBack++
 	}
+
 	ls.pending++
 	e.turn, v.handBacks = ls.nextTurn(), append(v.handBacks, e)
 }
@@ -271,12 +292,17 @@ func (ls *changeLogs) addHandBack(v *variable, e *entry) {
 // takeHandBacks takes the hand-backs of a variable out of the store, and returns them.
 func (ls *changeLogs) takeHandBacks(v *variable) []*entry {
 	handBacks := v.handBacks
-	if v.handBacks, ls.pending = nil, ls.pending-len(handBacks); len(handBacks) > 0 {
+	v.handBacks = nil
+	ls.pending = ls.pending - len(handBacks)
+
+	if len(handBacks) > 0 {
 		ls.handingBack--
 	}
+
 	for _, e := range handBacks {
 		ls.out.store(numberedKey(handBackPrefix, e.position), nil)
 	}
+
 	return handBacks
 }
 
@@ -285,15 +311,18 @@ func (ls *changeLogs) takeHandBacks(v *variable) []*entry {
 // one order of all.
 func (ls *changeLogs) restoreOrder(giveUp func(*entry)) {
 	all := ls.since(0)
-	turns, sizes := make([]uint64, len(all)), map[uint64]uint32{}
+	turns := make([]uint64, len(all))
+	sizes := map[uint64]uint32{}
 	for i, e := range all {
 		turns[i], ls.vars.byID[e.Variable].log = e.turn, nil // reuse the same turns, because Flush waits for a turn
 		sizes[e.Group.ID]++
 	}
+
 	sort.Slice(all, func(i, j int) bool {
 		return cmp.Or(cmp.Compare(all[i].order(), all[j].order()), cmp.Compare(all[i].turn, all[j].turn)) < 0
 	})
 	ls.groups.reset()
+
 	for i, e := range all {
 		if e.Grouped() && sizes[e.Group.ID] != e.Group.Size {
 			ls.bytes -= e.Size()
@@ -302,6 +331,7 @@ func (ls *changeLogs) restoreOrder(giveUp func(*entry)) {
 		} else if e.Grouped() {
 			ls.out.write(groupRecord(e.Group.ID))
 		}
+
 		v := ls.vars.byID[e.Variable]
 		e.turn, v.log = turns[i], append(v.log, e)
 		ls.storeAnew(e)

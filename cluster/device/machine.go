@@ -142,30 +142,37 @@ func New(c Config) *Machine {
 		env: &m.env, openings: &m.openings, groups: &m.groups, logs: &m.logs, fetcher: &m.fetcher, ranges: &m.ranges,
 		display: &m.display, history: &m.history, trees: tree.NewForest[crdt.Actor, PeerID](maxRoots),
 	}
+
 	m.bases = bases{
 		env: &m.env, openings: &m.openings, logs: &m.logs, refused: &m.refused, kept: &m.kept, fetcher: &m.fetcher,
 		cuts: &m.cuts, display: &m.display, leftovers: &m.leftovers, peers: &m.peers,
 	}
+
 	m.holds = holds{
 		env: &m.env, logs: &m.logs, kept: &m.kept, fetcher: &m.fetcher, ranges: &m.ranges, cuts: &m.cuts, display: &m.display,
 		leftovers: &m.leftovers, peers: &m.peers, bases: &m.bases,
 	}
+
 	m.peerInput = peerInput{
 		env: &m.env, openings: &m.openings, groups: &m.groups, logs: &m.logs, fetcher: &m.fetcher, ranges: &m.ranges,
 		cuts: &m.cuts, history: &m.history, peers: &m.peers, bases: &m.bases, holds: &m.holds,
 	}
+
 	m.handBack = handBack{
 		env: &m.env, openings: &m.openings, groups: &m.groups, queue: &m.queue, logs: &m.logs, refused: &m.refused,
 		kept: &m.kept, leftovers: &m.leftovers, history: &m.history, peers: &m.peers, bases: &m.bases,
 	}
+
 	m.handIns = handIns{
 		env: &m.env, openings: &m.openings, groups: &m.groups, queue: &m.queue, logs: &m.logs, refused: &m.refused,
 		ageing: &m.ageing, fetcher: &m.fetcher, history: &m.history, bases: &m.bases, peerInput: &m.peerInput,
 		handBack: &m.handBack,
 	}
+
 	if PeersLinked {
 		m.bases.readInbox = m.peerInput.readInbox
 	}
+
 	return m
 }
 
@@ -175,15 +182,19 @@ func (m *Machine) Start() {
 	m.holds.start()
 	m.openings.noteLoaded(m.queue.entries)
 	m.handBack.abandonForeign()
+
 	if m.meta.cluster != "" {
 		m.leftovers.discardOthers(m.meta.principal) // an earlier release may have connected as another
 	}
+
 	if !m.meta.whole {
 		m.kept.trim(0)
 		m.ranges.doubtAll()
 	}
+
 	m.kept.trim(m.config.MaxAcknowledged)
 	m.openings.reopen(m.meta.device == 0)
+
 	for _, v := range m.vars.sorted() {
 		if !v.resumes { // an earlier release has written the header since, perhaps for another cluster
 			m.vars.dropPieces(v)
@@ -199,11 +210,13 @@ func (m *Machine) Take() Effects {
 	if m.friends != nil {
 		m.friends.life.step()
 	}
+
 	m.handIns.send()
 	m.fetcher.send()
 	if m.silo.online() {
 		m.clock.askIfDue()
 	}
+
 	m.peers.resumeOffers()
 	m.peers.endBatches()
 	return m.out.take()
@@ -222,9 +235,11 @@ func (m *Machine) Tick() {
 	m.clock.tick()
 	m.peers.tendTrees()
 	m.peerInput.retryArrivals()
+
 	if !m.silo.online() {
 		return
 	}
+
 	m.silo.stayAwake()
 	m.handIns.tick()
 	if m.clock.ticks%retryTicks == 0 || m.Idle() {
@@ -237,9 +252,11 @@ func (m *Machine) Receive(from PeerID, message Message) error {
 	if from == Silo && m.silo.online() {
 		m.fromSilo(message)
 	}
+
 	if !PeersLinked {
 		return nil
 	}
+
 	p := m.peers.find(from)
 	if p == nil {
 		return nil
@@ -250,6 +267,7 @@ func (m *Machine) Receive(from PeerID, message Message) error {
 	if m.friends != nil {
 		return m.friends.peers.fromPeer(p, message)
 	}
+
 	return m.peerInput.receive(p, message)
 }
 

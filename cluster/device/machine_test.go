@@ -20,10 +20,12 @@ import (
 // calmWorld is a world of counters in which nothing is denied, and each device is offline.
 func calmWorld(t *testing.T) (w *world, add func(*simDevice) int) {
 	t.Parallel()
+
 	w = newWorld(2, &plain()[3], mutation{})
 	for _, d := range w.devices {
 		w.disconnect(d)
 	}
+
 	return w, func(d *simDevice) int {
 		w.change(d)
 		w.denied = 0
@@ -39,9 +41,11 @@ func TestAMachineThatWasClonedWhileItRan(t *testing.T) {
 			w, add := calmWorld(t)
 			a, clone := w.devices[0], w.devices[1]
 			clone.openings.current, clone.meta.meta = a.openings.current, a.meta.meta
+
 			for range original {
 				add(a)
 			}
+
 			w.connect(a)
 			for a.Count() > 0 {
 				if all := w.due(); len(all) > 0 {
@@ -50,15 +54,18 @@ func TestAMachineThatWasClonedWhileItRan(t *testing.T) {
 				a.Tick()
 				w.act(a)
 			}
+
 			add(clone)
 			add(clone)
 			w.rest()
 			require.Len(t, clone.Refused(), 2)
 			require.Equal(t, commit.CauseForked, clone.Refused()[0].Refusal)
 			require.NotEqual(t, a.openings.current.Device, clone.openings.current.Device)
+
 			after := add(clone)
 			w.rest()
 			require.EqualValues(t, 1<<original-1|1<<after, w.applied)
+
 			w.check()
 		})
 	}
@@ -101,54 +108,70 @@ func TestAWriteCostsWhatItChanges(t *testing.T) {
 		if s.counts {
 			continue // their states are one row for each replica
 		}
+
 		w := newWorld(2, &s, mutation{})
-		d, copies := w.devices[0], 0
+		d := w.devices[0]
+		copies := 0
 		v := d.vars.byID[w.id]
 		v.base = countedState{v.baseState().(*tracedState), &copies}
+
 		for i := range maxActions {
 			op := s.operation(d.display.cached(v).(*tracedState).inner, action{i, i % 3, i % 2, i})
 			if op == nil {
 				continue
 			}
+
 			if record := must(d.Make(w.id, trace(1<<i, op))); record.Key != "" {
 				d.drafts = append(d.drafts, draft{Record: record, id: i})
 			}
+
 			w.rest()
 		}
+
 		require.Equal(t, 1, copies, s.kind.Name())
 	}
 }
 
 func TestTheStoreOfABaseStaysInProportion(t *testing.T) {
 	t.Parallel()
+
 	set := vars.Set[int]("set")
-	id, disk, written := wire.NewID("set", ""), map[string][]byte{}, 0
+	id := wire.NewID("set", "")
+	disk := map[string][]byte{}
+	written := 0
 	config := Config{Kinds: map[string]wire.Kind{"set": vars.SetKind(set, ints)}, Now: func() int64 { return 1 }, Random: rand.Uint64, Keep: time.Hour}
 	m := New(config)
 	m.Start()
 	require.NoError(t, errors.Join(m.Hold(id), m.Connect(Welcome{Cluster: "c", Now: 1})))
+
 	take := func() Effects {
 		effects := m.Take()
 		for _, r := range effects.Records {
 			written += len(r.Value)
 		}
+
 		write(disk, effects.Records)
 		return effects
 	}
 	require.NoError(t, m.Receive(Silo, Message{Fetched: &Fetched{Number: take().Sends[0].Message.Fetch.Number}}))
-	state, minter, sent := crdt.NewSet[int](), &crdt.Minter{Actor: 1}, 0
+
+	state := crdt.NewSet[int]()
+	minter := &crdt.Minter{Actor: 1}
+	sent := 0
 	for i := range 20_000 {
 		delta := state.Add(minter, i%5_000).Append(nil, ints)
 		require.NoError(t, m.Receive(Silo, Message{Deltas: []commit.Delta{{Variable: id, Bytes: delta}}}))
 		take()
 		sent += len(delta)
 	}
+
 	require.Less(t, written, 6*sent)
 	require.Less(t, len(disk), 1_000)
 	again := New(config)
 	for _, key := range slices.Sorted(maps.Keys(disk)) {
 		require.NoError(t, again.Load(key, disk[key]))
 	}
+
 	require.Equal(t, state.Append(nil, ints), must(again.Read(id)).State())
 }
 
@@ -186,6 +209,7 @@ func (o *own) Effect(m *crdt.Minter, kept *own) (*own, error) {
 
 func TestAnOwnTypeWithNamesRequiresTheSilos(t *testing.T) {
 	t.Parallel()
+
 	codec := wire.Codec[*own]{
 		Append: func(b []byte, o *own) []byte { return o.rows().Append(b) },
 		Decode: func(b []byte) (*own, error) {
@@ -193,6 +217,7 @@ func TestAnOwnTypeWithNamesRequiresTheSilos(t *testing.T) {
 			return &own{c}, err
 		},
 	}
+
 	kinds := map[string]wire.Kind{"own": vars.OfKind(vars.Of[*own]("own"), codec)}
 	m := New(Config{Kinds: kinds, Now: func() int64 { return 1 }, Random: rand.Uint64, MaxPending: 1 << 20})
 	m.Start()
@@ -207,28 +232,60 @@ func TestAnOwnTypeWithNamesRequiresTheSilos(t *testing.T) {
 // Whatever a silo or a peer sends, the machine does not panic, and its store can be loaded.
 func FuzzMessages(f *testing.F) {
 	id := wire.NewID("set", "")
-	change := commit.Change{Opening: commit.Opening{Name: crdt.FirstOpening, Device: 1, Born: 1}, Variable: id, Number: 1, Last: 1, Op: crdt.AppendSetOp(nil, crdt.SetOp[int]{Add: []int{1}}, ints)}
+	change := commit.Change{
+		Opening:  commit.Opening{Name: crdt.FirstOpening, Device: 1, Born: 1},
+		Variable: id,
+		Number:   1,
+		Last:     1,
+		Op:       crdt.AppendSetOp(nil, crdt.SetOp[int]{Add: []int{1}}, ints),
+	}
+
 	receipt := commit.Receipt{Count: 2, Dots: 2, Folds: []commit.Fold{{Last: 1}}, Newest: commit.Fold{After: 1, Last: 2, To: 5}}
 	delta := crdt.NewSet[int]().Add(&crdt.Minter{Actor: 1}, 7).Append(nil, ints)
 	f.Add((&Message{Greeted: true, Fetch: &Fetch{1, 0, []Want{{Variable: id}}}, Counts: []Count{{change.Sequence(), 1}}}).Append(nil))
-	f.Add((&Message{Share: &Share{Variable: id, Deltas: [][]byte{delta}, Answers: 1, Confirmed: 1, Receipts: []Receipt{{change.Opening.Name + 1, receipt, 1}}, Changes: []commit.Change{change}}}).Append(nil))
-	f.Add((&Message{Deltas: []commit.Delta{{Variable: id, Bytes: delta}}, Fetched: &Fetched{Number: 2}, Handed: &commit.Handed{Sequences: []commit.Answered{{Sequence: change.Sequence(), Receipt: receipt}}}}).Append(nil))
-	f.Add((&Message{Greeted: true, Opening: 7, Prunes: []crdt.Actor{change.Opening.Name, 0}, Graft: true, Share: &Share{Variable: id, Changes: []commit.Change{change, change}}}).Append(nil))
+
+	f.Add((&Message{Share: &Share{
+		Variable:  id,
+		Deltas:    [][]byte{delta},
+		Answers:   1,
+		Confirmed: 1,
+		Receipts:  []Receipt{{change.Opening.Name + 1, receipt, 1}},
+		Changes:   []commit.Change{change},
+	}}).Append(nil))
+
+	f.Add((&Message{
+		Deltas:  []commit.Delta{{Variable: id, Bytes: delta}},
+		Fetched: &Fetched{Number: 2},
+		Handed:  &commit.Handed{Sequences: []commit.Answered{{Sequence: change.Sequence(), Receipt: receipt}}},
+	}).Append(nil))
+
+	f.Add((&Message{
+		Greeted: true,
+		Opening: 7,
+		Prunes:  []crdt.Actor{change.Opening.Name, 0},
+		Graft:   true,
+		Share:   &Share{Variable: id, Changes: []commit.Change{change, change}},
+	}).Append(nil))
+
 	config := Config{
 		Kinds: map[string]wire.Kind{"set": vars.SetKind(vars.Set[int]("set"), ints)},
 		Now:   func() int64 { return 1 }, Random: func() uint64 { return 0 }, Keep: time.Hour, MaxPending: 1 << 20, Trees: true,
 	}
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		message, err := DecodeMessage(b)
 		if err != nil {
 			return
 		}
-		m, disk := New(config), map[string][]byte{}
+
+		m := New(config)
+		disk := map[string][]byte{}
 		m.Start()
 		m.Meet(1)
 		require.NoError(t, errors.Join(m.Hold(id), m.Connect(Welcome{Cluster: "c", Now: 1, MaxMessage: 1 << 20})))
 		write(disk, m.Take().Records, []Record{must(m.Make(id, change.Op))})
 		m.Stored(1)
+
 		for _, from := range []PeerID{1, Silo, 1} {
 			write(disk, m.Take().Records)
 			_ = m.Receive(from, message)
@@ -237,6 +294,7 @@ func FuzzMessages(f *testing.F) {
 			m.Disconnect()
 			require.NoError(t, m.Connect(Welcome{Cluster: "c", Now: 1, MaxMessage: 1 << 20}))
 		}
+
 		write(disk, m.Take().Records)
 		again := New(config)
 		for _, key := range slices.Sorted(maps.Keys(disk)) {

@@ -30,15 +30,17 @@ type Message struct {
 	AskTombstone bool `pb:"19"`
 
 	// From a silo.
-	Handed    *commit.Handed    `pb:"4,known=c.ofSilo,once,enc=appendHanded,dec=commit.DecodeHanded,type=commit.Handed"`           // a delta without bytes is one that the device may not see
+	// a delta without bytes is one that the device may not see
+	Handed    *commit.Handed    `pb:"4,known=c.ofSilo,once,enc=appendHanded,dec=commit.DecodeHanded,type=commit.Handed"`
 	Tombstone *commit.Tombstone `pb:"20,known=c.ofSilo,once,enc=appendTombstone,dec=commit.DecodeTombstone,type=commit.Tombstone"` // as of Handed or later
-	Failed    string            `pb:"5,known=c.ofSilo"`                                                                            // why the HandIn has no answer
-	Deltas    []commit.Delta    `pb:"6,known=c.ofSilo,write=.appendList,read=c.inMessage,type=Item"`
-	Fetched   *Fetched          `pb:"7,known=c.ofSilo,once,pass=new(item)"`
-	Stale     []wire.ID         `pb:"8,known=c.ofSilo,write=.appendList,read=c.inMessage,type=Item"` // changes of these may have been missed
-	Revoked   []Problem         `pb:"9,known=c.ofSilo,write=.appendList,read=c.inMessage,type=Item"`
-	Confirmed bool              `pb:"10"`        // all that is held may still be read
-	Now       int64             `pb:"18,zigzag"` // answers AskTime, in nanoseconds since 1970
+	// why the HandIn has no answer
+	Failed    string         `pb:"5,known=c.ofSilo"`
+	Deltas    []commit.Delta `pb:"6,known=c.ofSilo,write=.appendList,read=c.inMessage,type=Item"`
+	Fetched   *Fetched       `pb:"7,known=c.ofSilo,once,pass=new(item)"`
+	Stale     []wire.ID      `pb:"8,known=c.ofSilo,write=.appendList,read=c.inMessage,type=Item"` // changes of these may have been missed
+	Revoked   []Problem      `pb:"9,known=c.ofSilo,write=.appendList,read=c.inMessage,type=Item"`
+	Confirmed bool           `pb:"10"`        // all that is held may still be read
+	Now       int64          `pb:"18,zigzag"` // answers AskTime, in nanoseconds since 1970
 
 	// Between peers. Greeted ends the fetches and counts with which a peer begins.
 	Counts  []Count `pb:"11,write=.appendList,read=c.inMessage,type=Item"`
@@ -217,6 +219,7 @@ func decodeMark(all []Mark, f wire.Field) ([]Mark, error) {
 	if err != nil || len(all) == MaxMarks+maxStoreMarks {
 		return all, err
 	}
+
 	var m Mark
 	err = takeMark(b, &m)
 	return append(all, m), err
@@ -248,9 +251,11 @@ func appendItems[T any](b []byte, n protowire.Number, all []T, of func(T) item) 
 			} else {
 				kind = i.id.Kind()
 			}
+
 			return putItem(b, &i)
 		})
 	}
+
 	return b
 }
 
@@ -260,10 +265,13 @@ func (i *item) decode(f wire.Field) error {
 	if err != nil {
 		return err
 	}
+
 	*i = item{id: wire.NewID(i.id.Kind(), "")}
-	if err = takeItem(b, i); err == nil && nameBytes(i.id) > maxName {
+	err = takeItem(b, i)
+	if err == nil && nameBytes(i.id) > maxName {
 		return f.Errorf("the name of a variable has more than %d bytes", maxName)
 	}
+
 	return err
 }
 
@@ -292,6 +300,7 @@ func (m *Message) appendList(b []byte, n protowire.Number) []byte {
 			b = protowire.AppendBytes(protowire.AppendTag(b, n, protowire.BytesType), putItem(nil, &item{id: f.Prefix, number: f.Number}))
 		}
 	}
+
 	return b
 }
 
@@ -302,6 +311,7 @@ func (m *Message) appendOfSilo(b []byte, n protowire.Number) []byte {
 	case 8:
 		return appendItems(b, n, m.Stale, named)
 	}
+
 	return appendItems(b, n, m.Revoked, Problem.item)
 }
 
@@ -337,6 +347,7 @@ func (i *item) inMessage(m *Message, f wire.Field) error {
 	case 24:
 		m.Follows = append(m.Follows, Follow{i.id, i.number})
 	}
+
 	return err
 }
 
@@ -359,6 +370,7 @@ func (r *Fetched) appendList(b []byte, n protowire.Number) []byte {
 	if n == 2 {
 		return appendItems(b, n, r.Problems, Problem.item)
 	}
+
 	return appendItems(b, n, r.Summaries, func(s Summary) item { return item{id: s.Variable, number: s.Hash, checksum: s.Checksum} })
 }
 
@@ -369,5 +381,6 @@ func (i *item) inFetched(r *Fetched, f wire.Field) error {
 	} else {
 		r.Summaries = append(r.Summaries, Summary{i.id, i.number, i.checksum})
 	}
+
 	return err
 }

@@ -16,11 +16,13 @@ func (m *Machine) Missing(kinds []string) bool {
 			return true
 		}
 	}
+
 	for id, v := range m.vars.byID {
 		isNew := v.newKey && !v.complete
 		if v.asked && !isNew && slices.Contains(kinds, id.Kind()) && errors.Is(m.display.unreadable(v), ErrNotHeld) {
 			return true
 		}
 	}
+
 	return false
 }

@@ -31,6 +31,7 @@ func namesBy(receipts ...[]Receipt) names {
 			n.add(r.Opening, commit.Actor, f)
 		}
 	}
+
 	return n
 }
 
@@ -42,6 +43,7 @@ func namesBefore(receipts []Receipt) names {
 			n.add(commit.Actor, opening, commit.Fold{After: f.To, Last: f.To + f.Last - f.After, To: f.After})
 		}
 	}
+
 	return n
 }
 
@@ -53,14 +55,18 @@ func (n names) of(run crdt.Run, each func(crdt.Run)) {
 		if from > to {
 			continue
 		}
+
 		n.of(crdt.Run{Actor: f.to, From: from - f.After + f.To, To: to - f.After + f.To}, each)
 		if from > run.From {
 			n.of(crdt.Run{Actor: run.Actor, From: run.From, To: from - 1}, each)
 		}
-		if run.From = to + 1; run.From > run.To {
+
+		run.From = to + 1
+		if run.From > run.To {
 			return
 		}
 	}
+
 	each(run)
 }
 
@@ -87,6 +93,7 @@ func (v *variable) observingAlso(op []byte, others names) []byte {
 	if err != nil {
 		return op
 	}
+
 	return both
 }
 
@@ -98,6 +105,7 @@ func (v *variable) byValue(op []byte) bool {
 	if err != nil {
 		return false
 	}
+
 	one, err := v.empty().Prepare(0, op)
 	other, otherErr := v.empty().Prepare(0, bare)
 	return err == nil && otherErr == nil && bytes.Equal(one, other)

@@ -44,14 +44,17 @@ func (o *openings) noteLoaded(all []*entry) {
 // reopen begins a new opening. With asAnother, or beyond maxOpenings, the store also takes a new device id. A store that has
 // turned out to be a copy needs a new id, so that the openings of the two stores do not push each other out of the ledger.
 func (o *openings) reopen(asAnother bool) {
-	if o.meta.openings++; asAnother || o.meta.openings > maxOpenings {
+	o.meta.openings++
+	if asAnother || o.meta.openings > maxOpenings {
 		o.meta.device, o.meta.born, o.meta.openings = o.config.Random()|1, 0, 1
 	}
+
 	o.meta.born = max(o.clock.now(), o.meta.born+1)
 	o.current = commit.Opening{Name: crdt.FirstOpening | crdt.Actor(o.config.Random()>>2), Device: o.meta.device, Born: o.meta.born}
 	if o.config.faults.sameOpening.On() {
 		o.current.Name = crdt.FirstOpening | crdt.Actor(o.meta.device>>2)
 	}
+
 	o.meta.store()
 }
 
@@ -86,6 +89,7 @@ func (o *openings) number(e *entry) {
 	if s == nil {
 		s = &sequenceEnd{}
 	}
+
 	e.Number, e.Previous = s.number+1, s.sum
 	e.Seal()
 	s.number, s.dots, s.sum = e.Number, e.Last, e.Sum
@@ -99,6 +103,7 @@ func (o *openings) abandon(drafts []*entry) {
 			delete(o.made, e.Sequence())
 		}
 	}
+
 	o.reopen(false)
 }
 
@@ -113,8 +118,10 @@ func (o *openings) conclude(e *entry, r *commit.Receipt) {
 	if e.Number > r.Count {
 		return
 	}
+
 	e.done = true
 	s := o.made[e.Sequence()]
+
 	// The signs of a clone: the ledger has counted more changes than this device has made, or its last one has another Sum.
 	if o.forked[e.Sequence()] || s != nil && r.Count > s.number || e.Number == r.Count && e.Sum != r.Sum {
 		e.Refusal = commit.CauseForked
@@ -141,10 +148,12 @@ func (o *openings) fate(v *variable, c *commit.Change) (counted, refused bool) {
 	if o.friends != nil {
 		counted, refused = o.friends.shared.fate(c)
 	}
+
 	if r := find(v.receipts, c.Opening.Name); r != nil && c.Number <= r.Count {
 		_, listed := r.Refused(c.Number)
 		return true, refused || listed || c.Number <= r.Untold
 	}
+
 	return counted, refused
 }
 
@@ -157,10 +166,12 @@ func (o *openings) has(v *variable, c commit.Change) bool {
 	if slices.ContainsFunc(v.handBacks, func(e *entry) bool { return e.Opening.Name == c.Opening.Name }) {
 		return true
 	}
+
 	for _, e := range slices.Backward(v.log) {
 		if e.Opening.Name == c.Opening.Name {
 			return c.Number <= e.Number
 		}
 	}
+
 	return false
 }

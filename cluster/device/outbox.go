@@ -60,5 +60,6 @@ func (o *outbox) batch(to PeerID) (begun bool) {
 			s.Message.InBatch = begun
 		}
 	}
+
 	return begun
 }

@@ -26,6 +26,7 @@ func (m *Machine) ListAgain(id wire.ID, last uint64) bool {
 	if p == nil || p.number > last || !errors.Is(p.problem, wire.ErrDenied) {
 		return false
 	}
+
 	p.problem = nil
 	m.ranges.follow(p)
 	return true
@@ -42,7 +43,9 @@ func (v *variable) isRefusedUpTo(last uint64) bool {
 func (h *holds) refuse(v *variable, reason string, fetch uint64) {
 	reason = cmp.Or(reason, "the silo has refused it")
 	h.drop(v, reason)
-	if v.refusedBy = fetch; v.reason == byHold && v.isRefusedUpTo(v.heldAt) && h.borrow(v.id) == nil {
+	v.refusedBy = fetch
+
+	if v.reason == byHold && v.isRefusedUpTo(v.heldAt) && h.borrow(v.id) == nil {
 		v.denied = reason
 	}
 }

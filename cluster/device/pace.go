@@ -46,7 +46,8 @@ func (p *pace) allows(first, last uint64) bool {
 
 // tick begins the next tick.
 func (p *pace) tick(turns uint64) {
-	if p.used = 0; turns-p.turns >= burstChanges {
+	p.used = 0
+	if turns-p.turns >= burstChanges {
 		p.used = promptHandIns - 1
 	}
 	p.turns = turns

@@ -86,32 +86,41 @@ func (p *Past) Note(mark Mark) bool {
 	if mark.Era == 0 {
 		return false
 	}
-	at, oldest, room := -1, -1, maxStoreMarks
+
+	at := -1
+	oldest := -1
+	room := maxStoreMarks
 	if mark.ofLedger() {
 		room = MaxMarks
 	}
+
 	for i, had := range p.Marks {
 		if had.ofLedger() != mark.ofLedger() {
 			continue
 		}
-		if room--; had.Era == mark.Era && had.Store == mark.Store {
+
+		room--
+		if had.Era == mark.Era && had.Store == mark.Store {
 			at = i
 		}
 		if oldest < 0 || had.ofLedger() && had.Position < p.Marks[oldest].Position {
 			oldest = i
 		}
 	}
+
 	// The marks of different stores or incarnations have positions that cannot be compared. All others can.
 	ordered := at >= 0 || mark.ofLedger()
 	if at < 0 && room <= 0 {
 		at = oldest
 	}
+
 	if at >= 0 {
 		if ordered && p.Marks[at].Position >= mark.Position {
 			return false
 		}
 		p.Marks = slices.Delete(p.Marks, at, at+1)
 	}
+
 	p.Marks = append(p.Marks, mark)
 	return true
 }
@@ -130,12 +139,14 @@ func (m *Machine) Past() string { return m.history.present() }
 
 // present is [Machine.Past].
 func (h *history) present() string {
-	h.presented, h.startedOver = h.marked, false
+	h.presented = h.marked
+	h.startedOver = false
 	past := Past{Marks: h.meta.marks, Cluster: h.meta.cluster + h.meta.former}
 	if len(past.Marks) == 0 {
 		// An empty mark keeps the encoding from being empty.
 		past.Marks = []Mark{{}}
 	}
+
 	return string(past.Append(nil))
 }
 
@@ -147,6 +158,7 @@ func (h *history) admit(w Welcome, past Past) (era uint64, err error) {
 	if h.startedOver && w.Past != "" {
 		return 0, errStartedOver
 	}
+
 	// A silo of an earlier release gives no verdict. The last verdict on that cluster then stands.
 	wentBack := past.Verdict == WentBack || past.Verdict == 0 && h.meta.ahead && w.Cluster == h.meta.cluster
 	first := h.meta.cluster == ""
@@ -155,7 +167,11 @@ func (h *history) admit(w Welcome, past Past) (era uint64, err error) {
 		h.meta.wentBack, h.meta.ahead = h.meta.wentBack || wentBack, ahead
 		h.meta.store()
 	}
-	switch h.mismatch, h.metAs = nil, w.Principal; {
+
+	h.mismatch = nil
+	h.metAs = w.Principal
+
+	switch {
 	case first:
 		// The store has started over, and the cluster turns out to have all that it had seen.
 		if past.Verdict == Same && len(h.meta.marks) > 0 {
@@ -166,6 +182,7 @@ func (h *history) admit(w Welcome, past Past) (era uint64, err error) {
 	case w.Principal != h.meta.principal:
 		h.mismatch = &Mismatch{What: "principal", Stored: h.meta.principal, Found: w.Principal}
 	}
+
 	switch {
 	case h.mismatch != nil:
 		return 0, h.mismatch
@@ -178,10 +195,12 @@ func (h *history) admit(w Welcome, past Past) (era uint64, err error) {
 	case past.Verdict == Same:
 		h.askVerdict() // a peer has brought more since the hello
 	}
+
 	for _, mark := range past.Marks {
 		h.note(mark)
 		era = mark.Era
 	}
+
 	return era, nil
 }
 
@@ -217,9 +236,11 @@ func (h *history) note(mark Mark) bool {
 	if h.config.faults.noMarks.On() || !own.Note(mark) {
 		return false
 	}
+
 	h.meta.marks = own.Marks
 	h.marked++
 	h.meta.store()
+
 	return true
 }
 
@@ -228,6 +249,7 @@ func (h *history) takeMarks(from PeerID, p *Past) {
 	if p == nil {
 		return
 	}
+
 	doubt := false
 	ofOtherEra := func(mark Mark) bool { return mark.ofLedger() && mark.Era != h.silo.era }
 	for _, mark := range p.Marks {
@@ -238,6 +260,7 @@ func (h *history) takeMarks(from PeerID, p *Past) {
 			doubt = doubt || ofOtherEra(mark) || !mark.ofLedger() && slices.ContainsFunc(p.Marks, ofOtherEra)
 		}
 	}
+
 	if doubt {
 		h.askVerdict()
 	}

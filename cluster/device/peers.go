@@ -83,10 +83,12 @@ func (ps *peerSet) meet(id PeerID) {
 		asked: map[wire.ID]*asked{}, offeredUpTo: map[wire.ID]uint64{}, ignored: map[wire.ID]bool{},
 		treeState: treeState{pruned: map[crdt.Actor]bool{}, checkedUpTo: map[wire.ID]uint64{}},
 	}
+
 	ps.all = append(ps.all, p)
 	ps.out.wake()
 	all := ps.vars.sorted()
 	ps.ask(p, slices.Clone(all))
+
 	var counts []Count
 	for _, v := range all {
 		at := map[crdt.Actor]int{}
@@ -97,15 +99,18 @@ func (ps *peerSet) meet(id PeerID) {
 			counts[at[e.Opening.Name]].Number = e.Number
 		}
 	}
+
 	ps.sendCounts(p, counts)
 	greeting := Message{Greeted: true, Now: ps.clock.now(), Can: Can}
 	for _, held := range ps.ranges.all {
 		// Between peers, the number of a Follow only has to differ from 0.
 		greeting.Follows = append(greeting.Follows, Follow{held.id, 1})
 	}
+
 	if ps.config.Trees {
 		greeting.Opening = ps.openings.current.Name
 	}
+
 	ps.send(p, greeting)
 }
 
@@ -117,12 +122,14 @@ func (ps *peerSet) part(id PeerID) {
 	if !PeersLinked {
 		return
 	}
+
 	ps.all = slices.DeleteFunc(ps.all, func(p *peer) bool {
 		if p.id == id {
 			p.opening = 0 // what it has sent may still be in an inbox
 		}
 		return p.id == id
 	})
+
 	ps.out.wake()
 	ps.trees.Forget(id)
 	ps.graftAll()
@@ -187,19 +194,24 @@ func (ps *peerSet) serve(p *peer, v *variable) {
 	if !PeersLinked {
 		return
 	}
+
 	w := p.wants[v.id]
 	if w == nil || w.served || !p.greeted || ps.display.unreadable(v) != nil || ps.config.faults.noPeerBases.On() {
 		return
 	}
+
 	pieces, err := v.baseState().Pieces(w.digest, batchBytes)
 	if err != nil {
 		delete(p.wants, v.id) // its build has another type of that name
 		return
 	}
+
 	for piece := range pieces {
 		ps.send(p, Message{Share: &Share{Variable: v.id, Deltas: [][]byte{piece}, More: true}})
 	}
-	w.served, w.digest = true, nil
+
+	w.served = true
+	w.digest = nil
 	ps.send(p, Message{Share: &Share{Variable: v.id, Answers: w.number, Confirmed: v.confirmed, Receipts: slices.Clone(v.receipts)}})
 }
 
@@ -225,10 +237,12 @@ func (ps *peerSet) shareBase(v *variable, from *peer, novelty []byte, news []Rec
 	if !PeersLinked {
 		return
 	}
+
 	for _, p := range ps.all {
 		if a := p.asked[v.id]; a != nil && a.rejected && v.complete {
 			ps.ask(p, []*variable{v})
 		}
+
 		ps.tellKey(p, v)
 		switch w := p.wants[v.id]; {
 		case w != nil && !w.served:
@@ -251,6 +265,7 @@ func (ps *peerSet) shareLarge(p *peer, v *variable, novelty []byte, news []Recei
 	for piece := range pieces {
 		ps.send(p, Message{Share: &Share{Variable: v.id, Deltas: [][]byte{piece}, More: true}})
 	}
+
 	ps.send(p, Message{Share: &Share{Variable: v.id, Confirmed: v.confirmed, Receipts: news}})
 }
 
@@ -264,6 +279,7 @@ func (ps *peerSet) shareLog(v *variable) {
 	if !PeersLinked {
 		return
 	}
+
 	for _, p := range ps.all {
 		ps.offer(p, v)
 	}
@@ -289,9 +305,12 @@ func (ps *peerSet) offerAgain() {
 // expose returns e as it is sent to p. It notes that p has the change, and may hand it in.
 func (ps *peerSet) expose(p *peer, e *entry) commit.Change {
 	ps.clock.noteAhead(ps.vars.byID[e.Variable], e, p.vouchedTime)
-	p.has[e.Sequence()], e.exposed = max(p.has[e.Sequence()], e.Number), true
+	p.has[e.Sequence()] = max(p.has[e.Sequence()], e.Number)
+	e.exposed = true
 	c := e.Change
-	c.Refusal, c.Reason = 0, ""
+	c.Refusal = 0
+	c.Reason = ""
+
 	return c
 }
 
@@ -305,9 +324,12 @@ func (ps *peerSet) sendChanges(p *peer, entries []*entry) {
 			c := ps.expose(p, e)
 			changes, sent, size = append(changes, c), append(sent, e), size+c.Size()
 		}
+
 		if len(changes) > 0 && (size > batchBytes || i == len(entries)-1) {
 			ps.send(p, Message{Share: &Share{Variable: e.Variable, Changes: changes, Dates: datesOf(sent)}})
-			changes, sent, size = nil, nil, 0
+			changes = nil
+			sent = nil
+			size = 0
 		}
 	}
 }
@@ -320,11 +342,13 @@ func (ps *peerSet) offerGroups(p *peer) bool {
 	if p.can&CanGroup == 0 || ps.logs.handingBack > 0 || ps.friends.carries(ps.groups.lastTurn) { // the peer may lack the changes of friends
 		return false
 	}
+
 	for all := ps.logs.since(p.allOfferedUpTo); len(all) > 0 && all[0].turn <= ps.groups.lastTurn; {
 		n := 1
 		for n < len(all) && all[n].travelsWith(all[n-1]) {
 			n++
 		}
+
 		switch together := all[:n]; {
 		case !together[0].Grouped() && !ps.config.faults.loneGroups.On():
 			ps.sendChanges(p, together)
@@ -333,15 +357,19 @@ func (ps *peerSet) offerGroups(p *peer) bool {
 				p.stoppedAt = together[0].Group.ID
 				return false
 			}
+
 			g := &Grouped{Refused: together[0].hidden}
 			for _, e := range together {
 				g.Changes = append(g.Changes, ps.expose(p, e))
 			}
+
 			g.Dates = datesOf(together)
 			ps.send(p, Message{Group: g})
 		}
+
 		all = all[n:]
 	}
+
 	p.allOfferedUpTo = ps.groups.lastTurn
 	return true
 }
@@ -378,10 +406,12 @@ func (ps *peerSet) takeFollow(p *peer, f Follow) {
 			others = append(others, id)
 		}
 	}
+
 	p.prefixes = others
 	if f.Number == 0 || len(p.prefixes) >= MaxPrefixes {
 		return
 	}
+
 	p.prefixes = append(p.prefixes, f.Prefix)
 	for _, v := range ps.vars.matching(func(v *variable) bool { return Under(v.id, f.Prefix) }) {
 		ps.tellKey(p, v)
@@ -392,6 +422,7 @@ func (ps *peerSet) tellKeys() {
 	if !PeersLinked {
 		return
 	}
+
 	for _, p := range ps.all {
 		for _, v := range ps.vars.sorted() {
 			ps.tellKey(p, v)

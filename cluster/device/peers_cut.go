@@ -53,16 +53,19 @@ func (ps *peerSet) endBatches() {
 	if !PeersLinked || ps.meta.grouped == "" {
 		return
 	}
+
 	for _, p := range ps.all {
 		if !ps.out.batch(p.id) {
 			continue
 		}
+
 		cut := &Cut{Position: ps.meta.cut, Grouped: ps.meta.grouped, Reach: ps.meta.reach}
 		for _, id := range p.prefixes {
 			if ps.hasServed(p, id) {
 				cut.Ranges = append(cut.Ranges, prefixKey(id))
 			}
 		}
+
 		ps.send(p, Message{Cut: cut})
 	}
 }
@@ -72,6 +75,7 @@ func (ps *peerSet) hasServed(p *peer, prefix wire.ID) bool {
 	if !ps.ranges.includes(prefix) {
 		return false
 	}
+
 	for id, v := range ps.vars.byID {
 		if !v.asked || !Under(id, prefix) {
 			continue
@@ -80,6 +84,7 @@ func (ps *peerSet) hasServed(p *peer, prefix wire.ID) bool {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -88,7 +93,8 @@ func (ps *peerSet) hasServed(p *peer, prefix wire.ID) bool {
 func (pi *peerInput) arrive(p *peer, a arrival, inBatch bool) error {
 	in := &p.arrivals
 	a.cut = unknownCut
-	in.waiting, in.bytes = append(in.waiting, a), in.bytes+a.bytes
+	in.waiting = append(in.waiting, a)
+	in.bytes = in.bytes + a.bytes
 	switch {
 	case in.bytes+len(in.waiting)*arrivalCost > maxArrivals:
 		return errAhead
@@ -97,6 +103,7 @@ func (pi *peerInput) arrive(p *peer, a arrival, inBatch bool) error {
 	case len(in.waiting) == 1:
 		pi.takeArrivals(p)
 	}
+
 	return nil
 }
 
@@ -105,8 +112,10 @@ func (pi *peerInput) takeCut(p *peer, cut *Cut) {
 	in := &p.arrivals
 	for ; in.open > 0; in.open-- {
 		a := &in.waiting[len(in.waiting)-in.open]
-		a.cut, a.reach = cut.Position, cut.Reach
+		a.cut = cut.Position
+		a.reach = cut.Reach
 	}
+
 	in.cut = *cut
 	pi.out.wake()
 	pi.bases.noteGrouped(cut.Grouped)
@@ -118,6 +127,7 @@ func (pi *peerInput) retryArrivals() {
 	if !PeersLinked {
 		return
 	}
+
 	for _, p := range pi.peers.all {
 		pi.takeArrivals(p)
 	}
@@ -127,6 +137,7 @@ func (pi *peerInput) retryArrivals() {
 // the peer's cut, it takes everything. A device whose silo serves it never moves to a peer's cut: it waits for the silo.
 func (pi *peerInput) takeArrivals(p *peer) {
 	in := &p.arrivals
+
 	// The device moves if no batch is unfinished, no silo serves it, the peer is further, and the peer has sent all that the
 	// device holds, with the statements of shared variables.
 	moves := in.open == 0 && !pi.silo.serves() && pi.leads(p) && pi.covers(p) && (pi.friends == nil || pi.friends.peers.moveWith(p))
@@ -137,25 +148,33 @@ func (pi *peerInput) takeArrivals(p *peer) {
 			pi.takeGroup(p, a.group, a.bytes)
 			continue
 		}
+
 		v := pi.vars.get(a.share.Variable)
 		// Reject a first copy of a grouped kind that may lack a group.
-		if a.based(p) && pi.meta.grouped.Has(v.id) && !v.complete && !(pi.recentEnough(p, a, moves) && pi.groups.mayTakeFirstCopy(v)) && !pi.config.faults.oldCopies.On() {
+		if a.based(p) && pi.meta.grouped.Has(v.id) && !v.complete &&
+			!(pi.recentEnough(p, a, moves) && pi.groups.mayTakeFirstCopy(v)) && !pi.config.faults.oldCopies.On() {
 			a.asked.rejected = true
 		}
+
 		v.inbox = append(v.inbox, peerShare{a.share, p, a.based(p)})
 		if !pi.peers.siloWillAnswer(v) || len(v.log) == 0 || !v.complete { // otherwise the silo is about to answer for it
 			pi.exchangeWithPeers(v)
 		}
+
 		pi.vars.forgetIfUnused(v)
 	}
+
 	if !moves {
 		return
 	}
+
 	for _, v := range pi.vars.matching(func(v *variable) bool { return len(v.inbox) > 0 || !v.complete }) {
-		if pi.exchangeWithPeers(v); !v.complete {
+		pi.exchangeWithPeers(v)
+		if !v.complete {
 			pi.fetcher.refresh(v.id) // what the silo has sent may be of an earlier cut
 		}
 	}
+
 	pi.cuts.noteReach(in.cut.Reach)
 	pi.bases.moveTo(max(pi.meta.cut, in.cut.Position))
 }
@@ -168,6 +187,7 @@ func (pi *peerInput) leads(p *peer) bool {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -178,9 +198,11 @@ func (pi *peerInput) recentEnough(p *peer, a arrival, moves bool) bool {
 	if pi.cuts.includes(v) { // friends have brought no group with it
 		least = pi.meta.cut
 	}
+
 	if moves {
 		return pi.cuts.includes(v) || p.arrivals.cut.Position >= least
 	}
+
 	return a.cut != unknownCut && (a.cut >= least || v.staysEmpty(a.share))
 }
 
@@ -189,10 +211,12 @@ func (v *variable) staysEmpty(s *Share) bool {
 	if !v.newKey || v.complete {
 		return false
 	}
+
 	state := v.empty()
 	for _, delta := range s.Deltas {
 		_, _ = state.Join(delta) // taking it reports what cannot be read
 	}
+
 	return vacant(state)
 }
 
@@ -210,15 +234,18 @@ func (pi *peerInput) ahead(p *peer, a arrival) bool {
 	if max(a.cut, a.reach) <= pi.meta.cut || !a.based(p) || !pi.meta.grouped.Has(a.share.Variable) {
 		return false
 	}
+
 	v := pi.vars.byID[a.share.Variable]
 	if !v.complete && a.cut == unknownCut { // it will be rejected
 		return false
 	}
+
 	for _, delta := range a.share.Deltas {
 		if len(delta) > 0 && !v.baseState().Covers(delta) {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -228,15 +255,18 @@ func (pi *peerInput) covers(p *peer) bool {
 	if pi.config.faults.narrowPeers.On() {
 		return true
 	}
+
 	for _, held := range pi.ranges.all {
 		if held.confirmed != 0 && pi.meta.grouped.Has(held.id) && !slices.Contains(p.arrivals.cut.Ranges, prefixKey(held.id)) {
 			return false
 		}
 	}
+
 	for id, v := range pi.vars.byID {
 		if !pi.meta.grouped.Has(id) || !pi.cuts.includes(v) {
 			continue
 		}
+
 		switch a := p.asked[id]; {
 		case p.ignored[id], a != nil && a.rejected:
 			return false
@@ -248,6 +278,7 @@ func (pi *peerInput) covers(p *peer) bool {
 			return false
 		}
 	}
+
 	return true
 }
 

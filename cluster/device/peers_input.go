@@ -51,13 +51,17 @@ var errRoom = errors.New("changes of the peer found no room here, and do now: it
 func (pi *peerInput) receive(p *peer, message Message) error {
 	pi.history.takeMarks(p.id, message.Past)
 	for _, id := range message.Release {
-		if delete(p.wants, id); p.asked[id] != nil {
-			p.asked[id].served, p.released[id] = false, true
+		delete(p.wants, id)
+		if p.asked[id] != nil {
+			p.asked[id].served = false
+			p.released[id] = true
 		}
 	}
+
 	for _, c := range message.Counts {
 		p.has[c.Sequence] = max(p.has[c.Sequence], c.Number)
 	}
+
 	pi.peers.takeTrees(p, message)
 	if f := message.Fetch; f != nil {
 		for _, w := range f.Wants {
@@ -68,33 +72,45 @@ func (pi *peerInput) receive(p *peer, message Message) error {
 			}
 		}
 	}
+
 	if len(p.wants) > maxPeerWants {
 		return fmt.Errorf("a peer asks for more than %d variables", maxPeerWants)
 	}
+
 	for _, f := range message.Follows {
 		pi.peers.takeFollow(p, f)
 	}
+
 	if message.Listed != nil {
 		pi.ranges.listed(message.Listed, false, pi.holds.borrow)
 	}
+
 	if message.Greeted {
 		now := pi.clock.now()
+
 		// The device is sure only of the time now-unsure. The peer's clock vouches for as much of the rest as it has counted
 		// too, provided that the peer waits for the dates of writes (dates.go).
-		if p.greeted, p.can, p.vouchedTime = true, message.Can, 0; p.can&canWait != 0 {
+		p.greeted = true
+		p.can = message.Can
+		p.vouchedTime = 0
+		if p.can&canWait != 0 {
 			p.vouchedTime = max(0, min(message.Now, now)-(now-pi.clock.unsure))
 		}
+
 		all := pi.vars.sorted()
 		for _, v := range all { // first, because a group follows all bases
 			pi.peers.serve(p, v)
 		}
+
 		for _, v := range all {
 			pi.peers.offer(p, v)
 		}
 	}
+
 	if message.Cut != nil {
 		pi.takeCut(p, message.Cut)
 	}
+
 	switch {
 	case message.Share == nil && message.Group == nil:
 		return nil
@@ -104,6 +120,7 @@ func (pi *peerInput) receive(p *peer, message Message) error {
 	case message.Share != nil:
 		return pi.takeShare(p, message.Share, message.InBatch)
 	}
+
 	return pi.hearGroup(p, message.Group, message.InBatch)
 }
 
@@ -113,16 +130,20 @@ func (pi *peerInput) takeShare(p *peer, s *Share, inBatch bool) error {
 		if first.Variable != s.Variable {
 			return errTorn
 		}
-		s.Deltas, p.partial = append(first.Deltas, s.Deltas...), nil
+		s.Deltas = append(first.Deltas, s.Deltas...)
+		p.partial = nil
 	}
+
 	if s.More {
 		p.partial = s
 		return nil
 	}
+
 	bytes := 0
 	for _, delta := range s.Deltas {
 		bytes += len(delta)
 	}
+
 	for _, c := range s.Changes {
 		bytes += c.Size()
 		if c.Variable != s.Variable || c.Refusal != 0 || c.Reason != "" || c.Group != (commit.Group{}) {
@@ -130,22 +151,27 @@ func (pi *peerInput) takeShare(p *peer, s *Share, inBatch bool) error {
 		}
 		p.has[c.Sequence()] = max(p.has[c.Sequence()], c.Number)
 	}
+
 	a := p.asked[s.Variable]
 	if a != nil && s.Answers == a.number {
 		a.served = true
 	}
+
 	if len(s.Variable.Kind())+len(s.Variable.Key()) > maxName {
 		return nil
 	}
+
 	if p.ignored[s.Variable] || weighShare(pi.vars.lattice(s.Variable), s) != nil {
 		p.ignored[s.Variable] = true // what follows may depend on it; the silo brings all
 		return nil
 	}
+
 	// The share counts as a base only if it has one (Confirmed), and answers or follows the latest request. Deltas alone
 	// would leave a gap.
 	if a != nil && (!a.served || s.Confirmed == 0) {
 		a = nil
 	}
+
 	return pi.arrive(p, arrival{share: s, asked: a, bytes: bytes}, inBatch)
 }
 
@@ -158,11 +184,13 @@ func weighShare(l wire.Lattice, s *Share) error {
 			return err
 		}
 	}
+
 	for _, c := range s.Changes {
 		if err := wire.WeighOperation(l, c.Op, scale); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -173,16 +201,19 @@ func (pi *peerInput) hearGroup(p *peer, g *Grouped, inBatch bool) error {
 		if !c.Grouped() || i > 0 && !c.Group.Follows(g.Changes[i-1].Group) || c.Refusal != 0 || c.Reason != "" || nameBytes(c.Variable) > maxName {
 			return errElsewhere
 		}
+
 		p.has[c.Sequence()] = max(p.has[c.Sequence()], c.Number)
 		bytes += c.Size()
 		ignored = ignored || weighShare(pi.vars.lattice(c.Variable), &Share{Changes: g.Changes[i : i+1]}) != nil
 	}
+
 	if ignored || bytes > batchBytes {
 		for _, c := range g.Changes {
 			p.ignored[c.Variable] = true
 		}
 		return nil
 	}
+
 	return pi.arrive(p, arrival{group: g, bytes: bytes}, inBatch)
 }
 
@@ -192,6 +223,7 @@ func (pi *peerInput) takeGroup(p *peer, g *Grouped, bytes int) {
 	for _, v := range touched {
 		pi.readInbox(v)
 	}
+
 	for _, v := range append(touched, pi.adoptGroup(p, g, bytes)...) {
 		pi.peers.shareLog(v)
 		pi.vars.forgetIfUnused(v)
@@ -210,22 +242,27 @@ func (pi *peerInput) adoptGroup(p *peer, g *Grouped, bytes int) (grown []*variab
 		} else if !refused {
 			_, refused = pi.openings.fate(v, &c)
 		}
+
 		pi.vars.forgetIfUnused(v)
 	}
+
 	if lacking == nil || !pi.hasRoom(p, bytes) {
 		return nil
 	}
+
 	dates := datesByIndex(g.Dates)
 	for _, i := range lacking {
 		v := pi.vars.get(g.Changes[i].Variable)
 		pi.logShared(v, p, g.Changes[i], dates[i])
 		grown = append(grown, v)
 	}
+
 	id := g.Changes[lacking[0]].Group.ID
 	pi.out.write(groupRecord(id))
 	if refused || pi.groups.byID[id][0].hidden {
 		pi.groups.hide(id)
 	}
+
 	return grown
 }
 
@@ -240,17 +277,21 @@ func (pi *peerInput) readInbox(v *variable) {
 	if !PeersLinked {
 		return
 	}
+
 	inbox := v.inbox
 	v.inbox = nil
+
 	for _, s := range inbox {
 		if s.based || !v.asked {
 			pi.absorbShared(v, s)
 		}
+
 		dates := datesByIndex(s.Dates)
 		for i, c := range s.Changes {
 			pi.adopt(v, s.from, c, dates[i])
 		}
 	}
+
 	if len(inbox) > 0 && (v.arrived || len(v.early)+len(v.staged)+len(v.answered) > 0) {
 		pi.bases.settle(v) // a peer's receipt may have answered the change that these were waiting for
 	}
@@ -262,22 +303,27 @@ func (pi *peerInput) absorbShared(v *variable, s peerShare) {
 		pi.vars.confirm(v, s.Confirmed)
 		pi.out.changed(v)
 	}
+
 	if !v.asked { // no base has these changes, so they can wait for a silo's answer
 		s.Receipts = slices.DeleteFunc(slices.Clone(s.Receipts), func(r Receipt) bool { return slices.ContainsFunc(v.log, r.leavesOpen) })
 	}
+
 	pi.bases.absorb(v, s.from, s.Deltas, s.Receipts, s.based, func(e *entry) bool {
 		r := find(s.Receipts, e.Opening.Name)
 		if r == nil || e.Number > r.Count {
 			return false
 		}
+
 		// The base may contain e, so e must leave the log. But nobody knows whether it was refused, and the application is
 		// told so.
 		if r.leavesOpen(e) {
 			e.Refusal = commit.CauseForgotten
 		}
+
 		pi.openings.conclude(e, &r.Receipt)
 		return true
 	})
+
 	if v.awaitsRight && !v.onlyLocal() { // the peer has handed its first change in
 		pi.fetcher.enqueue(v)
 	}
@@ -291,7 +337,8 @@ func (r Receipt) leavesOpen(e *entry) bool {
 // adopt adds a peer's change to the log, unless the device has it. One that finds no room stays with the peer.
 func (pi *peerInput) adopt(v *variable, p *peer, c commit.Change, notBefore int64) {
 	duplicate := pi.openings.has(v, c)
-	if pi.peers.arrived(p, c.Opening.Name, duplicate); !duplicate && pi.hasRoom(p, c.Size()) {
+	pi.peers.arrived(p, c.Opening.Name, duplicate)
+	if !duplicate && pi.hasRoom(p, c.Size()) {
 		pi.logShared(v, p, c, notBefore)
 	}
 }

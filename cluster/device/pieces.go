@@ -19,13 +19,16 @@ func pieceKey(id wire.ID, number uint64) string {
 func (t *variableTable) storePiece(v *variable, piece []byte) {
 	s := &v.pieces
 	first := s.none()
-	if s.rest += len(piece) + recordCost; s.rest > s.whole+leastRest {
+	s.rest += len(piece) + recordCost
+	if s.rest > s.whole+leastRest {
 		t.deletePieces(v)
 		piece, _ = v.sum(slices.Concat(v.early, v.staged)) // settle reports what cannot be read
 		s.whole = len(piece)
 	}
+
 	t.out.store(pieceKey(v.id, s.next), piece)
-	if s.next++; first {
+	s.next++
+	if first {
 		t.storeHeader(v)
 	}
 }
@@ -35,7 +38,9 @@ func (t *variableTable) deletePieces(v *variable) {
 	for ; s.first < s.next; s.first++ {
 		t.out.store(pieceKey(v.id, s.first), nil)
 	}
-	s.whole, s.rest = 0, 0
+
+	s.whole = 0
+	s.rest = 0
 }
 
 func (t *variableTable) loadPiece(key string, value []byte) error {
@@ -43,15 +48,18 @@ func (t *variableTable) loadPiece(key string, value []byte) error {
 	if !numbered || len(key) != len(pieceKey(id, 0)) {
 		return errKey
 	}
+
 	v := t.get(id)
 	v.staged = append(v.staged, value)
 	v.pieces.loaded(binary.BigEndian.Uint64([]byte(key[len(key)-8:])), value)
+
 	return nil
 }
 
 // dropPieces has all that is staged fetched again.
 func (t *variableTable) dropPieces(v *variable) {
-	v.early, v.staged = nil, nil
+	v.early = nil
+	v.staged = nil
 	t.deletePieces(v)
 }
 
@@ -69,14 +77,17 @@ func (t *variableTable) joinStaged(v *variable, state wire.Copyable) wire.Copyab
 	if state != nil {
 		sum = state.Clone()
 	}
+
 	for _, delta := range slices.Concat(v.early, v.staged) {
 		if len(delta) == 0 {
 			continue
 		}
+
 		if _, err := sum.Join(delta); err != nil { // a build with another type has stored it
 			t.dropPieces(v)
 			return t.joinStaged(v, state)
 		}
 	}
+
 	return sum
 }

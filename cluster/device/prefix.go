@@ -59,12 +59,15 @@ func (m *Machine) HoldPrefix(id wire.ID, isNew bool) error {
 	if err != nil {
 		return err
 	}
+
 	if added {
 		m.peers.sendFollow(Follow{id, 1})
 	}
+
 	for _, v := range m.vars.matching(func(v *variable) bool { return len(v.log) > 0 && Under(v.id, id) }) {
 		m.holds.holdIfInRange(v)
 	}
+
 	return nil
 }
 
@@ -73,9 +76,12 @@ func (m *Machine) ReleasePrefix(id wire.ID) {
 	if !m.ranges.release(id) {
 		return
 	}
-	if m.peers.sendFollow(Follow{Prefix: id}); m.silo.online() {
+
+	m.peers.sendFollow(Follow{Prefix: id})
+	if m.silo.online() {
 		m.out.send(Silo, Message{Follows: []Follow{{Prefix: id}}})
 	}
+
 	for _, v := range m.vars.matching(func(v *variable) bool { return v.reason == byRead && Under(v.id, id) }) {
 		m.holds.release(v.id)
 	}
@@ -96,13 +102,16 @@ func (m *Machine) Keys(id wire.ID, all bool) (keys []string, coming bool, err er
 	case !m.ranges.knowsKeys(p):
 		return nil, m.silo.online(), ErrNotHeld
 	}
+
 	for _, v := range m.vars.matching(func(v *variable) bool { return v.asked && Under(v.id, id) }) {
 		if missing := m.display.unreadable(v); missing == nil && !m.display.view(v).Empty() {
 			keys = append(keys, v.id.Key())
 		} else if missing != nil && (all || m.mayHidePart(v)) {
-			err, coming = missing, coming || m.silo.online() && m.cuts.whyMissing(v) == "" && v.broken == nil
+			err = missing
+			coming = coming || m.silo.online() && m.cuts.whyMissing(v) == "" && v.broken == nil
 		}
 	}
+
 	return keys, coming, err
 }
 
@@ -123,9 +132,11 @@ func (m *Machine) Listing() (waits bool, ids []wire.ID, lacking wire.ID) {
 			return true, nil, lacking
 		}
 	}
+
 	for _, v := range m.vars.matching(m.holds.pinned) {
 		ids = append(ids, v.id)
 	}
+
 	return false, ids, lacking
 }
 
@@ -136,6 +147,7 @@ func (rs *ranges) find(id wire.ID) *prefix {
 			return p
 		}
 	}
+
 	return nil
 }
 
@@ -146,6 +158,7 @@ func (rs *ranges) covering(id wire.ID) (best *prefix) {
 			best = p
 		}
 	}
+
 	return best
 }
 
@@ -170,15 +183,20 @@ func (rs *ranges) hold(id wire.ID, isNew bool) (added bool, err error) {
 	case p == nil && (len(rs.all) >= MaxPrefixes || len(id.Key()) > MaxPrefix):
 		return false, fmt.Errorf("%w: a device may hold %d prefixes of %d bytes", wire.ErrTooLarge, MaxPrefixes, MaxPrefix)
 	case p == nil:
-		p, added = &prefix{id: id}, true
+		p = &prefix{id: id}
+		added = true
 		rs.all = append(rs.all, p)
 		rs.follow(p)
 	case p.problem != nil:
 		rs.follow(p)
 	}
+
 	if isNew && p.confirmed == 0 {
-		p.confirmed, p.created, p.problem = rs.clock.now(), true, nil
+		p.confirmed = rs.clock.now()
+		p.created = true
+		p.problem = nil
 	}
+
 	rs.store(p)
 	return added, nil
 }
@@ -189,9 +207,11 @@ func (rs *ranges) release(id wire.ID) bool {
 	if i < 0 {
 		return false
 	}
+
 	rs.all = slices.Delete(rs.all, i, i+1)
 	rs.out.store(prefixKey(id), nil)
 	rs.out.wake()
+
 	return true
 }
 
@@ -225,7 +245,11 @@ func (rs *ranges) follow(p *prefix) {
 	case rs.silo.can&CanFollow == 0:
 		p.current, p.problem = true, because("the silo lists no prefixes. Upgrade it", wire.ErrUnsupported)
 	default:
-		p.number, p.current, p.problem, p.whyNoRoom, p.lackedRoom = rs.fetcher.nextNumber(), false, nil, nil, false
+		p.number = rs.fetcher.nextNumber()
+		p.current = false
+		p.problem = nil
+		p.whyNoRoom = nil
+		p.lackedRoom = false
 		rs.out.send(Silo, Message{Follows: []Follow{{p.id, p.number}}})
 	}
 }
@@ -247,9 +271,11 @@ func (rs *ranges) listed(l *Listed, bySilo bool, borrow func(wire.ID) error) {
 	if p == nil || bySilo && l.Number != p.number {
 		return
 	}
+
 	if bySilo && l.Again {
 		rs.follow(p)
 	}
+
 	for i := 0; i < len(l.Keys) && p.whyNoRoom == nil; i++ {
 		id := wire.NewID(p.id.Kind(), l.Keys[i])
 		switch v := rs.vars.byID[id]; {
@@ -260,10 +286,13 @@ func (rs *ranges) listed(l *Listed, bySilo bool, borrow func(wire.ID) error) {
 			p.whyNoRoom = borrow(id)
 		}
 	}
+
 	ends := bySilo && l.Ends
 	switch {
 	case p.whyNoRoom != nil:
-		p.confirmed, p.problem, p.lackedRoom = 0, p.whyNoRoom, true
+		p.confirmed = 0
+		p.problem = p.whyNoRoom
+		p.lackedRoom = true
 	case !ends:
 		return
 	case l.Denied && p.created: // the right may come with a change that waits here
@@ -278,10 +307,15 @@ func (rs *ranges) listed(l *Listed, bySilo bool, borrow func(wire.ID) error) {
 	case l.Reason != "":
 		p.problem = because(l.Reason, ErrNotHeld)
 	default:
-		p.confirmed, p.created, p.problem = rs.clock.now(), false, nil
+		p.confirmed = rs.clock.now()
+		p.created = false
+		p.problem = nil
 	}
-	if rs.store(p); ends {
-		p.current, p.whyNoRoom = true, nil
+
+	rs.store(p)
+	if ends {
+		p.current = true
+		p.whyNoRoom = nil
 	}
 }
 

@@ -60,19 +60,26 @@ func (q *queue) requeue() {
 	if len(q.parked) == 0 {
 		return
 	}
-	q.parked, q.entries = slices.DeleteFunc(q.parked, func(v *variable) bool {
+
+	q.parked = slices.DeleteFunc(q.parked, func(v *variable) bool {
 		v.parked = len(v.handBacks) > 0
 		return !v.parked
-	}), nil
+	})
+
+	q.entries = nil
 	for _, v := range q.vars.byID {
 		if !v.parked {
 			q.entries = append(q.entries, v.unanswered()...)
 		}
 	}
+
 	sort.Slice(q.entries, func(i, j int) bool { return q.entries[i].turn < q.entries[j].turn })
 }
 
-func (q *queue) startOver() { q.entries, q.parked = nil, nil }
+func (q *queue) startOver() {
+	q.entries = nil
+	q.parked = nil
+}
 
 // offerQueued offers the oldest changes that are not parked, until take says false. due says whether the changes from a turn on may
 // be handed in now.
@@ -80,6 +87,7 @@ func (q *queue) offerQueued(due func(turn uint64) bool, take func(*entry) bool) 
 	if len(q.entries) == 0 || !due(q.entries[0].turn) {
 		return
 	}
+
 	barrier := q.groups.barrier()
 	for _, e := range q.entries {
 		if e.turn >= barrier || q.queued(e) && !take(e) {
@@ -94,6 +102,7 @@ func (q *queue) offerParked(due func(turn uint64) bool, take func(*entry) bool) 
 	if !q.retry {
 		return
 	}
+
 	q.unpark()
 	q.retry = false
 	barrier := q.groups.barrier()
@@ -101,18 +110,22 @@ func (q *queue) offerParked(due func(turn uint64) bool, take func(*entry) bool) 
 		if v.paused || len(v.handBacks) > 0 {
 			continue
 		}
+
 		q.retry = true
 		log := v.unanswered()
 		if !due(log[0].turn) {
 			continue
 		}
+
 		if v.waits != "" && v.lattice != nil { // one change is enough to learn whether the silo takes them now
 			log = log[:1]
 		}
+
 		for _, e := range log {
 			if e.turn >= barrier {
 				break
 			}
+
 			if !e.done && !take(e) {
 				q.parked = slices.Concat(q.parked[i+1:], q.parked[:i+1])
 				return

@@ -16,8 +16,12 @@ import (
 // alone is a world in which only the first device does anything. It is offline.
 func alone(s *subject) (*world, *simDevice) {
 	w := newWorld(2, s, mutation{})
-	w.devices, w.peers, w.copies, w.reliable = w.devices[:1], false, false, true
+	w.devices = w.devices[:1]
+	w.peers = false
+	w.copies = false
+	w.reliable = true
 	w.disconnect(w.devices[0])
+
 	return w, w.devices[0]
 }
 
@@ -27,6 +31,7 @@ func (w *world) do(d *simDevice, a action) {
 	if op == nil {
 		return
 	}
+
 	id := ids(0)
 	if a.id < maxActions {
 		id = 1 << a.id
@@ -34,6 +39,7 @@ func (w *world) do(d *simDevice, a action) {
 	if record := must(d.Make(w.id, trace(id, op))); record.Key != "" {
 		d.drafts = append(d.drafts, draft{Record: record, id: a.id})
 	}
+
 	w.act(d)
 	w.sync(d)
 }
@@ -56,12 +62,15 @@ func (w *world) until(done func() bool) {
 		w.require(steps < 1000, "it does not happen")
 		handing := map[*simSession]*commit.HandIn{}
 		for _, s := range w.sessions {
-			handing[s], s.handing = s.handing, nil
+			handing[s] = s.handing
+			s.handing = nil
 		}
+
 		all := w.due()
 		for s, h := range handing {
 			s.handing = h
 		}
+
 		append(append(all, w.due()...), w.tickAll)[0]()
 	}
 }
@@ -76,13 +85,16 @@ func (w *world) small(d *simDevice) {
 
 func TestALongLogShrinksWithEachAnswer(t *testing.T) {
 	t.Parallel()
+
 	w, d := alone(&plain()[3])
 	w.doSome(d, 0, 20)
-	want, v := w.shown(d), d.vars.byID[w.id]
+	want := w.shown(d)
+	v := d.vars.byID[w.id]
 	w.small(d)
 	w.until(func() bool { return d.Count() == 10 })
 	require.Len(t, v.log, 10)
 	require.Equal(t, 10, d.Pending()[0].Own)
+
 	w.sync(d)
 	w.restart(d)
 	require.Equal(t, 10, d.Count())
@@ -92,21 +104,26 @@ func TestALongLogShrinksWithEachAnswer(t *testing.T) {
 // The base cannot take these changes, because the silo does not send it.
 func TestAnswersOutlastARestart(t *testing.T) {
 	t.Parallel()
+
 	w, d := alone(&plain()[0])
 	for id := range 6 {
 		w.do(d, action{id: id, x: id, y: id, how: 1})
 	}
+
 	w.do(d, action{id: 6})
 	want := w.shown(d)
+
 	for w.denied = 1 << 2; slices.ContainsFunc(d.vars.byID[w.id].log, func(e *entry) bool { return !e.done }); w.restart(d) {
 		w.small(d)
 		d.session.up = d.session.up[:1]
 		w.until(func() bool { return d.answered != d.settled })
 		w.sync(d)
 	}
+
 	require.False(t, d.Waits(wire.ID{}, 2), "Flush does not wait for the base of the first two")
 	require.Equal(t, 1, d.Count(), "the refused one counts until it is in Refused")
 	require.Equal(t, want, w.shown(d))
+
 	w.rest()
 	require.Equal(t, "[1 3 4 5]", w.shown(d).elements)
 	require.EqualValues(t, 1<<2, refusedIDs(d))
@@ -117,15 +134,18 @@ func TestAnswersOutlastARestart(t *testing.T) {
 func TestWhatComesDuringAHandInStaysStaged(t *testing.T) {
 	t.Parallel()
 	mutations.Need(t)
+
 	for _, broken := range []bool{false, true} {
 		w, d := alone(&plain()[3])
 		d.config.faults.lateDeltas = mutations.Switch(broken)
 		w.doSome(d, 0, 10)
-		want, v := w.shown(d), d.vars.byID[w.id]
+		want := w.shown(d)
+		v := d.vars.byID[w.id]
 		late := commit.HandIn{Owner: commit.OwnerOf("p"), Now: w.now}
 		for _, e := range v.log {
 			late.Changes = append(late.Changes, e.Change)
 		}
+
 		w.small(d)
 		var answer []byte
 		w.until(func() bool {
@@ -135,6 +155,7 @@ func TestWhatComesDuringAHandInStaysStaged(t *testing.T) {
 			}
 			return answer != nil
 		})
+
 		rest := must(commit.DecodeHanded(w.apply(commit.EncodeEntry(late)).Reply))
 		ok(d.Receive(Silo, Message{Deltas: rest.Deltas}))
 		ok(d.Receive(Silo, must(DecodeMessage(answer))))
@@ -150,10 +171,12 @@ func TestAPeersReceiptReleasesWhatWasStaged(t *testing.T) {
 	w.meet(a, b)
 	w.rest()
 	add(a)
-	a.session.up, a.session.held = nil, nil
+	a.session.up = nil
+	a.session.held = nil
 	ok(a.Receive(Silo, Message{Deltas: []commit.Delta{{Variable: w.id, Bytes: trace(1<<20, nil)}}}))
 	staged := func() bool { return !must(a.Read(w.id)).(*tracedState).ids.has(20) }
 	require.True(t, staged())
+
 	w.until(func() bool { return a.Count() == 0 })
 	require.False(t, staged())
 }
@@ -166,6 +189,7 @@ func TestChangesThatWereNeverSentOutlastTheLedgersMemory(t *testing.T) {
 		w.doSome(d, 0, 16)
 		w.restart(d)
 		w.doSome(d, 16, 20)
+
 		if waiting := d.Count(); waiting > 4 {
 			w.small(d)
 			w.until(func() bool {
@@ -174,6 +198,7 @@ func TestChangesThatWereNeverSentOutlastTheLedgersMemory(t *testing.T) {
 				return d.handIns.handing == nil && d.Count() <= waiting-3
 			})
 		}
+
 		w.age()
 		w.sync(d)
 		w.restart(d)
@@ -206,6 +231,7 @@ func TestAChangeThatMayHaveBeenAppliedComesBackAsUnknown(t *testing.T) {
 // The ledger gets to know the device again, by more openings than it keeps, while the silo postpones the old changes.
 func TestOldChangesThatArePostponedAreAcceptedLater(t *testing.T) {
 	t.Parallel()
+
 	w, d := alone(&plain()[3])
 	w.doSome(d, 0, 1)
 	w.rest()
@@ -217,11 +243,19 @@ func TestOldChangesThatArePostponedAreAcceptedLater(t *testing.T) {
 	later := commit.Answered{Sequence: d.session.handing.Changes[0].Sequence(), Stop: commit.CauseLater}
 	d.session.handing = nil
 	ok(d.Receive(Silo, Message{Handed: &commit.Handed{Sequences: []commit.Answered{later}}}))
+
 	for range 12 {
 		d.openings.reopen(false)
 		other := commit.Change{Opening: d.openings.current, Variable: wire.NewID(w.id.Kind(), "other"), Number: 1, Refusal: commit.CauseDenied}
-		w.apply(commit.EncodeEntry(commit.HandIn{Owner: commit.OwnerOf("p"), Now: w.now, Device: d.openings.current.Device, Open: d.meta.open, Changes: []commit.Change{other}}))
+		w.apply(commit.EncodeEntry(commit.HandIn{
+			Owner:   commit.OwnerOf("p"),
+			Now:     w.now,
+			Device:  d.openings.current.Device,
+			Open:    d.meta.open,
+			Changes: []commit.Change{other},
+		}))
 	}
+
 	w.rest()
 	require.Empty(t, d.Refused())
 	require.EqualValues(t, 0b111, w.applied)
@@ -229,6 +263,7 @@ func TestOldChangesThatArePostponedAreAcceptedLater(t *testing.T) {
 
 func TestAProbeWhoseAnswerIsLostIsMadeAgain(t *testing.T) {
 	t.Parallel()
+
 	w, d := alone(&plain()[3])
 	w.doSome(d, 0, 1)
 	w.rest()
@@ -250,17 +285,34 @@ func TestAnOldBackupCountsNothingTwice(t *testing.T) {
 		original func(*world, *simDevice)
 		unknown  ids
 	}{
-		"was lost at once":  {func(w *world, _ *simDevice) { w.age() }, 0},
-		"has sent them":     {func(w *world, _ *simDevice) { w.rest(); w.age() }, 0b110},
-		"is in use":         {func(w *world, d *simDevice) { w.rest(); w.age(); w.doSome(d, 3, 4); w.rest() }, 0b110},
-		"has renewed them":  {func(w *world, _ *simDevice) { w.age(); w.rest() }, 0},
-		"did so a year ago": {func(w *world, _ *simDevice) { w.age(); w.age(); w.rest(); w.age() }, 0b110},
+		"was lost at once": {func(w *world, _ *simDevice) { w.age() }, 0},
+		"has sent them": {func(w *world, _ *simDevice) {
+			w.rest()
+			w.age()
+		}, 0b110},
+		"is in use": {func(w *world, d *simDevice) {
+			w.rest()
+			w.age()
+			w.doSome(d, 3, 4)
+			w.rest()
+		}, 0b110},
+		"has renewed them": {func(w *world, _ *simDevice) {
+			w.age()
+			w.rest()
+		}, 0},
+		"did so a year ago": {func(w *world, _ *simDevice) {
+			w.age()
+			w.age()
+			w.rest()
+			w.age()
+		}, 0b110},
 		"has been run a lot": {func(w *world, d *simDevice) {
 			for id := 3; id < 15; id++ {
 				w.restart(d)
 				w.doSome(d, id, id+1)
 				w.rest()
 			}
+
 			w.age()
 		}, 0b110},
 	} {
@@ -281,16 +333,20 @@ func TestAnOldBackupCountsNothingTwice(t *testing.T) {
 
 func TestAnyNumberOfOfflineStarts(t *testing.T) {
 	t.Parallel()
+
 	w, d := alone(&plain()[0])
 	w.do(d, action{id: 0, x: 1, y: 1, how: 1})
+
 	for start := range 3 * maxOpenings {
 		if start%500 == 0 {
 			w.restart(d)
 		} else {
 			d.openings.reopen(false)
 		}
+
 		w.do(d, action{id: maxActions, x: 2, y: 2, how: 1})
 	}
+
 	w.do(d, action{id: 1, x: 1})
 	w.rest()
 	require.Empty(t, d.Refused())
@@ -299,12 +355,14 @@ func TestAnyNumberOfOfflineStarts(t *testing.T) {
 
 func (w *world) remake(d *simDevice, r Refused) error {
 	records, err := d.Remake(r)
-	if w.act(d); len(records) > 0 {
+	w.act(d)
+	if len(records) > 0 {
 		d.relaxed = append(d.relaxed, records)
 		write(d.disk, d.relaxed...)
 		d.Stored(1)
 		w.act(d)
 	}
+
 	return err
 }
 
@@ -319,13 +377,18 @@ func TestRefusedChangesAreMadeAgain(t *testing.T) {
 			w.rest()
 			w.disconnect(d)
 			w.doSome(d, 6, 24)
-			want, waiting := w.shown(d), d.Count()
-			if w.denied = 1<<24 - 1<<6; startsOver {
+			want := w.shown(d)
+			waiting := d.Count()
+			w.denied = 1<<24 - 1<<6
+
+			if startsOver {
 				d.StartOver()
 			}
+
 			w.rest()
 			require.Len(t, d.Refused(), waiting, name)
 			w.denied, d.answered, d.settled = 0, 0, 0
+
 			for i, r := range d.Refused() {
 				require.NoError(t, w.remake(d, r), name)
 				require.ErrorIs(t, w.remake(d, r), ErrDismissed, name)
@@ -335,8 +398,10 @@ func TestRefusedChangesAreMadeAgain(t *testing.T) {
 					w.rest()
 				}
 			}
+
 			w.rest()
 			require.Equal(t, want, w.atSilo(), name)
+
 			for key := range d.disk {
 				require.NotContains(t, []byte{changePrefix, remadePrefix, refusedPrefix}, key[0], name)
 			}
@@ -356,6 +421,7 @@ func TestARemovalByDotsIsNotMadeInAnotherCluster(t *testing.T) {
 		d.meta.cluster = "the one before"
 		d.StartOver()
 		require.ErrorIs(t, w.remake(d, d.Refused()[0]), ErrNotHeld)
+
 		w.rest()
 		w.restart(d)
 		require.Equal(t, want, w.remake(d, d.Refused()[0]))
@@ -390,23 +456,28 @@ func TestAFetchGoesOnInTheNextRun(t *testing.T) {
 		for i := range 100 {
 			w.join(w.replicas[0], w.id, trace(0, crdt.NewSet[int]().Add(&crdt.Minter{Actor: crdt.Actor(1<<63 + uint64(i))}, i).Append(nil, ints)))
 		}
+
 		for runs := 0; !d.Current(w.id); runs++ {
 			require.Less(t, runs, 120)
 			w.sync(d)
 			if earlierRelease && runs == 3 {
 				d.disk[headerKey(w.id)] = wire.AppendInt(wire.AppendBool(nil, 1, true), 2, w.now)
 			}
+
 			w.restart(d)
 			require.Equal(t, runs > 0 && !(earlierRelease && runs == 3), len(d.vars.byID[w.id].staged) > 0)
 			require.Equal(t, "[]", w.shown(d).elements)
+
 			w.small(d)
 			w.hear(d.session)
 			w.serve(d.session)
 			ok(d.Receive(Silo, must(DecodeMessage(d.session.down[1][0]))))
 			w.act(d)
 		}
+
 		require.Equal(t, w.atSilo(), w.shown(d))
 		w.sync(d)
+
 		for key := range d.disk {
 			require.NotEqualValues(t, piecePrefix, key[0])
 		}

@@ -154,7 +154,9 @@ type storedChange struct {
 func (e *entry) encode(owner string) []byte {
 	c := e.Change
 	c.Group = commit.Group{}
-	return putStoredChange(nil, &storedChange{[]commit.Change{c}, e.own, e.done, owner, e.became, e.answeredAt, e.ahead, e.Group, e.hidden, e.rank, e.notBefore})
+	return putStoredChange(nil, &storedChange{
+		[]commit.Change{c}, e.own, e.done, owner, e.became, e.answeredAt, e.ahead, e.Group, e.hidden, e.rank, e.notBefore,
+	})
 }
 
 func headerKey(id wire.ID) string {
@@ -168,7 +170,8 @@ func deltaKey(id wire.ID, number uint64) string {
 //pb:message Header variable 1=complete 2=confirmed,zigzag 3=receipts 4=answered 5=reason 6=used
 //pb:fields 7=resumes,write=.appendHasPieces,name=has_pieces 8=audit.differs 9=created 10=newKey
 func (t *variableTable) storeHeader(v *variable) {
-	v.stored.confirmed, v.stored.used = v.confirmed, v.used
+	v.stored.confirmed = v.confirmed
+	v.stored.used = v.used
 	t.out.store(headerKey(v.id), putHeader([]byte{}, v))
 }
 
@@ -179,20 +182,24 @@ func (v *variable) appendHasPieces(b []byte, n protowire.Number) []byte {
 // storeBase stores a novelty of the base. That costs its size, averaged over many.
 func (t *variableTable) storeBase(v *variable, novelty []byte) {
 	s := &v.stored
-	if s.rest += len(novelty) + recordCost; s.rest > s.whole+leastRest {
+	s.rest += len(novelty) + recordCost
+	if s.rest > s.whole+leastRest {
 		t.deleteBase(v)
 		novelty = v.base.State()
 		s.whole = len(novelty)
 	}
+
 	spacers := 0
 	if len(novelty) > largeRecord {
 		spacers = leafRecords
 	}
+
 	for i := range 2*spacers + 1 {
 		value := novelty
 		if i != spacers {
 			value = append([]byte{}, v.empty().State()...)
 		}
+
 		t.out.store(deltaKey(v.id, s.next), value)
 		s.next++
 	}
@@ -207,7 +214,9 @@ func (t *variableTable) deleteBase(v *variable) {
 	for ; s.first < s.next; s.first++ {
 		t.out.store(deltaKey(v.id, s.first), nil)
 	}
-	s.whole, s.rest = 0, 0
+
+	s.whole = 0
+	s.rest = 0
 }
 
 // NewerStore says that a later build has written the store.
@@ -222,6 +231,7 @@ func (m *Machine) Load(key string, value []byte) (err error) {
 	if key == "" {
 		return nil
 	}
+
 	switch key[0] {
 	case barredPrefix:
 		if id, _, ok := VariableOf(string(variablePrefix) + key[1:]); ok && m.vars.lattice(id) != nil {
@@ -246,9 +256,11 @@ func (m *Machine) Load(key string, value []byte) (err error) {
 	case variablePrefix:
 		err = m.loadVariable([]byte(key[1:]), value)
 	}
+
 	if err != nil && !errors.As(err, new(*NewerStore)) {
 		return fmt.Errorf("record %q: %w", key, &wire.DecodeFailure{Err: err})
 	}
+
 	return err
 }
 
@@ -264,19 +276,42 @@ func (m *Machine) loadChange(key string, value []byte) error {
 	case len(key) != 9 || len(one) == 0:
 		return errKey
 	}
+
 	one[0].Group = s.group
 	position := binary.BigEndian.Uint64([]byte(key[1:]))
 	m.logs.notePosition(position)
+
 	switch key[0] {
 	case handBackPrefix:
-		m.handBack.load(&entry{Change: one[0], position: position, rank: s.rank, own: s.own, done: s.done, ahead: s.ahead, became: s.became, answeredAt: s.answeredAt, notBefore: s.notBefore}, s.cluster)
+		m.handBack.load(&entry{
+			Change:     one[0],
+			position:   position,
+			rank:       s.rank,
+			own:        s.own,
+			done:       s.done,
+			ahead:      s.ahead,
+			became:     s.became,
+			answeredAt: s.answeredAt,
+			notBefore:  s.notBefore,
+		}, s.cluster)
 	case refusedPrefix:
 		m.refused.add(&refusal{Refused: Refused{position, one[0]}, cluster: s.cluster})
 	case remadePrefix:
 		m.refused.noteRemade(position, one[0], one[len(one)-1])
 	default:
-		m.logs.load(&entry{Change: one[0], position: position, rank: s.rank, own: s.own, exposed: true, hidden: s.hidden, done: s.done, ahead: s.ahead, notBefore: s.notBefore})
+		m.logs.load(&entry{
+			Change:    one[0],
+			position:  position,
+			rank:      s.rank,
+			own:       s.own,
+			exposed:   true,
+			hidden:    s.hidden,
+			done:      s.done,
+			ahead:     s.ahead,
+			notBefore: s.notBefore,
+		})
 	}
+
 	return nil
 }
 
@@ -287,22 +322,27 @@ func (m *Machine) loadVariable(name, value []byte) error {
 	if n < 0 || k < 0 || len(name) != n+k && len(name) != n+k+8 {
 		return errKey
 	}
-	id, number := wire.NewID(kind, key), name[n+k:]
+
+	id := wire.NewID(kind, key)
+	number := name[n+k:]
 	v := m.vars.get(id)
 	if v.lattice == nil {
 		v.keep(number, value)
 		return nil
 	}
+
 	if len(number) == 0 {
 		err := v.loadHeader(value)
 		m.holds.noteLoaded(v)
 		return err
 	}
+
 	v.stored.loaded(binary.BigEndian.Uint64(number), value)
 	if _, err := v.baseState().Join(value); err != nil {
 		m.bases.drop(v)
 		m.vars.storeHeader(v)
 	}
+
 	return nil
 }
 
@@ -312,18 +352,23 @@ func (s *storedBase) none() bool { return s.first == s.next }
 func (s *storedBase) loaded(number uint64, value []byte) {
 	switch {
 	case s.none():
-		s.first, s.whole = number, len(value)
+		s.first = number
+		s.whole = len(value)
 	case number == s.first+leafRecords && len(value) > max(s.whole, largeRecord): // the state, after its spacers
 		s.whole = len(value)
 	default:
 		s.rest += len(value) + recordCost
 	}
+
 	s.next = number + 1
 }
 
 func (v *variable) loadHeader(value []byte) error {
-	v.asked, v.stale = true, true
+	v.asked = true
+	v.stale = true
 	err := takeHeader(value, v)
-	v.stored.confirmed, v.stored.used = v.confirmed, v.used
+	v.stored.confirmed = v.confirmed
+	v.stored.used = v.used
+
 	return err
 }

@@ -103,6 +103,7 @@ func (rs *refusals) sorted() []*refusal {
 	for _, one := range rs.all {
 		all = append(all, one)
 	}
+
 	sort.Slice(all, func(i, j int) bool { return all[i].Place < all[j].Place })
 	return all
 }
@@ -115,6 +116,7 @@ func (rs *refusals) ofGroup(g commit.Group) []*refusal {
 			all[one.Group.Index] = one
 		}
 	}
+
 	return all
 }
 
@@ -125,6 +127,7 @@ func (m *Machine) Refused() (all []Refused) {
 			all = append(all, r.Refused)
 		}
 	}
+
 	return all
 }
 
@@ -147,6 +150,7 @@ func (rs *refusals) dismissAll(gone func(Refused) bool) {
 			positions = append(positions, position)
 		}
 	}
+
 	sort.Slice(positions, func(i, j int) bool { return positions[i] < positions[j] }) // smaller in a browser than slices.Sort
 	for _, position := range positions {
 		rs.dismiss(position)
@@ -162,14 +166,17 @@ func (rs *refusals) dismiss(position uint64) {
 		rs.bytes -= r.Size()
 		delete(rs.all, position)
 	}
+
 	rs.out.store(numberedKey(refusedPrefix, position), nil)
 	rs.out.wake()
 	if len(rs.all) > 0 {
 		return
 	}
+
 	for _, position := range rs.positions {
 		rs.out.store(numberedKey(remadePrefix, position), nil)
 	}
+
 	rs.positions = nil
 	clear(rs.remade)
 }
@@ -187,6 +194,7 @@ func (m *Machine) Undelivered(r Refused) wire.Object {
 	if v.lattice == nil {
 		return nil
 	}
+
 	if l, ok := v.lattice.(recordLattice); ok {
 		state, err := m.Read(v.id)
 		if err != nil {
@@ -194,6 +202,7 @@ func (m *Machine) Undelivered(r Refused) wire.Object {
 		}
 		r.Op = l.AsSets(state, r.Op)
 	}
+
 	v.log = []*entry{{Change: r.Change}}
 	return m.display.cached(v)
 }
@@ -218,15 +227,18 @@ func (m *Machine) Remake(refused Refused) ([]Record, error) {
 	if r.Grouped() {
 		return m.remakeGroup(r.Group)
 	}
+
 	v, err := m.vars.declared(r.Variable)
 	if err != nil {
 		return nil, err
 	}
 	defer m.vars.forgetIfUnused(v)
+
 	op, err := m.operationOf(v, r, nil)
 	if err != nil {
 		return nil, err
 	}
+
 	e, err := m.draft(v, op)
 	if e == nil {
 		if err == nil {
@@ -234,6 +246,7 @@ func (m *Machine) Remake(refused Refused) ([]Record, error) {
 		}
 		return nil, err
 	}
+
 	return slices.Concat([]Record{e.record()}, r.deletions(), e.replace(r)), nil
 }
 
@@ -245,11 +258,17 @@ func (r *refusal) deletions() []Record {
 
 // replace notes that the draft e replaces the refusal r. If r has dots, it returns the record that maps them to those of e.
 func (e *entry) replace(r *refusal) []Record {
-	if r.remaking, e.remakes = true, r; r.Last == r.After {
+	r.remaking = true
+	e.remakes = r
+	if r.Last == r.After {
 		return nil
 	}
+
 	both := []commit.Change{r.Change, e.Change}
-	both[0].Op, both[0].Reason, both[1].Op = nil, "", nil
+	both[0].Op = nil
+	both[0].Reason = ""
+	both[1].Op = nil
+
 	return []Record{{numberedKey(remadePrefix, r.Place), commit.AppendChanges(nil, 1, both)}}
 }
 
@@ -262,24 +281,29 @@ func (m *Machine) operationOf(v *variable, r *refusal, ofGroup names) ([]byte, e
 	if l, ok := v.lattice.(recordLattice); ok {
 		return m.redone(l, v, r.Op)
 	}
+
 	var applied names
 	strange := false // the ledger of a restored cluster gives the same dots to other elements
 	op, err := v.renamed(r.Op, func(observed crdt.Run, each func(crdt.Run)) {
-		if strange = strange || r.cluster != "" && m.history.mayDiffer(observed.Actor, r.cluster != m.meta.cluster); applied == nil {
+		strange = strange || r.cluster != "" && m.history.mayDiffer(observed.Actor, r.cluster != m.meta.cluster)
+		if applied == nil {
 			applied = namesBy(v.receipts)
 		}
+
 		// An observed dot may have moved three times: its change was made again earlier, or is made again in this group, and
 		// the ledger may have applied it since.
 		m.refused.remade[v.id].of(observed, func(run crdt.Run) {
 			ofGroup.of(run, func(run crdt.Run) { applied.of(run, each) })
 		})
 	})
+
 	switch {
 	case err != nil || !strange || v.byValue(op):
 		return op, err
 	case m.meta.cluster == "":
 		return nil, ErrNotHeld // no silo has been met since StartOver, so the cluster may be the same
 	}
+
 	return nil, ErrOtherCluster
 }
 
@@ -294,16 +318,20 @@ func (m *Machine) redone(l recordLattice, v *variable, op []byte) ([]byte, error
 	case v.ofFriends > 0: // No rule has allowed their updates yet, so they must not become a part of this user's Set.
 		state = m.display.view(&variable{id: v.id, lattice: v.lattice, base: v.base, log: v.log})
 	}
+
 	return l.Redone(state, op), nil
 }
 
 // replaced is called when e, which replaces a refused change, has been stored. It dismisses that refusal.
 func (rs *refusals) replaced(e *entry) {
 	r := e.remakes
-	if e.remakes = nil; r.Last > r.After {
+	e.remakes = nil
+	if r.Last > r.After {
 		rs.noteRemade(r.Place, r.Change, e.Change)
 	}
-	if rs.dismiss(r.Place); e.Grouped() && e.Group.Index == e.Group.Size-1 {
+
+	rs.dismiss(r.Place)
+	if e.Grouped() && e.Group.Index == e.Group.Size-1 {
 		rs.dismissGroup(r.Group)
 	}
 }

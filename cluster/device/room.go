@@ -23,6 +23,7 @@ var vital = []byte{handBackPrefix, changePrefix, remadePrefix, leftoverPrefix, m
 // gives incomplete to StoreHeaders.
 func MakeRoom(records []Record) (batch, rest []Record, incomplete []wire.ID) {
 	frees := false
+
 	// released has the variables whose header is deleted. behind has those with a record of their base,
 	// which will not be written now.
 	released, behind := map[wire.ID]bool{}, map[wire.ID]bool{}
@@ -33,6 +34,7 @@ func MakeRoom(records []Record) (batch, rest []Record, incomplete []wire.ID) {
 			released[id] = true
 		}
 	}
+
 	marked := map[wire.ID]bool{}
 	for _, r := range records {
 		id, delta, ofVariable := VariableOf(r.Key)
@@ -40,26 +42,33 @@ func MakeRoom(records []Record) (batch, rest []Record, incomplete []wire.ID) {
 		// The device can do without pieces and acknowledged changes. Delete what the key has now, and write the record
 		// later.
 		case spare && r.Value != nil:
-			batch, rest = append(batch, Record{Key: r.Key}), append(rest, r)
+			batch = append(batch, Record{Key: r.Key})
+			rest = append(rest, r)
 		case spare:
-			batch, frees = append(batch, r), true
+			batch = append(batch, r)
+			frees = true
 		case ofVariable && behind[id] && !released[id]:
-			if rest = append(rest, r); delta {
+			rest = append(rest, r)
+			if delta {
 				batch = append(batch, Record{Key: r.Key}) // the store may have a delta of an earlier base under this key
 			}
+
 			if !marked[id] {
 				marked[id], incomplete = true, append(incomplete, id)
 				batch = append(batch, Record{headerKey(id), []byte{}}) // an empty header: asked for, and not complete
 			}
 		case ofVariable || slices.Contains(vital, r.Key[0]):
-			batch, frees = append(batch, r), frees || r.Value == nil
+			batch = append(batch, r)
+			frees = frees || r.Value == nil
 		default:
 			rest = append(rest, r)
 		}
 	}
+
 	if !frees {
 		return nil, records, nil
 	}
+
 	return batch, rest, incomplete
 }
 
@@ -77,11 +86,13 @@ func VariableOf(key string) (id wire.ID, delta, ok bool) {
 	if key == "" || key[0] != variablePrefix && key[0] != piecePrefix {
 		return id, false, false
 	}
+
 	name := []byte(key[1:])
 	kind, n := protowire.ConsumeString(name)
 	member, k := protowire.ConsumeString(name[max(n, 0):])
 	if n < 0 || k < 0 {
 		return id, false, false
 	}
+
 	return wire.NewID(kind, member), len(name) > n+k, true
 }

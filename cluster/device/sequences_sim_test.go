@@ -15,7 +15,8 @@ import (
 
 // sequences are the subjects whose changes build on each other. Each action has its own pen, so a seed repeats its history.
 func sequences() []subject {
-	text, list := vars.Text("text"), vars.MovableList[int]("list")
+	text := vars.Text("text")
+	list := vars.MovableList[int]("list")
 	as := func(a action) *crdt.Minter { return crdt.NewPen("", uint64(a.id+1), 0).Draft() }
 	return []subject{{
 		kind: vars.TextKind(text), builds: true,
@@ -44,6 +45,7 @@ func (w *world) needs(of ids) (needed ids) {
 	if !w.subject.builds {
 		return 0
 	}
+
 	var all []crdt.Footprint
 	for id := len(w.events) - 1; id >= 0; id-- {
 		for _, f := range w.lattice.Sequences(trace(0, w.events[id].op)).Sequences {
@@ -52,11 +54,13 @@ func (w *world) needs(of ids) (needed ids) {
 					needed |= 1 << id
 				}
 			}
+
 			if of.has(id) {
 				all = append(all, f)
 			}
 		}
 	}
+
 	return needed
 }
 
@@ -67,18 +71,24 @@ func (w *world) admitEdits(changes, sent []commit.Change) {
 	for _, d := range w.replicas[0].queue {
 		must(state.Join(d.Bytes))
 	}
+
 	var earlier crdt.Context
 	for i := range changes {
 		c := &changes[i]
 		if id, _ := untrace(sent[i].Op); w.refusedEver&id != 0 {
 			*c = sent[i]
 		}
+
 		if c.Refusal != 0 {
 			continue
 		}
+
 		a := crdt.Admission{Maker: commit.Actor, Now: w.now, Stranger: true, Handed: true, Earlier: &earlier}
-		if must(state.Admit(c.Op, &a)); a.Refused != nil {
-			c.Op, c.Refusal, c.Reason = nil, commit.CauseInvalid, a.Refused.Reason
+		must(state.Admit(c.Op, &a))
+		if a.Refused != nil {
+			c.Op = nil
+			c.Refusal = commit.CauseInvalid
+			c.Reason = a.Refused.Reason
 		} else {
 			earlier.Join(&a.Made)
 		}
@@ -95,24 +105,29 @@ func TestHistoriesOfSequences(t *testing.T) {
 
 func TestHastyEditsAreCaught(t *testing.T) {
 	t.Parallel()
+
 	mutations.Need(t)
 	var err error
 	for seed := uint64(0); seed < 1_000 && err == nil; seed++ {
 		_, err = run(seed, sequences(), mutation{faults: faults{hastyEdits: true}})
 	}
+
 	require.ErrorContains(t, err, "needless refusal")
 }
 
 // The answer to the first edit is lost, and the ledger forgets the device.
 func TestEditsMayBuildOnAForgottenOne(t *testing.T) {
 	t.Parallel()
+
 	w, d := alone(&sequences()[0])
 	for id := range 3 {
 		w.do(d, action{id: id, how: 2 * id})
 	}
+
 	w.small(d)
 	w.until(func() bool { return w.applied != 0 })
 	require.Equal(t, ids(0b001), w.applied)
+
 	w.restart(d)
 	w.age()
 	w.rest()
@@ -122,17 +137,20 @@ func TestEditsMayBuildOnAForgottenOne(t *testing.T) {
 
 func TestAGroupWaitsWholeForTheEditOfAnotherOpening(t *testing.T) {
 	t.Parallel()
+
 	w, d := alone(&sequences()[0])
 	group := func(actions ...action) {
 		g := d.NewGroup()
 		for _, a := range actions {
 			ok(d.Add(g, w.id, trace(1<<a.id, w.subject.operation(must(d.ReadIn(g, w.id)).(*tracedState).inner, a))))
 		}
+
 		records := must(d.MakeGroup(g))
 		d.drafts = append(d.drafts, draft{Record: records[0], rest: records[1:]})
 		w.act(d)
 		w.sync(d)
 	}
+
 	w.do(d, action{id: 0})
 	w.rest()
 	w.disconnect(d)
@@ -144,6 +162,7 @@ func TestAGroupWaitsWholeForTheEditOfAnotherOpening(t *testing.T) {
 	w.connect(d)
 	w.until(func() bool { return w.applied != 1 })
 	require.Equal(t, ids(0b11111), w.applied)
+
 	w.rest()
 	require.Equal(t, elements("5 4 3 0 1 2 6 "), w.atSilo())
 }

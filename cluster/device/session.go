@@ -24,12 +24,17 @@ func (s *session) online() bool { return s.number != 0 }
 
 func (s *session) begin(era uint64, can Abilities, now int64) {
 	s.begun++
-	s.number, s.era, s.can, s.awake, s.stalled = s.begun, era, can, now, ""
+	s.number = s.begun
+	s.era = era
+	s.can = can
+	s.awake = now
+	s.stalled = ""
 	s.out.wake()
 }
 
 func (s *session) end() {
-	s.number, s.stalled = 0, ""
+	s.number = 0
+	s.stalled = ""
 	s.out.wake()
 }
 
@@ -45,7 +50,8 @@ func (s *session) stayAwake() {
 
 // stall notes why hand-ins are not answered. isNews says that they were answered until now.
 func (s *session) stall(why string) (isNews bool) {
-	isNews, s.stalled = s.stalled == "", why
+	isNews = s.stalled == ""
+	s.stalled = why
 	return isNews
 }
 

@@ -31,10 +31,12 @@ func (m *Machine) Connect(w Welcome) error {
 	if err != nil {
 		return err
 	}
+
 	era, err := m.history.admit(w, past)
 	if err != nil {
 		return err
 	}
+
 	m.ageing.noteAbsence(w.Now)
 	m.leftovers.discardOthers(w.Principal)
 	m.leftovers.discard(func(l *Leftover) bool { return w.Now-l.Since > int64(m.config.Keep) })
@@ -48,18 +50,23 @@ func (m *Machine) Connect(w Welcome) error {
 	m.queue.retryParked()
 	m.queue.requeue()
 	m.ageing.prepareOld()
+
 	for _, v := range m.vars.sorted() {
 		for _, e := range v.log {
 			e.exposed = true // a copy of the store may have been online meanwhile
 		}
+
 		if v.denied == ErrDropped.Error() {
 			_ = m.holds.borrow(v.id) // the silos may declare it again. Without room, the next read asks
 		}
+
 		m.fetcher.refresh(v.id)
 	}
+
 	for _, p := range m.ranges.all {
 		m.ranges.follow(p)
 	}
+
 	return nil
 }
 
@@ -68,16 +75,19 @@ func (m *Machine) Disconnect() {
 	if !m.silo.online() {
 		return
 	}
+
 	m.silo.stayAwake()
 	m.confirm()
 	m.clock.endSession(m.silo.awake)
 	m.silo.end()
 	m.resetSession()
+
 	for _, v := range m.vars.sorted() {
 		v.endSession()
 		m.vars.setWaits(v, "")
 		m.peerInput.exchangeWithPeers(v)
 	}
+
 	m.peerInput.retryArrivals()
 }
 
@@ -94,17 +104,20 @@ func (m *Machine) fromSilo(message Message) {
 	if m.friends != nil {
 		m.friends.bases.heard(message)
 	}
+
 	if message.Now != 0 {
 		if offset, valid := m.clock.answered(message.Now); valid {
 			m.setClock(message.Now, offset)
 		}
 	}
+
 	m.silo.heard()
 	m.history.takeMarks(Silo, message.Past)
 	if cut := message.Cut; cut != nil {
 		m.cuts.noteSilo(cut.Position)
 		m.bases.noteGrouped(cut.Grouped)
 	}
+
 	// Deltas of a fetch that is under way are stored below, if they are still staged then; see pieces.go.
 	var pieces []commit.Delta
 	for _, d := range message.Deltas {
@@ -115,12 +128,16 @@ func (m *Machine) fromSilo(message Message) {
 			if message.Cut == nil && v.fetch == 0 && m.cuts.ofSilo != 0 {
 				m.fetcher.refresh(v.id)
 			}
-			if m.bases.stage(v, d.Bytes); v.fetch != 0 && v.complete {
+
+			m.bases.stage(v, d.Bytes)
+			if v.fetch != 0 && v.complete {
 				pieces = append(pieces, d)
 			}
+
 			m.bases.settle(v)
 		}
 	}
+
 	if message.Handed != nil {
 		m.handIns.handed(message.Handed, message.Tombstone)
 	}
@@ -130,27 +147,33 @@ func (m *Machine) fromSilo(message Message) {
 	if message.Fetched != nil {
 		m.fetched(message.Fetched)
 	}
+
 	for _, d := range pieces { // most fetches are one message, and are in their bases by now
 		if v := m.vars.byID[d.Variable]; v != nil && len(v.staged) > 0 {
 			m.vars.storePiece(v, d.Bytes)
 		}
 	}
+
 	for _, id := range message.Stale {
 		m.holds.holdAgain(id)
 		m.fetcher.refresh(id)
 	}
+
 	for _, p := range message.Revoked {
 		if v := m.vars.byID[p.Variable]; v != nil && v.asked {
 			m.holds.refuse(v, p.Reason, 0)
 		}
 	}
+
 	if message.Confirmed {
 		m.confirm()
 	}
 	if message.Listed != nil {
 		m.ranges.listed(message.Listed, true, m.holds.borrow)
 	}
+
 	m.bases.followCut() // before more is asked for
+
 	// The right to read a variable that was created here may have come (create.go).
 	if message.Confirmed || message.Handed != nil && message.Handed.Pos != 0 {
 		m.ranges.askForNew()
@@ -163,19 +186,23 @@ func (m *Machine) fetched(f *Fetched) {
 	for _, p := range f.Problems {
 		problems[p.Variable] = p
 	}
+
 	for _, s := range f.Summaries {
 		if v := m.vars.byID[s.Variable]; v != nil && v.fetch == f.Number {
 			v.audit.theirs = s
 		}
 	}
+
 	for _, v := range m.fetcher.finish(f.Number) {
 		if v.fetch != f.Number { // it was released
 			continue
 		}
+
 		// A base that no silo had confirmed for Config.Keep can be read again after this fetch, even if it has not changed.
 		hidden := v.complete && m.display.unreadable(v) != nil
 		v.fetch = 0
 		m.out.wake()
+
 		switch p, failed := problems[v.id]; {
 		case p.Denied && p.Reason != wire.ErrDeleted.Error() && m.expectsRight(v, f.Number) && !m.config.faults.earlyDenial.On():
 			m.fetcher.awaitRight(v, f.Number)
@@ -185,13 +212,20 @@ func (m *Machine) fetched(f *Fetched) {
 			v.stale = true
 			m.handIns.postpone(v, p.Reason)
 		default:
-			v.arrived, v.audit.differs, v.created, v.denied = true, false, false, ""
+			v.arrived = true
+			v.audit.differs = false
+			v.created = false
+			v.denied = ""
 			m.vars.setWaits(v, "")
-			if m.vars.confirm(v, m.clock.now()); hidden {
+			m.vars.confirm(v, m.clock.now())
+
+			if hidden {
 				m.out.changed(v)
 			}
+
 			m.fetcher.enqueue(v)
-			if m.bases.settle(v); v.barred {
+			m.bases.settle(v)
+			if v.barred {
 				m.vars.bar(v, false)
 				m.peers.askAll(v)
 			}

@@ -57,6 +57,7 @@ func (w *world) ideal(of ids) wire.Object {
 			must(state.Join(e.delta))
 		}
 	}
+
 	return state
 }
 
@@ -71,11 +72,13 @@ func (w *world) proposeAs(state *tracedState, ideal wire.Object) ([]byte, event)
 	if op == nil || e.id == maxActions {
 		return nil, e
 	}
+
 	if same := w.subject.operation(ideal, e.action); same != nil {
 		e.op = must(ideal.Prepare(w.now, same))
 		delta, _, err := w.subject.lattice().Effect(idealActor(e.id), nil, e.op)
 		e.delta = must(delta, err)
 	}
+
 	return trace(1<<e.id, op), e
 }
 
@@ -84,18 +87,23 @@ func (w *world) change(d *simDevice) {
 	if !d.blind && !v.complete {
 		return // it has started over
 	}
+
 	state := d.display.view(v).(*tracedState)
 	if !w.canTell(v, state) {
 		return
 	}
+
 	op, e := w.propose(state)
 	if op == nil || d.blind && !w.lattice.Blind(op) {
 		return
 	}
+
 	record := must(d.Make(w.id, op))
-	if w.act(d); record.Key == "" {
+	w.act(d)
+	if record.Key == "" {
 		return
 	}
+
 	w.say("%s makes %+v, having seen %b", d.name, e.action, e.saw)
 	w.events, d.drafts = append(w.events, e), append(d.drafts, draft{Record: record, id: e.id})
 	if w.r.IntN(10) == 0 {
@@ -103,6 +111,7 @@ func (w *world) change(d *simDevice) {
 	} else if w.needs(1<<e.id)&w.denied != 0 {
 		w.denied, w.spared = w.denied|1<<e.id, w.spared|1<<e.id
 	}
+
 	if w.mutated.answersEarly {
 		w.acknowledged |= 1 << e.id
 	}
@@ -138,6 +147,7 @@ func (w *world) changeAtSilo(at int) {
 	if op == nil {
 		return
 	}
+
 	w.say("replica %d makes %+v, having seen %b", at, e.action, e.saw)
 	delta, own, err := w.lattice.Effect(crdt.Actor(1<<63+w.replicaIDs+uint64(at)), r.own, must(r.state.Prepare(w.now, op)))
 	ok(err)
@@ -150,11 +160,13 @@ func (w *world) changeAtSilo(at int) {
 // changes that a state is known to have, unless exact.
 func (w *world) wrong(state *tracedState, exact bool) string {
 	got := w.subject.read(state.inner)
+
 	// An addition that is handed back may replace fewer additions of its element than it did, so a removal may leave one.
 	lenient := w.lostEra != 0 && strings.HasSuffix(w.id.Kind(), "set") && w.id.Kind() != "of-set" && w.id.Kind() != "gset"
 	if want := w.subject.read(w.ideal(state.ids)).elements; got.elements != want && !lenient {
 		return fmt.Sprintf("shows %s, not %s", got.elements, want)
 	}
+
 	return w.wrongApartFromElements(state, got, exact)
 }
 
@@ -165,22 +177,28 @@ func (w *world) wrongApartFromElements(state *tracedState, got reading, exact bo
 			return fmt.Sprintf("counts change %d %d times", id, times)
 		}
 	}
+
 	for key := 0; key < 3 && w.subject.writes != nil; key++ {
 		var writes, overwritten ids
 		mayLack := false
+
 		for id, e := range w.events {
 			if k, _ := w.subject.writes(e.action); k == key && state.ids.has(id) {
-				writes, overwritten = writes|1<<id, overwritten|e.saw
+				writes = writes | 1<<id
+				overwritten = overwritten | e.saw
 			}
 		}
+
 		for id, e := range w.events {
 			_, removes := w.subject.writes(e.action)
 			mayLack = mayLack || removes && (writes&^overwritten).has(id)
 		}
+
 		if id, has := got.winners[key]; has && !(writes&^overwritten).has(id) || !has && writes != 0 && !mayLack {
 			return fmt.Sprintf("shows write %d (%v) under key %d, and the last are %b", id, has, key, writes&^overwritten)
 		}
 	}
+
 	return ""
 }
 
@@ -192,12 +210,15 @@ func (w *world) check() {
 			w.require(err != nil, "%s shows what it does not hold", d.name)
 			continue
 		}
-		state, v := must(object, err).(*tracedState), d.vars.byID[w.id]
+
+		state := must(object, err).(*tracedState)
+		v := d.vars.byID[w.id]
 		var logged ids
 		lost := w.denied
 		if w.aged {
 			lost |= refusedIDs(d)
 		}
+
 		for _, e := range v.log {
 			id, _ := untrace(e.Op)
 			w.require(logged&id == 0, "%s has a change twice in its log", d.name)
@@ -205,6 +226,7 @@ func (w *world) check() {
 			saw := w.events[bits.TrailingZeros32(uint32(id))].saw
 			w.require(w.blind || saw&^state.ids&^lost == 0, "%s shows %b without %b, which its maker saw", d.name, id, saw&^state.ids)
 		}
+
 		base := v.baseState().(*tracedState)
 		w.require(state.ids == base.ids|logged, "%s shows %b, and has %b and %b", d.name, state.ids, base.ids, logged)
 		w.watch(d, state)
@@ -215,6 +237,7 @@ func (w *world) check() {
 		if (d.heard || w.copies) && w.showsRefused(v, state) {
 			continue
 		}
+
 		// It may show twice what somebody has handed in whose receipt it has not heard of.
 		w.require((d.heard || w.copies) && (logged&w.applied != 0 || w.blind && logged != 0), "%s %s", d.name, wrong)
 		w.doubled++
@@ -231,24 +254,31 @@ func (w *world) showsRefused(v *variable, state *tracedState) bool {
 			refused[idealActor(bits.TrailingZeros32(uint32(id)))] = true
 		}
 	}
+
 	if len(refused) == 0 {
 		return false
 	}
-	lattice, want := w.subject.lattice(), w.ideal(loggedIDs(v))
+
+	lattice := w.subject.lattice()
+	want := w.ideal(loggedIDs(v))
 	for id, e := range w.events {
 		if !v.baseState().(*tracedState).ids.has(id) || len(e.delta) == 0 {
 			continue
 		}
+
 		op := must(lattice.(renaming).Renamed(e.op, func(observed crdt.Run, each func(crdt.Run)) {
 			if !refused[observed.Actor] {
 				each(observed)
 			}
 		}))
+
 		delta, _, err := lattice.Effect(idealActor(id), nil, op)
-		if ok(err); len(delta) > 0 {
+		ok(err)
+		if len(delta) > 0 {
 			must(want.Join(delta))
 		}
 	}
+
 	got := w.subject.read(state.inner)
 	return got.elements == w.subject.read(want).elements && w.wrongApartFromElements(state, got, false) == ""
 }
@@ -258,12 +288,15 @@ func (w *world) watch(d *simDevice, state *tracedState) {
 	if d.name == "A" && len(w.events) < 8 { // some begin late
 		return
 	}
+
 	if whole := must(d.Pull(w.id, &d.watcher)); whole != nil {
 		d.copy = whole.(wire.Copyable).Clone()
 	}
+
 	for _, n := range d.watcher.Novelties {
 		must(d.copy.Join(n))
 	}
+
 	w.require(d.copy.Hash() == state.Hash(), "a watcher of %s has %v, not %v", d.name, d.copy, state)
 }
 
@@ -276,36 +309,47 @@ func (w *world) finish() {
 	w.require(w.needs(w.applied)&^w.applied == 0, "changes were applied without %b, which they build on", w.needs(w.applied)&^w.applied)
 	w.require(bytes.Equal(final.State(), w.replicas[1].state.State()), "the replicas differ")
 	w.require(w.wrong(final, true) == "", "a replica %s", w.wrong(final, true))
+
 	var refused ids
 	for _, d := range w.devices {
 		w.require(d.Count() == 0 && d.logs.bytes == 0, "%s still has %d changes of %d bytes", d.name, d.Count(), d.logs.bytes)
 		w.require(abs(d.Now()-w.now) < 2*sameJump, "the clock of %s stays off", d.name)
+
 		for _, r := range d.Refused() {
 			id, _ := untrace(r.Op)
-			if refused |= id; r.Reason == ErrLost.Error() || w.lostEra != 0 && r.Refusal == commit.CauseTooOld {
+			refused |= id
+			if r.Reason == ErrLost.Error() || w.lostEra != 0 && r.Refusal == commit.CauseTooOld {
 				w.require(w.lostEra != 0 && (w.applied&id == 0 || w.copies || w.peers), "%s has a wrong refusal: %+v", d.name, r)
 				continue
 			}
+
 			if r.Reason == crdt.Orphaned {
 				w.require(w.needs(id)&^w.applied != 0, "%s has a needless refusal of %b: all that it builds on was applied", d.name, id)
 				continue
 			}
-			w.require(w.denied&id != 0 || r.Refusal == commit.CauseForgotten || r.Refusal == commit.CauseTooOld, "%s has a refusal without a reason: %+v", d.name, r)
+
+			w.require(w.denied&id != 0 || r.Refusal == commit.CauseForgotten || r.Refusal == commit.CauseTooOld,
+				"%s has a refusal without a reason: %+v", d.name, r)
 			w.require(w.denied&id != 0 || w.copies || w.peers || w.aged, "%s has a refusal although nobody else had its changes: %+v", d.name, r)
+
 			// It may have observed a change of which nobody knows what became, or whose name was forgotten while it travelled.
 			tooOld := r.Refusal == commit.CauseTooOld || r.Refusal == commit.CauseForgotten && w.tooOld&id != 0
 			inDoubt := tooOld && (d.blind || w.overdue&id != 0 || w.events[bits.TrailingZeros32(uint32(id))].saw&refusedIDs(d) != 0)
 			w.require((w.denied|w.applied)&id != 0 || w.copies || w.peers || inDoubt, "%s has a refusal of a change that the ledger never had: %+v", d.name, r)
 		}
+
 		if w.mutated.keepsLittle {
-			if refused |= leftoverIDs(d); d.blind {
+			refused |= leftoverIDs(d)
+			if d.blind {
 				refused |= w.everApplied // they were beyond the limit
 			}
 		}
+
 		for _, restarted := range []bool{false, true} {
 			if restarted {
 				w.restart(d)
 			}
+
 			if object, err := d.Read(w.id); !d.blind {
 				state := must(object, err).(*tracedState)
 				w.require(state.ids == final.ids && w.wrong(state, true) == "", "%s has %b, not %b, or %s", d.name, state.ids, final.ids, w.wrong(state, true))
@@ -313,9 +357,11 @@ func (w *world) finish() {
 			}
 		}
 	}
+
 	w.require(w.acknowledged&^w.applied&^refused == 0, "changes %b were acknowledged and are lost", w.acknowledged&^w.applied&^refused)
 	w.require(w.applied&w.denied == 0, "changes %b were denied and applied", w.applied&w.denied)
 	w.require(bytes.Equal(snapshotOf(w.ledger), snapshotOf(w.follower)), "the snapshots of the ledgers differ")
+
 	for _, name := range namesIn(final.inner.State()) {
 		w.require(!name.OnDevice() || w.subject.builds, "a replica has the name of a device: %v", final)
 	}
@@ -328,6 +374,7 @@ func namesIn(b []byte) (names []crdt.Actor) {
 			names = append(names, crdt.Actor(b[i+8])<<56)
 		}
 	}
+
 	return names
 }
 
@@ -338,29 +385,37 @@ func run(seed uint64, subjects []subject, m mutation) (w *world, err error) {
 		if _, bug := p.(runtime.Error); bug {
 			p = fmt.Sprintf("%v\n%s", p, debug.Stack())
 		}
+
 		if p != nil && w == nil {
 			err = fmt.Errorf("seed %d: %v", seed, p)
 		} else if p != nil {
 			err = fmt.Errorf("seed %d (go test -run TestHistories -seed %[1]d -histories 1), %v: %v\n%s", seed, w.id, p, strings.Join(w.story, "\n"))
 		}
 	}()
+
 	w = newWorld(seed, &subjects[seed%uint64(len(subjects))], m)
 	if m.groups {
 		w.playGroups()
 		return w, nil
 	}
-	step, n := w.step, steps
+
+	step := w.step
+	n := steps
 	if m.mesh > 0 {
-		step, n = w.meshStep, meshSteps
+		step = w.meshStep
+		n = meshSteps
 	}
+
 	if m.restores {
 		w.stepsWithARestore()
 		n = 0
 	}
+
 	for range n {
 		step()
 		w.check()
 	}
+
 	w.finish()
 	return w, nil
 }
@@ -369,17 +424,21 @@ func run(seed uint64, subjects []subject, m mutation) (w *world, err error) {
 // a ledger that forgets them.
 func TestHistories(t *testing.T) {
 	t.Parallel()
+
 	subjects := slices.Concat(plain(), drafted())
 	changes, doubled := 0, 0
 	for seed := *firstSeed; seed < *firstSeed+*histories; seed++ {
 		w, err := run(seed, subjects, mutation{})
 		require.NoError(t, err)
-		changes, doubled = changes+len(w.events), doubled+min(w.doubled, 1)
+		changes = changes + len(w.events)
+		doubled = doubled + min(w.doubled, 1)
+
 		if seed%meshEvery == 0 {
 			_, err = run(seed, subjects, mutation{mesh: 4})
 			require.NoError(t, err)
 		}
 	}
+
 	t.Logf("%d histories of %d types with %d changes; in %d a device showed a change twice until its next hand-in", *histories, len(subjects), changes, doubled)
 }
 
@@ -438,6 +497,7 @@ func TestARefusedWriteOfAPeerLeavesWithItsReceipt(t *testing.T) {
 func TestMutationsAreCaught(t *testing.T) {
 	t.Parallel()
 	mutations.Need(t)
+
 	for name, c := range map[string]struct {
 		mutation
 		says string
@@ -459,12 +519,14 @@ func TestMutationsAreCaught(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			subjects := plain()
 			for seed := range uint64(2_000) {
 				if _, err := run(seed, subjects, c.mutation); err != nil && strings.Contains(strings.SplitN(err.Error(), "\n", 2)[0], c.says) {
 					return
 				}
 			}
+
 			t.Fatal("no history has noticed it")
 		})
 	}

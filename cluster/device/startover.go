@@ -15,9 +15,11 @@ import (
 // still asked for. There must be no session, no peer and no record of Make that waits.
 func (m *Machine) StartOver() {
 	other := m.history.mismatch != nil && m.history.metAs != m.meta.principal
-	if m.startOver(false); other {
+	m.startOver(false)
+	if other {
 		m.leftovers.discardOthers(m.history.metAs)
 	}
+
 	m.history.leaveCluster()
 	m.openings.reopen(true)
 }
@@ -31,11 +33,13 @@ func (m *Machine) HandBack() error {
 	if m.history.metAs != m.meta.principal {
 		return &Mismatch{What: "principal", Stored: m.meta.principal, Found: m.history.metAs}
 	}
+
 	cluster := m.history.mismatch.Found
 	m.startOver(true)
 	m.history.enterCluster(cluster)
 	m.handBack.begin()
 	m.openings.reopen(true)
+
 	return nil
 }
 
@@ -47,23 +51,34 @@ func (m *Machine) startOver(handBack bool) {
 	if m.meta.cluster != "" {
 		m.leftovers.noteStartOver()
 	}
+
 	acknowledged := map[wire.ID][]*entry{}
 	for _, b := range m.kept.batches {
 		all, _ := decodeBatch(b.value) // it was checked when it was loaded
 		acknowledged[b.variable] = append(acknowledged[b.variable], all...)
 		m.vars.get(b.variable)
 	}
+
 	m.kept.trim(0)
 	for _, v := range m.vars.sorted() {
 		m.leftovers.keep(m.handBack.giveUp(v, acknowledged[v.id], handBack), m.meta.principal)
-		v.log, v.inbox, v.denied, v.broken, v.parked, v.inquiries = nil, nil, "", nil, false, nil
+		v.log = nil
+		v.inbox = nil
+		v.denied = ""
+		v.broken = nil
+		v.parked = false
+		v.inquiries = nil
 		m.vars.bar(v, false)
 		m.vars.deleteUnread(v)
-		if m.bases.drop(v); v.asked {
+		m.bases.drop(v)
+
+		if v.asked {
 			m.vars.storeHeader(v)
 		}
+
 		m.vars.forgetIfUnused(v)
 	}
+
 	m.refused.noteCluster(m.meta.cluster)
 	m.ranges.doubtAll()
 	m.history.startOver()
@@ -81,6 +96,7 @@ func (hb *handBack) giveUp(v *variable, acknowledged []*entry, handBack bool) *S
 	left, based := hb.leftovers.begin(v)
 	waited := hb.logs.takeHandBacks(v)
 	left.More = slices.ContainsFunc(waited, func(e *entry) bool { return !e.void() }) // another ledger has acknowledged those
+
 	// sort decides where one change goes. inBase says that the base of the leftover has it. A refusal that the ledger has
 	// counted is handed back as a void change, to keep the numbers consecutive.
 	sort := func(e *entry, inBase bool) {
@@ -94,7 +110,16 @@ func (hb *handBack) giveUp(v *variable, acknowledged []*entry, handBack bool) *S
 		case e.done && e.Refusal != 0:
 			hb.refused.refuse(e, "")
 		case handBack && (e.own || e.void()):
-			v.handBacks = append(v.handBacks, &entry{Change: e.Change, rank: e.order(), own: e.own, done: e.done, ahead: e.ahead, became: e.became, answeredAt: e.answeredAt})
+			v.handBacks = append(v.handBacks, &entry{
+				Change:     e.Change,
+				rank:       e.order(),
+				own:        e.own,
+				done:       e.done,
+				ahead:      e.ahead,
+				became:     e.became,
+				answeredAt: e.answeredAt,
+			})
+
 			if e.own && e.done && !inBase && e.Opening.Born < hb.clock.now()-oldTime { // the ledger may forget it without having it
 				left.Changes = append(left.Changes, e.Change)
 			}
@@ -104,24 +129,31 @@ func (hb *handBack) giveUp(v *variable, acknowledged []*entry, handBack bool) *S
 			hb.refused.refuse(e, "")
 		// What is left is a peer's change, or an applied own one. The leftover keeps it.
 		case !e.void() && !inBase:
-			left.Changes, left.More = append(left.Changes, e.Change), left.More || !e.done
+			left.Changes = append(left.Changes, e.Change)
+			left.More = left.More || !e.done
 		}
 	}
+
 	for _, e := range waited {
 		e.became = 0 // that was in yet another ledger
 		sort(e, false)
 	}
+
 	for _, e := range acknowledged {
 		sort(e, based)
 	}
+
 	for _, e := range v.log {
 		// remove sets done, so keep the ledger's real answer.
 		done := e.done
 		hb.logs.remove(v, e)
-		if e.done, e.became, e.answeredAt = done, e.firstDot(v.answered), 0; done {
+		e.done, e.became, e.answeredAt = done, e.firstDot(v.answered), 0
+		if done {
 			e.answeredAt = hb.clock.now()
 		}
+
 		sort(e, false)
 	}
+
 	return left
 }

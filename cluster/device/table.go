@@ -31,6 +31,7 @@ func (t *variableTable) declared(id wire.ID) (*variable, error) {
 	if t.lattice(id) == nil {
 		return nil, errNoKind{}
 	}
+
 	return t.get(id), nil
 }
 
@@ -40,6 +41,7 @@ func (t *variableTable) lattice(id wire.ID) wire.NamingLattice {
 	if k == nil {
 		return nil
 	}
+
 	l, _ := k.Lattice.(wire.NamingLattice)
 	return l
 }
@@ -49,10 +51,12 @@ func (t *variableTable) get(id wire.ID) *variable {
 	v := t.byID[id]
 	if v == nil {
 		v = &variable{id: id, lattice: t.lattice(id)}
-		if t.byID[id] = v; v.lattice == nil {
+		t.byID[id] = v
+		if v.lattice == nil {
 			t.undeclared++
 		}
 	}
+
 	return v
 }
 
@@ -61,10 +65,14 @@ func (t *variableTable) forgetIfUnused(v *variable) {
 	if v.asked || v.kept || len(v.log)+len(v.handBacks) > 0 || t.byID[v.id] != v {
 		return
 	}
-	if t.setWaits(v, ""); v.barred || v.denied != "" || len(v.inbox) > 0 || v.overlay != nil {
+
+	t.setWaits(v, "")
+	if v.barred || v.denied != "" || len(v.inbox) > 0 || v.overlay != nil {
 		return
 	}
-	if delete(t.byID, v.id); v.lattice == nil {
+
+	delete(t.byID, v.id)
+	if v.lattice == nil {
 		t.undeclared--
 	}
 }
@@ -79,6 +87,7 @@ func (t *variableTable) matching(wanted func(*variable) bool) (all []*variable) 
 			all = append(all, v)
 		}
 	}
+
 	sort.Slice(all, func(i, j int) bool { return compareIDs(all[i].id, all[j].id) < 0 })
 	return all
 }
@@ -92,6 +101,7 @@ func (t *variableTable) setWaits(v *variable, why string) {
 	if v.waits == why {
 		return
 	}
+
 	v.waits, t.waiting[v.id] = why, why
 	t.out.wake()
 	if why == "" {
@@ -127,10 +137,13 @@ func (t *variableTable) bar(v *variable, barred bool) {
 	if v.barred == barred {
 		return
 	}
+
 	var value []byte
-	if v.barred = barred; barred {
+	v.barred = barred
+	if barred {
 		value = []byte{}
 	}
+
 	t.out.store(string(barredPrefix)+headerKey(v.id)[1:], value)
 }
 

@@ -44,6 +44,7 @@ func (t traced) EffectAs(actor crdt.Actor, own, op []byte, n *crdt.Naming) ([]by
 	if len(delta) == 0 && actor != commit.Actor {
 		return nil, own, err
 	}
+
 	return trace(id, delta), own, err
 }
 
@@ -54,10 +55,12 @@ func (t traced) Sum(deltas [][]byte) ([]byte, error) {
 	var inner [][]byte
 	for _, delta := range deltas {
 		of, delta := untrace(delta)
-		if all |= of; len(delta) > 0 {
+		all |= of
+		if len(delta) > 0 {
 			inner = append(inner, delta)
 		}
 	}
+
 	sum, err := t.inner.Sum(inner)
 	return trace(all, sum), err
 }
@@ -84,10 +87,13 @@ func (s *tracedState) Join(delta []byte) (novelty []byte, err error) {
 	if len(delta) > 0 {
 		novelty, err = s.inner.Join(delta)
 	}
+
 	of &^= s.ids
-	if s.ids |= of; of == 0 && len(novelty) == 0 {
+	s.ids |= of
+	if of == 0 && len(novelty) == 0 {
 		return nil, err
 	}
+
 	return trace(of, novelty), err
 }
 
@@ -101,10 +107,12 @@ func (s *tracedState) Pieces(digest []byte, _ int) (iter.Seq[[]byte], error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var all [][]byte
 	for p := range inner {
 		all = append(all, trace(0, p))
 	}
+
 	return slices.Values(append(all, trace(s.ids, nil))), nil
 }
 
@@ -126,8 +134,10 @@ func (t traced) Renamed(op []byte, by crdt.Renaming) ([]byte, error) {
 
 func restOfTracedSet(base wire.Object, ended []byte, onlyRemoves bool) (op []byte, more bool) {
 	_, ended = untrace(ended)
-	if op, more = restOfSet(base.(*tracedState).inner, ended, onlyRemoves); op != nil {
+	op, more = restOfSet(base.(*tracedState).inner, ended, onlyRemoves)
+	if op != nil {
 		op = trace(0, op)
 	}
+
 	return op, more
 }

@@ -39,10 +39,12 @@ func (ps *peerSet) urgent(p *peer, e *entry) bool {
 	if e.due == 0 { // it was made here, or loaded: only what a peer has sent is held back
 		return true
 	}
+
 	t := ps.trees.Of(e.Opening.Name)
 	if ps.clock.ticks >= e.due && !t.Eager(p.id) {
 		t.Graft(p.id)
 	}
+
 	return t.Eager(p.id)
 }
 
@@ -57,20 +59,26 @@ func (ps *peerSet) offered(p *peer, v *variable) []*entry {
 			end = i + 1
 		}
 	}
+
 	for end < len(v.log) && !p.lacks(v.log[end]) {
 		end++
 	}
+
 	if end < len(v.log) {
-		if p.checkedUpTo[v.id] = v.log[len(v.log)-1].turn; !waits {
+		p.checkedUpTo[v.id] = v.log[len(v.log)-1].turn
+		if !waits {
 			p.waiting = append(p.waiting, v.id)
 		}
 	}
+
 	if end > first {
 		p.offeredUpTo[v.id] = v.log[end-1].turn
 	}
+
 	if ps.config.faults.overtaking.On() {
 		return slices.DeleteFunc(slices.Clone(v.log[first:end]), func(e *entry) bool { return !ps.urgent(p, e) })
 	}
+
 	return v.log[first:end]
 }
 
@@ -94,9 +102,11 @@ func (ps *peerSet) announce(from *peer, e *entry) {
 		if p == from || !p.pruned[e.Opening.Name] {
 			continue
 		}
+
 		if n := len(p.counts); n > 0 && p.counts[n-1].Sequence == e.Sequence() {
 			p.counts = p.counts[:n-1]
 		}
+
 		p.counts = append(p.counts, Count{e.Sequence(), e.Number})
 	}
 }
@@ -106,10 +116,12 @@ func (ps *peerSet) tendTrees() {
 	if !PeersLinked {
 		return
 	}
+
 	for _, p := range ps.all {
 		if len(p.prunes) > 0 {
 			ps.send(p, Message{Prunes: p.prunes})
 		}
+
 		ps.sendCounts(p, p.counts)
 		p.prunes, p.counts = nil, nil
 		ps.offerWaiting(p)
@@ -127,6 +139,7 @@ func (ps *peerSet) offerWaiting(p *peer) {
 	waiting := p.waiting
 	p.waiting = nil
 	clear(p.checkedUpTo)
+
 	for _, id := range waiting {
 		if v := ps.vars.byID[id]; v != nil {
 			ps.offer(p, v)
@@ -151,12 +164,15 @@ func (ps *peerSet) takeTrees(p *peer, message Message) {
 	if message.Greeted && ps.config.Trees {
 		p.opening = message.Opening
 	}
+
 	if p.opening == 0 {
 		return
 	}
+
 	for _, root := range message.Prunes {
 		ps.trees.Of(root).Prune(p.id)
 	}
+
 	if message.Graft {
 		ps.trees.Forget(p.id)
 		ps.offerWaiting(p)

@@ -61,18 +61,23 @@ func (w mesh) deliver() (changes int) {
 		busy = false
 		var hop [][][]byte
 		for _, l := range w.wires {
-			hop, l.queue = append(hop, l.queue), nil
+			hop = append(hop, l.queue)
+			l.queue = nil
 		}
+
 		for i, l := range w.wires {
 			for ; len(hop[i]) > 0; w.act(l.to) {
 				m := must(DecodeMessage(shift(&hop[i])))
-				if busy = true; m.Share != nil {
+				busy = true
+				if m.Share != nil {
 					changes += len(m.Share.Changes)
 				}
+
 				ok(l.to.Receive(l.id, m))
 			}
 		}
 	}
+
 	return changes
 }
 
@@ -83,11 +88,13 @@ func (w mesh) write(ticks int, writers ...*simDevice) int {
 		w.denied = 0
 		w.sync(d)
 	}
+
 	changes := w.deliver()
 	for range ticks {
 		w.tickAll()
 		changes += w.deliver()
 	}
+
 	return changes
 }
 
@@ -104,9 +111,11 @@ func TestAChangeReachesEachPeerOnce(t *testing.T) {
 	require.Greater(t, w.write(1, w.devices[0]), 4, "the first floods")
 	w.write(2*holdBackTicks, w.devices[0])
 	require.Equal(t, 4, w.write(2*holdBackTicks, w.devices[0]))
+
 	for range 2 {
 		w.write(2*holdBackTicks, w.devices...)
 	}
+
 	require.Equal(t, 5*4, w.write(2*holdBackTicks, w.devices...))
 	require.Equal(t, slices.Repeat([]int{18}, 5), w.counts())
 	w.finish()
@@ -128,18 +137,22 @@ func TestTreesAreMended(t *testing.T) {
 			for range 2 {
 				w.write(2*holdBackTicks, a)
 			}
+
 			ticks := holdBackTicks
 			if noticed {
 				w.part(a, e)
 				w.act(e)
 				ticks = 0
 			}
+
 			w.wires = slices.DeleteFunc(w.wires, func(l *simWire) bool { return l.from == a && l.to == e || l.from == e && l.to == a })
 			w.write(ticks, a)
 			require.Equal(t, slices.Repeat([]int{3}, 5), w.counts())
+
 			for range 2 {
 				w.write(2*holdBackTicks, a)
 			}
+
 			require.Equal(t, 4, w.write(0, a))
 			require.Equal(t, slices.Repeat([]int{6}, 5), w.counts())
 		})

@@ -95,9 +95,15 @@ func of[L crdt.Lattice[L]](name string, codec wire.Codec[L], do func(L, *crdt.Mi
 	}
 }
 
-func (s subject) counting() subject { s.counts = true; return s }
+func (s subject) counting() subject {
+	s.counts = true
+	return s
+}
 
-func (s subject) writing(writes func(action) (int, bool)) subject { s.writes = writes; return s }
+func (s subject) writing(writes func(action) (int, bool)) subject {
+	s.writes = writes
+	return s
+}
 
 func changeSet(s *crdt.Set[int], as *crdt.Minter, a action) *crdt.Set[int] {
 	if a.adds() {
@@ -108,17 +114,27 @@ func changeSet(s *crdt.Set[int], as *crdt.Minter, a action) *crdt.Set[int] {
 
 // plain are the types with handles of their own.
 func plain() []subject {
-	set, rwset, gset := vars.Set[int]("set"), vars.RWSet[int]("rwset"), vars.GSet[int]("gset")
-	counter, gcounter, bounded := vars.Counter("counter"), vars.GCounter("gcounter"), vars.BoundedCounter("bounded")
-	register, lww, multi := vars.Register[int]("register"), vars.Map[int, int]("map"), vars.MVRegister[int]("multi")
-	enable, disable := vars.EWFlag("ewflag"), vars.DWFlag("dwflag")
-	carts, tags := vars.ORMap[int, *crdt.CounterStore]("carts"), vars.ORMap[int, *crdt.SetStore[int]]("tags")
+	set := vars.Set[int]("set")
+	rwset := vars.RWSet[int]("rwset")
+	gset := vars.GSet[int]("gset")
+	counter := vars.Counter("counter")
+	gcounter := vars.GCounter("gcounter")
+	bounded := vars.BoundedCounter("bounded")
+	register := vars.Register[int]("register")
+	lww := vars.Map[int, int]("map")
+	multi := vars.MVRegister[int]("multi")
+	enable := vars.EWFlag("ewflag")
+	disable := vars.DWFlag("dwflag")
+	carts := vars.ORMap[int, *crdt.CounterStore]("carts")
+	tags := vars.ORMap[int, *crdt.SetStore[int]]("tags")
+
 	either := func(a action, yes, no func() error) {
 		if a.adds() {
 			no = yes
 		}
 		ok(no())
 	}
+
 	return []subject{{
 		kind: vars.SetKind(set, ints),
 		do: func(p wire.Place, a action) {
@@ -224,6 +240,7 @@ func drafted() []subject {
 		sets = *crdt.Pair[set, set]
 		maps = *crdt.ORMap[int, *crdt.SetStore[int]]
 	)
+
 	sets1 := crdt.SetCodec(ints)
 	return []subject{
 		of("of-set", sets1, changeSet, func(s set) reading { return elements(sorted(s.All())) }),
@@ -234,6 +251,7 @@ func drafted() []subject {
 			case 1:
 				return quiet(g.AddEdge(as, a.x, a.y))
 			}
+
 			return g.AddVertex(as, a.x)
 		}, func(g *crdt.Graph[int]) reading { return elements(sorted(g.Vertices()) + texts(g.Edges())) }),
 		of("pair", crdt.PairCodec(sets1, sets1), func(p sets, as *crdt.Minter, a action) sets {
@@ -258,9 +276,11 @@ func drafted() []subject {
 		}),
 		of("card", crdt.CodecOf(bank.DecodeCard), func(c *bank.Card, as *crdt.Minter, a action) *bank.Card {
 			delta := &bank.Card{Name: c.Name.Set(crdt.DraftTime, as.Actor, string(rune('0'+a.id))), Visits: c.Visits.Add(as.Actor, a.amount())}
-			if delta.Phones = c.Phones.Remove(fmt.Sprint(a.x)); a.adds() {
+			delta.Phones = c.Phones.Remove(fmt.Sprint(a.x))
+			if a.adds() {
 				delta.Phones = c.Phones.Add(as, fmt.Sprint(a.y))
 			}
+
 			return delta
 		}, func(c *bank.Card) reading {
 			r := reading{elements: sorted(c.Phones.All()), sum: c.Visits.Value()}
@@ -294,6 +314,7 @@ func drafted() []subject {
 			case 1, 2:
 				return quiet(g.AddEdge(a.x, a.y))
 			}
+
 			return quiet(g.AddVertex(a.x))
 		}, func(g *crdt.TwoPhaseGraph[int]) reading { return elements(sorted(g.Vertices()) + texts(g.Edges())) }),
 		of("order", crdt.PartialOrderCodec(ints), func(o *crdt.PartialOrder[int], _ *crdt.Minter, a action) *crdt.PartialOrder[int] {

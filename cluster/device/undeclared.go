@@ -23,11 +23,13 @@ func (m *Machine) Undeclared() (all []Undeclared) {
 	if m.vars.undeclared == 0 {
 		return nil
 	}
+
 	for _, v := range m.vars.sorted() {
 		if v.lattice == nil {
 			all = append(all, Undeclared{v.id, v.stored.whole, len(v.log)})
 		}
 	}
+
 	return all
 }
 
@@ -36,18 +38,22 @@ func (m *Machine) CountUndeclared() int { return m.vars.undeclared }
 
 // keep notes a record of a base that this build cannot read. It stays in the store for a build that can.
 func (v *variable) keep(number, value []byte) {
-	if v.kept = true; len(number) == 0 {
+	v.kept = true
+	if len(number) == 0 {
 		var header variable
 		_ = header.loadHeader(value) // without its time, the base counts as too old
 		v.confirmed = header.confirmed
 		return
 	}
+
 	s := &v.stored
 	v.unread = append(v.unread, value)
 	if s.first == s.next {
 		s.first = binary.BigEndian.Uint64(number)
 	}
-	s.next, s.whole = binary.BigEndian.Uint64(number)+1, s.whole+len(value)
+
+	s.next = binary.BigEndian.Uint64(number) + 1
+	s.whole = s.whole + len(value)
 }
 
 // outdateUnread marks a base that this build cannot read as incomplete, because a change that it lacks has left the store.
@@ -60,7 +66,8 @@ func (t *variableTable) outdateUnread(v *variable) {
 // deleteUnread deletes a base that this build cannot read.
 func (t *variableTable) deleteUnread(v *variable) {
 	if v.kept {
-		v.kept, v.unread = false, nil
+		v.kept = false
+		v.unread = nil
 		t.deleteBase(v)
 		t.out.store(headerKey(v.id), nil)
 	}

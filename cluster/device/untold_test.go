@@ -22,14 +22,17 @@ func TestAPartOfAReceiptHidesNoRefusal(t *testing.T) {
 			d = w.devices[0]
 			w.disconnect(d)
 		}
+
 		first := add(d)
 		add(d)
 		w.denied = 1 << first
 		v := d.vars.byID[w.id]
 		part := Receipt{v.log[1].Opening.Name, commit.Receipt{Count: 2, Sum: v.log[1].Sum}, 1}
 		d.peerInput.absorbShared(v, peerShare{Share: &Share{Variable: w.id, Receipts: []Receipt{part}}, based: !blind})
+
 		return w, d
 	}
+
 	t.Run("a device without a copy asks a silo", func(t *testing.T) {
 		w, d := hear(t, true)
 		require.Equal(t, 2, d.Count())
@@ -37,11 +40,13 @@ func TestAPartOfAReceiptHidesNoRefusal(t *testing.T) {
 		require.Len(t, d.Refused(), 1)
 		require.Equal(t, commit.CauseDenied, d.Refused()[0].Refusal)
 	})
+
 	t.Run("a device with a copy says that it does not know", func(t *testing.T) {
 		_, d := hear(t, false)
 		require.Len(t, d.Refused(), 1)
 		require.Equal(t, commit.CauseForgotten, d.Refused()[0].Refusal)
 	})
+
 	t.Run("in a random history", func(t *testing.T) {
 		_, err := run(50211, slices.Concat(plain(), drafted()), mutation{})
 		require.NoError(t, err)
@@ -57,9 +62,11 @@ func TestMergedReceiptsKnowWhatTheyLack(t *testing.T) {
 	require.Zero(t, answer(1, 2))
 	require.Zero(t, answer(3, 4), "the parts fit")
 	require.EqualValues(t, 5, answer(6, 6), "nobody has told of change 5")
+
 	for n := uint64(7); n < 100; n++ {
 		answer(n, n, commit.Refusal{First: n, Last: n, Cause: commit.CauseDenied})
 	}
+
 	for n := uint64(7); n < 100; n++ {
 		_, told := all[0].Refused(n)
 		require.Equal(t, n > all[0].Untold, told, "change %d", n)

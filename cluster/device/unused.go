@@ -41,10 +41,13 @@ func (h *holds) use(id wire.ID) bool {
 	if v == nil || !v.asked || v.reason == byHold || v.used == h.uses {
 		return false
 	}
+
 	h.uses++
-	if v.used = h.uses; v.used-v.stored.used < storedUses {
+	v.used = h.uses
+	if v.used-v.stored.used < storedUses {
 		return false
 	}
+
 	h.vars.storeHeader(v)
 	return true
 }
@@ -66,12 +69,14 @@ func (h *holds) unused(why reason) (all []*variable) {
 	for _, e := range h.logs.drafts {
 		drafted[e.Variable] = true
 	}
+
 	for id, v := range h.vars.byID {
 		changes := drafted[id] || len(v.log)+len(v.handBacks)+v.ofFriends > 0 || v.overlay != nil
 		if v.asked && v.reason == why && !changes && !h.pinned(v) && (h.config.InUse == nil || !h.config.InUse(id)) {
 			all = append(all, v)
 		}
 	}
+
 	return all
 }
 
@@ -80,8 +85,10 @@ func (h *holds) shed(all []*variable) bool {
 	sort.Slice(all, func(i, j int) bool {
 		return cmp.Or(cmp.Compare(all[i].used, all[j].used), compareIDs(all[i].id, all[j].id)) < 0
 	})
+
 	for _, v := range all[:min((len(all)+7)/8, maxShed)] {
 		h.release(v.id)
 	}
+
 	return len(all) > 0
 }

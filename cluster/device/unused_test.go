@@ -24,31 +24,38 @@ func opened(disk map[string][]byte) *Machine {
 		Now:   func() int64 { return 1 }, Random: rand.Uint64, Keep: time.Hour, MaxPending: 1 << 20,
 		InUse: func(id wire.ID) bool { return id == numberedID(2) },
 	})
+
 	for _, key := range slices.Sorted(maps.Keys(disk)) {
 		ok(m.Load(key, disk[key]))
 	}
+
 	m.Start()
 	return m
 }
 
 func TestWhatWasOnlyReadIsReleasedLeastUsedFirst(t *testing.T) {
 	t.Parallel()
+
 	disk := map[string][]byte{}
 	m := opened(disk)
 	for key := range MaxHeld {
 		ok(m.Borrow(numberedID(key)))
 	}
+
 	ok(m.Hold(numberedID(0)))
 	write(disk, m.Take().Records, []Record{must(m.Make(numberedID(1), crdt.CounterOp{N: 1}.Append(nil)))})
 	m = opened(disk)
 	require.True(t, m.Use(numberedID(3)))
+
 	write(disk, m.Take().Records)
 
 	m = opened(disk)
 	require.NoError(t, m.Borrow(numberedID(MaxHeld)))
+
 	for key := range MaxHeld + 1 {
 		require.Equal(t, key < 4 || key >= 4+maxShed, m.Asked(numberedID(key)), key)
 	}
+
 	write(disk, m.Take().Records)
 	require.NotContains(t, disk, headerKey(numberedID(4)))
 }
@@ -56,15 +63,19 @@ func TestWhatWasOnlyReadIsReleasedLeastUsedFirst(t *testing.T) {
 // Earlier releases have not stored whether a variable was held or read.
 func TestCopiesOfAnEarlierReleaseGoOnlyIfAReadWouldFail(t *testing.T) {
 	t.Parallel()
+
 	disk := map[string][]byte{}
 	for key := range MaxHeld {
 		disk[headerKey(numberedID(key))] = []byte{}
 	}
+
 	m := opened(disk)
 	require.False(t, m.Shed(), "not for room on the disk")
+
 	for key := range 4 * maxShed {
 		require.NoError(t, m.Borrow(numberedID(MaxHeld+key)))
 	}
+
 	require.Len(t, m.holds.unused(unknownReason), MaxHeld-1-maxShed)
 }
 
@@ -78,31 +89,40 @@ func TestAVariableIsNotReleasedForItsOwnChange(t *testing.T) {
 
 func TestARangeIsAskedForAgainWhenThereIsRoom(t *testing.T) {
 	t.Parallel()
-	m, board := opened(nil), wire.NewID("n", "b/")
+
+	m := opened(nil)
+	board := wire.NewID("n", "b/")
+
 	for key := range MaxHeld {
 		ok(m.Hold(numberedID(key)))
 	}
+
 	ok(m.Connect(Welcome{Cluster: "c", Principal: "ada", Now: 1, MaxMessage: 1 << 20}))
 	m.silo.can = CanFollow
 	ok(m.HoldPrefix(board, false))
+
 	serve := func() (asked int, err error) {
 		for range retryTicks {
 			m.Tick()
 		}
+
 		for _, s := range m.Take().Sends {
 			for _, f := range s.Message.Follows {
 				asked++
 				m.ranges.listed(&Listed{Prefix: board, Number: f.Number, Keys: []string{"b/1"}, Ends: true}, true, m.holds.borrow)
 			}
 		}
+
 		_, _, err = m.Keys(board, false)
 		return asked, err
 	}
+
 	for _, want := range []int{1, 0} {
 		asked, err := serve()
 		require.ErrorIs(t, err, wire.ErrTooLarge)
 		require.Equal(t, want, asked)
 	}
+
 	m.Release(numberedID(0))
 	require.Equal(t, 1, must(serve()))
 	require.True(t, m.Asked(wire.NewID("n", "b/1")))

@@ -130,6 +130,7 @@ func (v *variable) inDoubt(own bool) bool {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -159,13 +160,17 @@ func (v *variable) sum(deltas [][]byte) ([]byte, error) {
 	case 1:
 		return deltas[0], nil
 	}
+
 	return v.lattice.Sum(deltas)
 }
 
 // endSession forgets what was under way with the silo.
 func (v *variable) endSession() {
 	v.stale = v.stale || v.fetch != 0 // a part of it may be staged
-	v.fetch, v.queued, v.paused, v.awaitsRight = 0, false, false, false
+	v.fetch = 0
+	v.queued = false
+	v.paused = false
+	v.awaitsRight = false
 }
 
 // find returns the receipt of an opening; nil if there is none.
@@ -190,20 +195,25 @@ func merge(receipts *[]Receipt, r Receipt) bool {
 	if old := find(*receipts, r.Opening); old != nil {
 		sum = *old
 	}
+
 	if r.Count <= sum.Count {
 		return false
 	}
+
 	if r.Untold > sum.Count {
 		sum.Untold = r.Untold
 	}
+
 	// Merge takes the other receipt to be whole from its first refusal on.
 	known := min(r.Untold, sum.Count)
 	r.Refusals = slices.DeleteFunc(slices.Clone(r.Refusals), func(f commit.Refusal) bool { return f.Last <= known })
 	before := sum.Refusals
 	sum.Merge(r.Receipt)
+
 	if len(before) > 0 && sum.Refusals[0].First > before[0].First { // Merge has dropped the oldest
 		sum.Untold = max(sum.Untold, sum.Refusals[0].First-1)
 	}
+
 	*receipts = append(slices.DeleteFunc(*receipts, func(old Receipt) bool { return old.Opening == r.Opening }), sum)
 	return true
 }

@@ -18,11 +18,13 @@ import (
 // pause between two tries.
 func TestChangesThatWaitHoldUpNoOthers(t *testing.T) {
 	t.Parallel()
+
 	const waiting = 3 * retryTicks * MaxChanges
 	kinds := map[string]wire.Kind{}
 	for _, name := range []string{"new", "old"} {
 		kinds[name] = vars.CounterKindBy(vars.By[string](vars.Counter(name)))
 	}
+
 	m := New(Config{Kinds: kinds, Now: func() int64 { return 1 }, Random: rand.Uint64, Keep: time.Hour, MaxPending: 64 << 20})
 	m.Start()
 	require.NoError(t, m.Connect(Welcome{Cluster: "c", Now: 1, MaxMessage: 1 << 20}))
@@ -30,6 +32,7 @@ func TestChangesThatWaitHoldUpNoOthers(t *testing.T) {
 		must(m.Make(wire.NewID(kind, fmt.Sprint(key)), crdt.CounterOp{N: 1}.Append(nil)))
 		m.Stored(1)
 	}
+
 	postponed := "new"
 	tick := func() {
 		m.Tick()
@@ -42,15 +45,19 @@ func TestChangesThatWaitHoldUpNoOthers(t *testing.T) {
 				}
 				answer.Sequences = append(answer.Sequences, a)
 			}
+
 			require.NoError(t, m.Receive(Silo, Message{Handed: &answer}))
 		}
 	}
+
 	for key := range waiting {
 		add("new", key)
 	}
+
 	for range 2 * waiting / MaxChanges {
 		tick()
 	}
+
 	for range 20 {
 		add("old", 0)
 		tick()
@@ -58,12 +65,14 @@ func TestChangesThatWaitHoldUpNoOthers(t *testing.T) {
 		require.Equal(t, waiting, m.Count())
 		require.LessOrEqual(t, len(m.queue.entries), 1, "what was applied has left memory")
 	}
+
 	require.Equal(t, "variable new/0: not yet", m.Why())
 
 	postponed = ""
 	for range 2 * waiting / MaxChanges {
 		tick()
 	}
+
 	require.Zero(t, m.Count())
 	require.Empty(t, m.Why())
 	require.Empty(t, m.queue.parked)

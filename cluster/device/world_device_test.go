@@ -61,9 +61,11 @@ func (w *world) open(d *simDevice) {
 		MaxAcknowledged: map[bool]int{false: 1 << 20, true: 400}[w.mutated.keepsLittle],
 		Trees:           !w.mutated.noTrees && !(w.mutated.mesh == 4 && d.name == "D" && w.copies),
 	})
+
 	for _, key := range slices.Sorted(maps.Keys(d.disk)) {
 		ok(d.Load(key, d.disk[key]))
 	}
+
 	d.Start()
 	w.act(d)
 }
@@ -74,6 +76,7 @@ func (w *world) act(d *simDevice) {
 	if len(effects.Records) > 0 {
 		d.relaxed = append(d.relaxed, effects.Records)
 	}
+
 	for _, s := range effects.Sends {
 		if h := s.Message.HandIn; h != nil {
 			for _, c := range h.Changes {
@@ -81,13 +84,16 @@ func (w *world) act(d *simDevice) {
 				w.require(d.settled&id == 0 || w.peers, "%s hands %b in again, whose answer it has had", d.name, id)
 			}
 		}
+
 		if d == w.oldPeer {
 			s.Message.Can = 0
 		}
+
 		b := s.Message.Append(nil)
 		if s.To == Silo {
 			d.session.up = append(d.session.up, b)
 		}
+
 		for _, l := range w.wires {
 			if l.from == d && l.id == s.To {
 				w.require(s.Message.Group == nil || l.to != w.oldPeer, "%s sends a group to an earlier build", d.name)
@@ -99,7 +105,8 @@ func (w *world) act(d *simDevice) {
 
 func write(disk map[string][]byte, batches ...[]Record) {
 	for _, r := range slices.Concat(batches...) {
-		if disk[r.Key] = r.Value; r.Value == nil {
+		disk[r.Key] = r.Value
+		if r.Value == nil {
 			delete(disk, r.Key)
 		}
 	}
@@ -112,8 +119,11 @@ func (w *world) sync(d *simDevice) {
 		write(d.disk, []Record{c.Record}, c.rest)
 		w.acknowledged |= 1<<c.id | c.group
 	}
+
 	d.Stored(len(d.drafts))
-	d.relaxed, d.drafts, d.settled = nil, nil, d.answered
+	d.relaxed = nil
+	d.drafts = nil
+	d.settled = d.answered
 	w.act(d)
 }
 
@@ -121,11 +131,14 @@ func (w *world) sync(d *simDevice) {
 func (w *world) survivor(d *simDevice) map[string][]byte {
 	disk := maps.Clone(d.disk)
 	kept := w.r.IntN(len(d.relaxed) + 1)
-	if write(disk, d.relaxed[:kept]...); kept == len(d.relaxed) && w.r.IntN(2) == 0 {
+	write(disk, d.relaxed[:kept]...)
+
+	if kept == len(d.relaxed) && w.r.IntN(2) == 0 {
 		for _, c := range d.drafts {
 			write(disk, []Record{c.Record}, c.rest)
 		}
 	}
+
 	return disk
 }
 
@@ -134,7 +147,11 @@ func (w *world) restart(d *simDevice) {
 	for _, other := range w.devices {
 		w.part(d, other)
 	}
-	d.disk, d.relaxed, d.drafts, d.answered = w.survivor(d), nil, nil, d.settled
+
+	d.disk = w.survivor(d)
+	d.relaxed = nil
+	d.drafts = nil
+	d.answered = d.settled
 	d.heard = d.heard || w.peers // what it has heard may be on its disk again
 	w.open(d)
 }
@@ -143,17 +160,23 @@ func (w *world) connect(d *simDevice) {
 	if d.session != nil {
 		return
 	}
+
 	s := &simSession{device: d, replica: pick(w.r, w.replicas[:]), mark: w.mark, old: w.oldSilo}
 	if err := w.greet(d, pick(w.r, []int{400, 1 << 20})+map[bool]int{true: 600}[w.mutated.groups]); err != nil {
 		w.require(w.lostEra != 0, "%s: %v", d.name, err)
-		if w.act(d); w.r.IntN(3) > 0 {
+		w.act(d)
+		if w.r.IntN(3) > 0 {
 			w.handBack(d)
 		}
+
 		return
 	}
-	if s.fed = len(w.steps); s.fed > 0 {
+
+	s.fed = len(w.steps)
+	if s.fed > 0 {
 		s.step = w.steps[s.fed-1]
 	}
+
 	d.session, w.sessions = s, append(w.sessions, s)
 	w.act(d)
 }
@@ -161,7 +184,11 @@ func (w *world) connect(d *simDevice) {
 // disconnect ends a session. A hand-in that has reached the silo may still reach the ledger.
 func (w *world) disconnect(d *simDevice) {
 	if s := d.session; s != nil {
-		s.ended, s.up, s.fetches, s.held, d.session = true, nil, nil, nil, nil
+		s.ended = true
+		s.up = nil
+		s.fetches = nil
+		s.held = nil
+		d.session = nil
 		d.Disconnect()
 		w.act(d)
 	}
@@ -171,8 +198,10 @@ func (w *world) meet(a, b *simDevice) {
 	if a == b || slices.ContainsFunc(w.wires, func(l *simWire) bool { return l.from == a && l.to == b }) {
 		return
 	}
+
 	w.met++
 	w.wires = append(w.wires, &simWire{id: w.met, from: a, to: b}, &simWire{id: w.met, from: b, to: a})
+
 	for _, d := range []*simDevice{a, b} {
 		d.Meet(w.met)
 		w.act(d)

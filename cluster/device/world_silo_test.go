@@ -49,12 +49,14 @@ func (w *world) ledgerConfig(leads bool) commit.Config {
 			if w.mutated.untranslated {
 				n.Became = nil
 			}
+
 			delta, own, err := w.lattice.EffectAs(commit.Actor, own, op, n)
 			if id, _ := untrace(op); leads && err == nil && !looks {
 				w.require(w.applied&id == 0, "the ledger applies change %d twice", bits.TrailingZeros32(uint32(id)))
 				w.handedBack += bits.OnesCount32(uint32(w.everApplied & id))
 				w.applied, w.everApplied = w.applied|id, w.everApplied|id
 			}
+
 			return delta, own, err
 		},
 	}
@@ -73,12 +75,14 @@ func (w *world) stateAt(r *replica, id wire.ID) wire.Object {
 	if id == w.id {
 		return r.state
 	}
+
 	if r.more == nil {
 		r.more = map[wire.ID]wire.Object{}
 	}
 	if r.more[id] == nil {
 		r.more[id] = w.lattice.New()
 	}
+
 	return r.more[id]
 }
 
@@ -86,10 +90,12 @@ func (w *world) join(r *replica, id wire.ID, delta []byte) {
 	if len(delta) == 0 {
 		return
 	}
+
 	novelty := must(w.stateAt(r, id).Join(delta))
 	if state := w.stateAt(r, id).(*tracedState); w.mutated.groups && w.isLikeNew(state.inner) {
 		w.moot |= state.ids
 	}
+
 	for _, s := range w.sessions {
 		switch f := s.follows; {
 		case s.replica != r || len(novelty) == 0:
@@ -108,19 +114,25 @@ func (w *world) hear(s *simSession) {
 		w.disconnect(s.device)
 		return
 	}
+
 	if m.HandIn != nil {
 		w.require(s.handing == nil, "two hand-ins at a time")
-		s.handing, s.probing = m.HandIn, m.AskTombstone
+		s.handing = m.HandIn
+		s.probing = m.AskTombstone
 	}
+
 	for _, id := range m.Release {
 		delete(s.held, id)
 	}
+
 	if m.Fetch != nil {
 		s.fetches = append(s.fetches, m.Fetch)
 	}
+
 	for _, f := range m.Follows {
 		w.list(s, f)
 	}
+
 	if m.AskTime {
 		s.send(0, Message{Now: w.now})
 	}
@@ -132,19 +144,26 @@ func (w *world) serve(s *simSession) {
 	if s.held == nil {
 		s.held = map[wire.ID]bool{}
 	}
+
 	for _, want := range f.Wants {
-		id, state := want.Variable, w.stateAt(s.replica, want.Variable)
+		id := want.Variable
+		state := w.stateAt(s.replica, want.Variable)
 		if id.Key() == "new" && !w.born {
 			done.Problems = append(done.Problems, Problem{Variable: id, Denied: true})
-		} else if s.held[id] = true; want.Hash != state.Hash() {
-			for piece := range must(state.Pieces(want.Digest, 0)) {
-				s.send(1, Message{Deltas: []commit.Delta{{Variable: id, Bytes: piece}}})
+		} else {
+			s.held[id] = true
+			if want.Hash != state.Hash() {
+				for piece := range must(state.Pieces(want.Digest, 0)) {
+					s.send(1, Message{Deltas: []commit.Delta{{Variable: id, Bytes: piece}}})
+				}
 			}
 		}
 	}
+
 	for _, want := range f.Wants {
 		w.catchUp(s, want.Variable)
 	}
+
 	s.send(1, Message{Fetched: done})
 }
 
@@ -156,42 +175,52 @@ func (w *world) handIn(s *simSession) {
 	if w.reliable {
 		fate = 2
 	}
+
 	if fate == 0 {
 		s.send(0, Message{Failed: "no majority"})
 		return
 	}
+
 	h.Owner, h.Now = commit.OwnerOf("p"), w.now
 	if w.mutated.forgetsCounts {
 		h.Owner = commit.OwnerOf(fmt.Sprint(w.now))
 	}
+
 	later := w.holdBack(s, &h)
 	if h.HasGroup() {
 		w.announce()
 	}
+
 	sent := slices.Clone(h.Changes) // those that are denied lose their operations, and so their ids
 	for i, c := range h.Changes {
 		if id, _ := untrace(c.Op); w.denied&^w.spared&id != 0 && c.Grouped() && c.Sum%2 == 0 {
 			MakeVoid(&h.Changes[i]) // the ledger finds that out when it has tried the rest of the group
 		} else if w.denied&^w.spared&id != 0 {
-			h.Changes[i].Op, h.Changes[i].Refusal = nil, commit.CauseDenied
+			h.Changes[i].Op = nil
+			h.Changes[i].Refusal = commit.CauseDenied
 		} else if Void(&c) {
 			h.Changes[i].Op, h.Changes[i].Refusal, h.Changes[i].Reason = nil, commit.CauseInvalid, ErrLost.Error()
 		}
 	}
+
 	if w.subject.builds {
 		w.admitEdits(h.Changes, sent)
 	}
+
 	handed := must(commit.DecodeHanded(w.apply(commit.EncodeEntry(h)).Reply))
 	w.say("the ledger takes %d changes from %s: %+v", len(h.Changes), s.device.name, handed.Sequences)
 	w.noteRefusals(sent, handed.Sequences)
 	forked := slices.ContainsFunc(handed.Sequences, func(a commit.Answered) bool { return a.Stop == commit.CauseForked })
 	w.require(!forked || !w.mutated.groups || w.aged || w.lostEra != 0, "%s hands in a group with a gap", s.device.name)
 	handed.Sequences = append(handed.Sequences, later...)
+
 	for i, d := range handed.Deltas {
-		if w.catchUp(s, d.Variable); !s.held[d.Variable] {
+		w.catchUp(s, d.Variable)
+		if !s.held[d.Variable] {
 			handed.Deltas[i].Bytes = nil
 		}
 	}
+
 	answer := Message{Handed: &handed}
 	if s.probing && !w.mutated.noTombstones {
 		answer.Tombstone = new(pick(w.r, []*commit.Ledger{w.ledger, w.follower}).Tombstone(h.Owner, h.Device))
@@ -199,6 +228,7 @@ func (w *world) handIn(s *simSession) {
 	if fate == 1 {
 		answer = Message{Failed: "in doubt"}
 	}
+
 	s.send(0, answer)
 }
 
@@ -208,7 +238,8 @@ func (w *world) noteRefusals(changes []commit.Change, answers []commit.Answered)
 		for _, c := range changes {
 			if r, refused := a.Receipt.Refused(c.Number); refused && a.Sequence == c.Sequence() {
 				id, _ := untrace(c.Op)
-				if w.refusedEver |= id; r.Cause == commit.CauseTooOld {
+				w.refusedEver |= id
+				if r.Cause == commit.CauseTooOld {
 					w.tooOld |= id
 				}
 			}
@@ -222,24 +253,32 @@ func (w *world) apply(entry []byte) commit.Result {
 	result := w.ledger.Apply(pos, entry)
 	w.follower.Apply(pos, entry)
 	w.require(w.ledger.Hash() == w.follower.Hash(), "the ledgers differ")
+
 	var made []commit.Delta
 	w.ledger.Drain(func(d commit.Delta) {
 		of, _ := untrace(d.Bytes)
-		made, applied = append(made, commit.Delta{Variable: d.Variable, Bytes: d.Bytes}), applied|of
+		made = append(made, commit.Delta{Variable: d.Variable, Bytes: d.Bytes})
+		applied = applied | of
 	})
+
 	if made == nil {
 		made = []commit.Delta{{}}
 	}
-	if made[len(made)-1].Pos = pos; w.mutated.groups || w.subject.builds { // the rest was only tried
+
+	made[len(made)-1].Pos = pos
+	if w.mutated.groups || w.subject.builds { // the rest was only tried
 		w.applied, w.everApplied = applied, everApplied|applied
 	}
+
 	for _, r := range w.replicas {
 		r.queue = append(r.queue, made...)
 	}
+
 	if w.r.IntN(8) == 0 {
 		w.follower = commit.NewLedger(w.ledgerConfig(false))
 		ok(w.follower.Restore(bytes.NewReader(snapshotOf(w.ledger))))
 	}
+
 	return must(commit.DecodeResults(result))[0]
 }
 
@@ -257,23 +296,28 @@ func (w *world) age() {
 	for _, d := range w.devices {
 		w.disconnect(d)
 	}
+
 	for _, s := range w.sessions {
 		if s.handing == nil {
 			continue
 		}
+
 		for _, c := range s.handing.Changes {
 			id, _ := untrace(c.Op)
 			w.overdue |= id
 		}
 	}
+
 	for until := w.now + int64(commit.DeviceTime+60*24*time.Hour); w.now < until; w.now += int64(29 * 24 * time.Hour) {
 		w.apply(commit.EncodeEntry(commit.HandIn{Now: w.now}))
 	}
+
 	for _, r := range w.replicas { // or those entries would take all the steps
 		for len(r.queue) > 0 {
 			w.replicate(r)
 		}
 	}
+
 	w.aged = true
 }
 

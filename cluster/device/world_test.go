@@ -69,22 +69,31 @@ func newWorld(seed uint64, s *subject, m mutation) *world {
 	w.id, w.lattice = wire.NewID(s.kind.Name(), ""), traced{s.lattice()}
 	w.peers, w.copies, w.blind = w.r.IntN(3) > 0, w.r.IntN(2) > 0, w.r.IntN(4) == 0 && !m.groups
 	w.ledger, w.follower = commit.NewLedger(w.ledgerConfig(true)), commit.NewLedger(w.ledgerConfig(false))
+
 	for i := range w.replicas {
 		w.replicas[i] = &replica{state: w.lattice.New()}
 	}
+
 	if m.mesh > 0 {
-		w.peers, w.blind = true, w.blind && m.mesh < 5
+		w.peers = true
+		w.blind = w.blind && m.mesh < 5
 	}
+
 	for i := range max(3, m.mesh) {
 		d := &simDevice{disk: map[string][]byte{}, blind: w.blind && i == 2}
 		w.add(d)
-		if w.open(d); !d.blind {
+		w.open(d)
+
+		if !d.blind {
 			ok(d.Hold(w.id))
 		}
 	}
-	if w.rest(); m.mesh > 0 {
+
+	w.rest()
+	if m.mesh > 0 {
 		w.meetAll()
 	}
+
 	return w
 }
 
@@ -110,29 +119,39 @@ func shift[T any](queue *[]T) T {
 func (w *world) due() (all []func()) {
 	for _, d := range w.devices {
 		if len(d.drafts) > 0 {
-			all = append(all, func() { w.say("%s stores", d.name); w.sync(d) })
+			all = append(all, func() {
+				w.say("%s stores", d.name)
+				w.sync(d)
+			})
 		}
 	}
+
 	for _, r := range w.replicas {
 		if len(r.queue) > 0 {
 			all = append(all, func() { w.replicate(r) })
 		}
 	}
+
 	for _, l := range w.wires {
 		if len(l.queue) > 0 {
 			all = append(all, func() {
 				m := must(DecodeMessage(shift(&l.queue)))
-				if l.to.heard = true; m.Share != nil {
-					w.say("%s hears %s: %d deltas, %d receipts, %d changes", l.to.name, l.from.name, len(m.Share.Deltas), len(m.Share.Receipts), len(m.Share.Changes))
+				l.to.heard = true
+				if m.Share != nil {
+					w.say("%s hears %s: %d deltas, %d receipts, %d changes", l.to.name,
+						l.from.name, len(m.Share.Deltas), len(m.Share.Receipts), len(m.Share.Changes))
 				}
+
 				if err := l.to.Receive(l.id, m); err != nil {
 					w.require(l.to.meta.ahead, "%v", err)
 					w.part(l.to, l.from)
 				}
+
 				w.act(l.to)
 			})
 		}
 	}
+
 	w.sessions = slices.DeleteFunc(w.sessions, func(s *simSession) bool { return s.ended && s.handing == nil })
 	for _, s := range w.sessions {
 		if len(s.up) > 0 {
@@ -147,6 +166,7 @@ func (w *world) due() (all []func()) {
 		if s.fed < len(w.steps) && !s.ended {
 			all = append(all, func() { w.feed(s) })
 		}
+
 		for lane := range s.down {
 			overtakes := lane == 1 && s.fed > 0 && len(s.down[0]) > 0 // cuts rely on the priorities of a session
 			if len(s.down[lane]) > 0 && !s.ended && !overtakes {
@@ -155,16 +175,19 @@ func (w *world) due() (all []func()) {
 					w.say("%s hears the silo: %d deltas, handed %v, fetched %v", s.device.name, len(m.Deltas), m.Handed != nil, m.Fetched != nil)
 					handing := s.device.handIns.handing
 					ok(s.device.Receive(Silo, m))
+
 					for _, e := range handing {
 						if id, _ := untrace(e.Op); e.done {
 							s.device.answered |= id
 						}
 					}
+
 					w.act(s.device)
 				})
 			}
 		}
 	}
+
 	return all
 }
 
@@ -177,15 +200,18 @@ func (w *world) rest() {
 				w.connect(d)
 			}
 		}
+
 		w.now += int64(time.Millisecond)
 		if all := w.due(); len(all) > 0 {
 			pick(w.r, all)()
 			idle = 0
 			continue
 		}
+
 		idle++
 		w.tickAll()
 	}
+
 	for _, d := range w.devices {
 		w.sync(d)
 		d.heard = false

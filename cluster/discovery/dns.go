@@ -38,13 +38,16 @@ func (d DNS) Seeds(ctx context.Context) ([]string, error) {
 	if err != nil {
 		return nil, unresolved(d, d.Name, err)
 	}
+
 	var seeds []string
 	for _, ip := range ips[:min(len(ips), maxSeeds)] {
 		seeds = append(seeds, netip.AddrPortFrom(ip.Unmap(), d.Port).String())
 	}
+
 	if len(seeds) == 0 {
 		return nil, noRecords(d, d.Name, "A or AAAA")
 	}
+
 	return tidy(seeds), nil
 }
 
@@ -75,19 +78,23 @@ func (s SRV) Seeds(ctx context.Context) ([]string, error) {
 	if err != nil && len(records) == 0 { // with records, err is about others that were malformed
 		return nil, unresolved(s, s.Name, err)
 	}
+
 	var seeds []string
 	for _, r := range records {
 		if r == nil || len(seeds) == maxSeeds {
 			continue
 		}
+
 		addr := net.JoinHostPort(strings.TrimSuffix(r.Target, "."), strconv.Itoa(int(r.Port)))
 		if _, _, err := splitAddress(addr); err == nil {
 			seeds = append(seeds, addr)
 		}
 	}
+
 	if len(seeds) == 0 {
 		return nil, noRecords(s, s.Name, "SRV")
 	}
+
 	return tidy(seeds), nil
 }
 
@@ -106,14 +113,23 @@ func resolver(r Resolver) Resolver {
 }
 
 func noRecords(source fmt.Stringer, name, kind string) error {
-	return &SourceError{source.String(), ErrNone, fmt.Sprintf("%s has no %s record that is of use: add one for each silo, or wait until they are ready", name, kind)}
+	return &SourceError{
+		source.String(),
+		ErrNone,
+		fmt.Sprintf("%s has no %s record that is of use: add one for each silo, or wait until they are ready", name, kind),
+	}
 }
 
 // unresolved tells a name without records from a name server that does not answer.
 func unresolved(source fmt.Stringer, name string, err error) error {
 	var d *net.DNSError
 	if errors.As(err, &d) && d.IsNotFound {
-		return &SourceError{source.String(), fmt.Errorf("%w (%w)", ErrNone, err), fmt.Sprintf("check the spelling of %s, add its records, or wait until a silo is ready", name)}
+		return &SourceError{
+			source.String(),
+			fmt.Errorf("%w (%w)", ErrNone, err),
+			fmt.Sprintf("check the spelling of %s, add its records, or wait until a silo is ready", name),
+		}
 	}
+
 	return &SourceError{source.String(), err, "check that this machine reaches its name servers"}
 }

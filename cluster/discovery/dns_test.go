@@ -36,21 +36,25 @@ func resolverBy(answer func([]byte) []byte) *net.Resolver {
 		ours, theirs := net.Pipe() // no packet connection: messages have their length before them
 		go func() {
 			defer func() { _ = theirs.Close() }()
+
 			for {
 				var n [2]byte
 				if _, err := io.ReadFull(theirs, n[:]); err != nil {
 					return
 				}
+
 				query := make([]byte, binary.BigEndian.Uint16(n[:]))
 				if _, err := io.ReadFull(theirs, query); err != nil {
 					return
 				}
+
 				reply := answer(query)
 				if _, err := theirs.Write(append(binary.BigEndian.AppendUint16(nil, uint16(len(reply))), reply...)); err != nil {
 					return
 				}
 			}
 		}()
+
 		return ours, nil
 	}}
 }
@@ -63,6 +67,7 @@ func (z zone) answer(query []byte) []byte {
 		labels = append(labels, string(query[i+1:i+1+int(query[i])]))
 		i += 1 + int(query[i])
 	}
+
 	end := i + 5
 	kind := binary.BigEndian.Uint16(query[i+1:])
 	types, known := z[strings.Join(labels, ".")]
@@ -72,6 +77,7 @@ func (z zone) answer(query []byte) []byte {
 	if !known {
 		code = 3 // no such name
 	}
+
 	reply = append(reply, 0x84, code, 0, 1, 0, byte(len(records)), 0, 0, 0, 0)
 	reply = append(reply, query[12:end]...)
 	for _, data := range records {
@@ -81,6 +87,7 @@ func (z zone) answer(query []byte) []byte {
 		reply = binary.BigEndian.AppendUint16(reply, uint16(len(data)))
 		reply = append(reply, data...)
 	}
+
 	return reply
 }
 
@@ -93,6 +100,7 @@ func srv(port uint16, target string) string {
 			b = append(append(b, byte(len(label))), label...)
 		}
 	}
+
 	return string(append(b, 0))
 }
 
@@ -134,6 +142,7 @@ func TestDNS(t *testing.T) {
 // A name server that cannot be reached is not one that knows of no silo.
 func TestNameServersThatAreAway(t *testing.T) {
 	t.Parallel()
+
 	away := errors.New("no way there")
 	r := &net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) { return nil, away }}
 	for _, s := range []Source{DNS{Name: "silos.test.", Port: 7000, Resolver: r}, SRV{Name: "_silo._tcp.silos.test.", Resolver: r}} {
@@ -148,12 +157,14 @@ func TestNameServersThatAreAway(t *testing.T) {
 // Whatever bytes a name server answers with, there are seeds that are addresses, or an error.
 func TestHostileNameServer(t *testing.T) {
 	t.Parallel()
+
 	seed := rand.Uint64()
 	random := rand.New(rand.NewPCG(seed, 0))
 	good := zone{
 		"silos.test":            {typeA: {ip("10.0.0.1")}, typeAAAA: {ip("::1")}},
 		"_silo._tcp.silos.test": {typeSRV: {srv(7000, "a.test"), srv(7010, "b.test")}},
 	}
+
 	r := resolverBy(func(query []byte) []byte {
 		reply := good.answer(query)
 		for range 1 + random.IntN(4) {
@@ -161,15 +172,18 @@ func TestHostileNameServer(t *testing.T) {
 		}
 		return reply[:len(reply)-random.IntN(2)*random.IntN(len(reply))]
 	})
+
 	for range 200 {
 		for _, s := range []Source{SRV{Name: "_silo._tcp.silos.test.", Resolver: serial{r}}, DNS{Name: "silos.test.", Port: 1, Resolver: serial{r}}} {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			seeds, err := s.Seeds(ctx)
 			cancel()
+
 			if err != nil {
 				require.ErrorAs(t, err, new(*SourceError), "seed %d", seed)
 				continue
 			}
+
 			require.NotEmpty(t, seeds, "seed %d", seed)
 			for _, addr := range seeds {
 				_, _, err := splitAddress(addr)
@@ -198,6 +212,7 @@ func (s *scripted) LookupNetIP(context.Context, string, string) ([]netip.Addr, e
 	if len(s.steps) > 1 {
 		s.steps = s.steps[1:]
 	}
+
 	return step()
 }
 
@@ -217,12 +232,14 @@ func TestWatchTellsChanges(t *testing.T) {
 				return all, nil
 			}
 		}
+
 		broken := func() ([]netip.Addr, error) { return nil, errors.New("broken") }
 		r := &scripted{steps: []func() ([]netip.Addr, error){
 			ips("10.0.0.1"), ips("10.0.0.1"), broken, broken, ips("10.0.0.1"), ips("10.0.0.2", "10.0.0.1"), ips("10.0.0.1", "10.0.0.2"), ips("10.0.0.3"),
 		}}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
+
 		began := time.Now()
 		var told []string
 		for seeds, err := range (DNS{Name: "x", Port: 1, Every: 2 * time.Second, Resolver: r}).Watch(ctx) {
@@ -231,8 +248,10 @@ func TestWatchTellsChanges(t *testing.T) {
 				told = append(told, "broken")
 				continue
 			}
+
 			told = append(told, strings.Join(seeds, " "))
 		}
+
 		require.Equal(t, []string{"10.0.0.1:1", "broken", "10.0.0.1:1", "10.0.0.1:1 10.0.0.2:1", "10.0.0.3:1"}, told)
 		require.Equal(t, time.Minute, time.Since(began), "it ends with its context")
 		require.Equal(t, 2*time.Second, r.asked[1].Sub(r.asked[0]))
@@ -242,6 +261,7 @@ func TestWatchTellsChanges(t *testing.T) {
 // A loop that is left asks no more.
 func TestWatchEndsWithItsLoop(t *testing.T) {
 	t.Parallel()
+
 	for _, s := range []Source{Static{"a:1"}, DNS{Name: "x", Port: 1, Resolver: &scripted{steps: []func() ([]netip.Addr, error){
 		func() ([]netip.Addr, error) { return []netip.Addr{netip.MustParseAddr("::1")}, nil },
 	}}}} {
@@ -251,8 +271,10 @@ func TestWatchEndsWithItsLoop(t *testing.T) {
 			break
 		}
 	}
+
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
+
 	for range (Static{"a:1"}).Watch(ctx) {
 		cancel()
 	}

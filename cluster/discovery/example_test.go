@@ -16,15 +16,18 @@ func Example() {
 		panic(err)
 	}
 	defer os.RemoveAll(dir)
+
 	path := filepath.Join(dir, "silos")
 	withdraw, err := discovery.File{Path: path}.Announce(ctx, "10.0.0.1:7000") // by a silo
 	if err != nil {
 		panic(err)
 	}
+
 	source, err := discovery.Parse("file:" + path) // by a client
 	if err != nil {
 		panic(err)
 	}
+
 	fmt.Println(source.Seeds(ctx))
 	fmt.Println(withdraw(ctx))
 	// Output:

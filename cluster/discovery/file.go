@@ -37,6 +37,7 @@ func (f File) Seeds(context.Context) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var seeds []string
 	n := 0
 	for line := range charset.Lines(text) {
@@ -49,15 +50,19 @@ func (f File) Seeds(context.Context) ([]string, error) {
 				}
 				return nil, &SourceError{f.String(), fmt.Errorf("line %d: %w", n, err), next}
 			}
+
 			if len(seeds) == maxSeeds {
 				return nil, &SourceError{f.String(), fmt.Errorf("it has more than %d addresses", maxSeeds), "some silos are enough"}
 			}
+
 			seeds = append(seeds, addr)
 		}
 	}
+
 	if len(seeds) == 0 {
 		return nil, &SourceError{f.String(), ErrNone, "write the host:port of a silo into it, or wait until one announces itself"}
 	}
+
 	return tidy(seeds), nil
 }
 
@@ -72,30 +77,41 @@ func (f File) String() string { return "file:" + f.Path }
 func (f File) read() (text string, enc charset.Encoding, err error) {
 	info, err := os.Stat(f.Path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return "", enc, &SourceError{f.String(), fmt.Errorf("%w (%w)", ErrNone, err), "create it with one host:port a line, or wait until a silo announces itself"}
+		return "", enc, &SourceError{
+			f.String(),
+			fmt.Errorf("%w (%w)", ErrNone, err),
+			"create it with one host:port a line, or wait until a silo announces itself",
+		}
 	}
+
 	if err == nil && !info.Mode().IsRegular() {
 		err = errors.New("it is no regular file")
 	}
+
 	if err != nil {
 		return "", enc, f.failed(err)
 	}
+
 	file, err := os.Open(f.Path)
 	if err != nil {
 		return "", enc, f.failed(err)
 	}
+
 	saved, err := io.ReadAll(io.LimitReader(file, maxFile+1))
-	if err = errors.Join(err, file.Close()); err != nil {
+	err = errors.Join(err, file.Close())
+	if err != nil {
 		return "", enc, f.failed(err)
 	}
 	if len(saved) > maxFile {
 		return "", enc, &SourceError{f.String(), fmt.Errorf("it has more than %d bytes", maxFile), "check that it is the file of addresses"}
 	}
+
 	text, enc, err = charset.Decode(string(saved))
 	if err != nil {
 		line := strings.Count(charset.Newlines(text), "\n") + 1
 		return "", enc, &SourceError{f.String(), fmt.Errorf("line %d: %w", line, err), "save it again, best as UTF-8"}
 	}
+
 	return text, enc, nil
 }
 
@@ -114,6 +130,7 @@ func (f File) Announce(ctx context.Context, addr string) (withdraw func(context.
 	if err := f.edit(ctx, func(text string) string { return with(text, addr) }); err != nil {
 		return nil, err
 	}
+
 	var once sync.Once
 	return func(ctx context.Context) error {
 		once.Do(func() {
@@ -130,20 +147,24 @@ func (f File) edit(ctx context.Context, change func(string) string) error {
 		return err
 	}
 	defer unlock()
+
 	for {
 		was, _ := os.Stat(f.Path)
 		text, enc, err := f.read()
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
+
 		changed := change(text)
 		if changed == text && err == nil {
 			return nil
 		}
+
 		next := enc.Encode(changed)
 		if len(next) > maxFile {
 			return &SourceError{f.String(), fmt.Errorf("it would have more than %d bytes", maxFile), "remove the addresses of silos that are gone"}
 		}
+
 		err = f.replace(next, was)
 		if err == nil {
 			return nil
@@ -175,15 +196,18 @@ func (f File) replace(text string, was fs.FileInfo) (err error) {
 	if was != nil {
 		mode = was.Mode().Perm()
 	}
+
 	next, err := os.CreateTemp(filepath.Dir(f.Path), "."+strings.TrimPrefix(filepath.Base(f.Path), ".")+".*")
 	if err != nil {
 		return err
 	}
+
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, os.Remove(next.Name()))
 		}
 	}()
+
 	_, err = next.WriteString(text)
 	err = errors.Join(err, next.Chmod(mode), next.Sync(), next.Close())
 	if err != nil {
@@ -192,6 +216,7 @@ func (f File) replace(text string, was fs.FileInfo) (err error) {
 	if now, _ := os.Stat(f.Path); !same(was, now) {
 		return errSaved
 	}
+
 	return os.Rename(next.Name(), f.Path)
 }
 

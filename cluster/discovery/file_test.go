@@ -61,6 +61,7 @@ func TestFile(t *testing.T) {
 func FuzzFile(f *testing.F) {
 	f.Add([]byte("a:1\nb:2 # x\n"))
 	f.Add([]byte("[::1]:1\n#\n\r\n:0"))
+
 	f.Fuzz(func(t *testing.T, text []byte) {
 		file := File{Path: filepath.Join(t.TempDir(), "silos")}
 		write(t, file.Path, string(text))
@@ -69,6 +70,7 @@ func FuzzFile(f *testing.F) {
 			require.ErrorAs(t, err, new(*SourceError))
 			return
 		}
+
 		for _, addr := range seeds {
 			_, _, err := splitAddress(addr)
 			require.NoError(t, err)
@@ -78,9 +80,11 @@ func FuzzFile(f *testing.F) {
 
 func TestFileIsWatched(t *testing.T) {
 	t.Parallel()
+
 	f := File{Path: filepath.Join(t.TempDir(), "silos"), Every: time.Millisecond}
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
+
 	steps := []struct{ text, told string }{{"a:1", "a:1"}, {"rubbish", ""}, {"a:1\nb:2", "a:1 b:2"}}
 	var told []string
 	for seeds, err := range f.Watch(ctx) {
@@ -89,9 +93,11 @@ func TestFileIsWatched(t *testing.T) {
 		if len(told) > len(steps) {
 			break
 		}
+
 		write(t, f.Path+".new", steps[len(told)-1].text)
 		require.NoError(t, os.Rename(f.Path+".new", f.Path))
 	}
+
 	require.Equal(t, []string{"", "a:1", "", "a:1 b:2"}, told)
 }
 
@@ -99,12 +105,14 @@ func TestFileIsWatched(t *testing.T) {
 // wrote, and readers never see half a file.
 func TestFileAnnouncements(t *testing.T) {
 	t.Parallel()
+
 	f := File{Path: filepath.Join(t.TempDir(), "silos")}
 	write(t, f.Path, "# by hand\nhand:1 # first\n")
 	const silos = 16
 	addr := func(i int) string { return fmt.Sprintf("silo-%d:7000", i) }
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
+
 	seed := rand.Uint64()
 	var wg, readers sync.WaitGroup
 	reading, stop := context.WithCancel(ctx)
@@ -117,6 +125,7 @@ func TestFileAnnouncements(t *testing.T) {
 			}
 		}
 	})
+
 	for i := range silos {
 		wg.Go(func() {
 			random := rand.New(rand.NewPCG(seed, uint64(i)))
@@ -128,28 +137,35 @@ func TestFileAnnouncements(t *testing.T) {
 						err = again
 					}
 				}
+
 				if err != nil {
 					t.Errorf("seed %d: %v", seed, err)
 				}
 			}
 		})
 	}
+
 	wg.Wait()
 	stop()
 	readers.Wait()
+
 	want := []string{"hand:1"}
 	for i := 0; i < silos; i += 2 {
 		want = append(want, addr(i))
 	}
+
 	seeds, err := f.Seeds(ctx)
 	require.NoError(t, err)
 	require.ElementsMatch(t, want, seeds, "seed %d", seed)
+
 	text, err := os.ReadFile(f.Path)
 	require.NoError(t, err)
 	require.True(t, strings.HasPrefix(string(text), "# by hand\nhand:1 # first\n"), "%s", text)
+
 	info, err := os.Stat(f.Path)
 	require.NoError(t, err)
 	require.Equal(t, fs.FileMode(0o640), info.Mode().Perm(), "who could read it still can")
+
 	entries, err := os.ReadDir(filepath.Dir(f.Path))
 	require.NoError(t, err)
 	require.Len(t, entries, 2, "the file and its lock, and nothing that was left behind")
@@ -157,9 +173,11 @@ func TestFileAnnouncements(t *testing.T) {
 
 func TestFileAnnouncementsThatCannotBe(t *testing.T) {
 	t.Parallel()
+
 	f := File{Path: filepath.Join(t.TempDir(), "silos")}
 	_, err := f.Announce(t.Context(), "a:1\nevil:1")
 	require.ErrorAs(t, err, new(*FormError))
+
 	_, err = f.Announce(t.Context(), "a:1 # comment")
 	require.ErrorAs(t, err, new(*FormError))
 	_, err = File{Path: "/nowhere/at/all"}.Announce(t.Context(), "a:1")
@@ -170,9 +188,11 @@ func TestFileAnnouncementsThatCannotBe(t *testing.T) {
 	require.NoError(t, err)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*lockPause)
 	defer cancel()
+
 	_, err = f.Announce(ctx, "a:1")
 	require.ErrorIs(t, err, context.DeadlineExceeded)
 	require.ErrorContains(t, err, f.Path+".lock")
+
 	unlock()
 	_, err = f.Announce(t.Context(), "a:1")
 	require.NoError(t, err, "the first to announce itself creates the file")
@@ -184,12 +204,14 @@ func TestFileAnnouncementsThatCannotBe(t *testing.T) {
 // People save the file without the lock. What they have saved stays.
 func TestFileIsSavedByPeopleMeanwhile(t *testing.T) {
 	t.Parallel()
+
 	f := File{Path: filepath.Join(t.TempDir(), "silos")}
 	write(t, f.Path, "a:1\ngone:1\n")
 	before, err := os.Stat(f.Path)
 	require.NoError(t, err)
 	_, err = f.Announce(t.Context(), "a:1")
 	require.NoError(t, err)
+
 	after, err := os.Stat(f.Path)
 	require.NoError(t, err)
 	require.True(t, os.SameFile(before, after), "there was nothing to write")
@@ -202,6 +224,7 @@ func TestFileIsSavedByPeopleMeanwhile(t *testing.T) {
 		saved = true
 		return with(text, "b:1")
 	}))
+
 	seeds, err := f.Seeds(t.Context())
 	require.NoError(t, err)
 	require.Equal(t, []string{"a:1", "b:1"}, seeds)

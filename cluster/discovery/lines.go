@@ -27,16 +27,19 @@ func with(text, addr string) string {
 		if slices.Contains(addresses(line), addr) {
 			return text
 		}
+
 		if end == "" {
 			end = line[len(strings.TrimRight(line, "\r\n")):]
 		}
 	}
+
 	if end == "" {
 		end = "\n"
 	}
 	if text != "" && !strings.HasSuffix(text, "\n") && !strings.HasSuffix(text, "\r") {
 		text += end
 	}
+
 	return text + addr + end
 }
 
@@ -50,8 +53,10 @@ func without(text, addr string) string {
 			}
 			line = cut(line, addr)
 		}
+
 		b.WriteString(line)
 	}
+
 	return b.String()
 }
 
@@ -59,8 +64,10 @@ func without(text, addr string) string {
 func cut(line, addr string) string {
 	list, comment := line, ""
 	if i := strings.IndexByte(line, '#'); i >= 0 {
-		list, comment = line[:i], line[i:]
+		list = line[:i]
+		comment = line[i:]
 	}
+
 	for at := 0; at < len(list); {
 		rest := strings.TrimLeftFunc(list[at:], between)
 		from := len(list) - len(rest)
@@ -68,16 +75,20 @@ func cut(line, addr string) string {
 		if n := strings.IndexFunc(rest, between); n >= 0 {
 			to = from + n
 		}
+
 		at = to
 		if list[from:to] != addr {
 			continue
 		}
+
 		if next := strings.TrimLeftFunc(list[to:], between); next != "" {
-			list, at = list[:from]+next, from
+			list = list[:from] + next
+			at = from
 		} else {
 			list = strings.TrimRightFunc(list[:from], between) + list[to:]
 			break
 		}
 	}
+
 	return list + comment
 }

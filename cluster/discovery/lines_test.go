@@ -16,6 +16,7 @@ import (
 // leave it as it was.
 func TestFormsOfAFile(t *testing.T) {
 	t.Parallel()
+
 	clean := "# the silos of the cellar in Köln\n10.0.0.1:7000\nsilo-2:7000 # the second\n[2001:db8::1]:7000\n"
 	list := func(between string) string {
 		return strings.Join([]string{"10.0.0.1:7000", "silo-2:7000", "[2001:db8::1]:7000"}, between) + " # Köln\n"
@@ -43,6 +44,7 @@ func TestFormsOfAFile(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			f := File{Path: filepath.Join(t.TempDir(), "silos")}
 			write(t, f.Path, saved)
 			seeds, err := f.Seeds(t.Context())
@@ -55,6 +57,7 @@ func TestFormsOfAFile(t *testing.T) {
 			require.NoError(t, err)
 			require.Equal(t, []string{"10.0.0.1:7000", "[2001:db8::1]:7000", "silo-2:7000", "silo-4:7000"}, seeds)
 			require.NoError(t, withdraw(t.Context()))
+
 			after, err := os.ReadFile(f.Path)
 			require.NoError(t, err)
 			require.Equal(t, saved, string(after))
@@ -92,6 +95,7 @@ func FuzzLines(f *testing.F) {
 			return all
 		}
 		require.Contains(t, all(with(text, "a:1")), "a:1")
+
 		left := all(without(text, "a:1"))
 		require.NotContains(t, left, "a:1")
 		var want []string
@@ -100,6 +104,7 @@ func FuzzLines(f *testing.F) {
 				want = append(want, addr)
 			}
 		}
+
 		require.Equal(t, want, left)
 	})
 }

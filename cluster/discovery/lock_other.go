@@ -17,6 +17,7 @@ func tryLock(path string) (unlock func(), err error) {
 	if err != nil {
 		return nil, err
 	}
+
 	return func() { _ = errors.Join(f.Close(), os.Remove(path)) }, nil
 }
 

@@ -15,12 +15,14 @@ func tryLock(path string) (unlock func(), err error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
 		if errors.Is(err, syscall.EWOULDBLOCK) {
 			err = errLocked
 		}
 		return nil, errors.Join(err, f.Close())
 	}
+
 	return func() { _ = f.Close() }, nil // nothing was written to it
 }
 

@@ -65,11 +65,13 @@ func parseNATS(scheme, text string) (Source, error) {
 	if !ok {
 		return refuse("it does not begin with " + scheme + "://")
 	}
+
 	at := strings.LastIndexByte(rest, '@') + 1 // passwords may hold slashes
 	slash := strings.IndexByte(rest[at:], '/')
 	if slash < 0 || !isToken(rest[at+slash+1:]) {
 		return refuse("the name of the cluster, letters, digits, hyphens and underscores, is missing after the host")
 	}
+
 	n := NATS{Name: rest[at+slash+1:]}
 	for server := range strings.SplitSeq(rest[:at+slash], ",") {
 		if _, _, err := splitAddress(server[strings.LastIndexByte(server, '@')+1:]); err != nil {
@@ -77,6 +79,7 @@ func parseNATS(scheme, text string) (Source, error) {
 		}
 		n.Servers = append(n.Servers, scheme+"://"+server)
 	}
+
 	return n, nil
 }
 
@@ -100,6 +103,7 @@ func (n NATS) String() string {
 		scheme, host, _ = strings.Cut(redact(s), "://")
 		hosts = append(hosts, host)
 	}
+
 	return scheme + "://" + strings.Join(hosts, ",") + "/" + n.Name
 }
 
@@ -116,6 +120,7 @@ func decodeAnnouncement(b []byte) (a announcement, err error) {
 	if len(b) > maxAnnouncement {
 		return a, fmt.Errorf("a message of %d bytes is no announcement", len(b))
 	}
+
 	a.TTL = -1
 	if err := json.Unmarshal(b, &a); err != nil {
 		return a, err
@@ -123,6 +128,7 @@ func decodeAnnouncement(b []byte) (a announcement, err error) {
 	if a.TTL < 0 { // a silo is not withdrawn by what somebody left out or misspelt
 		return a, errors.New("a message without a TTL is no announcement")
 	}
+
 	_, _, err = splitAddress(a.Addr)
 	return a, err
 }
@@ -140,20 +146,25 @@ func (n NATS) connect(ctx, life context.Context, more ...nats.Option) (*nats.Con
 	if len(n.Servers) == 0 || !isToken(n.Name) {
 		return nil, &SourceError{n.String(), errors.New("it has no Servers, or no Name of letters, digits, hyphens and underscores"), "give it both"}
 	}
+
 	d := &dialer{life: life}
 	defer context.AfterFunc(ctx, d.abort)()
+
 	options := append([]nats.Option{
 		nats.Name("martinelli"), nats.SetCustomDialer(d), nats.Timeout(connectTimeout), nats.MaxReconnects(-1), nats.ReconnectWait(time.Second),
 		nats.IgnoreAuthErrorAbort(), // keep trying: the server may accept the credentials again later
 		nats.ReconnectBufSize(-1),   // buffer nothing: questions and announcements are repeated after a reconnect
 	}, more...)
+
 	nc, err := nats.Connect(strings.Join(n.Servers, ","), append(options, n.Options...)...)
 	if err == nil {
 		return nc, nil
 	}
+
 	if cause := context.Cause(ctx); cause != nil {
 		err = fmt.Errorf("%w (%w)", err, cause)
 	}
+
 	return nil, &SourceError{n.String(), err, "check the addresses of the NATS servers, that one runs, and what it asks for to let a client in"}
 }
 
@@ -171,11 +182,14 @@ func (d *dialer) Dial(network, addr string) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	if d.over {
 		return nil, errors.Join(context.Canceled, conn.Close())
 	}
+
 	d.conn = conn
 	return conn, nil
 }
@@ -184,6 +198,7 @@ func (d *dialer) Dial(network, addr string) (net.Conn, error) {
 func (d *dialer) abort() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	d.over = true
 	if d.conn != nil {
 		_ = d.conn.Close() // who waits for it gets the error
@@ -219,6 +234,7 @@ func (n NATS) listen(ctx context.Context, more ...nats.Option) (*listener, error
 	if err != nil {
 		return nil, err
 	}
+
 	l := &listener{source: n, nc: nc, inbox: nc.NewInbox(), heard: make(chan *nats.Msg, 1024), known: map[string]known{}, before: nc.LastError()}
 	for _, subject := range []string{n.subject("here"), l.inbox} {
 		if _, err := nc.ChanSubscribe(subject, l.heard); err != nil {
@@ -226,10 +242,12 @@ func (n NATS) listen(ctx context.Context, more ...nats.Option) (*listener, error
 			return nil, l.source.failed(err)
 		}
 	}
+
 	if err := l.ask(); err != nil {
 		nc.Close()
 		return nil, err
 	}
+
 	return l, nil
 }
 
@@ -248,12 +266,14 @@ func (l *listener) ask() error {
 func (l *listener) collectAnswers(ctx context.Context) {
 	quiet := time.NewTimer(firstAnswer)
 	defer quiet.Stop()
+
 	for {
 		select {
 		case m := <-l.heard:
 			if nobody := l.hear(m); nobody && len(l.known) == 0 {
 				return
 			}
+
 			if len(l.known) > 0 {
 				quiet.Reset(nextAnswer)
 			}
@@ -271,10 +291,12 @@ func (l *listener) hear(m *nats.Msg) (nobody bool) {
 	if m.Header.Get("Status") == "503" && len(m.Data) == 0 {
 		return m.Subject == l.inbox
 	}
+
 	a, err := decodeAnnouncement(m.Data)
 	if err != nil {
 		return false
 	}
+
 	ttl := a.ttl()
 	_, had := l.known[a.Addr]
 	switch {
@@ -283,6 +305,7 @@ func (l *listener) hear(m *nats.Msg) (nobody bool) {
 	case had || len(l.known) < maxSeeds:
 		l.known[a.Addr] = known{ttl, time.Now().Add(ttl)}
 	}
+
 	return false
 }
 
@@ -292,6 +315,7 @@ func (l *listener) forget() {
 	for range len(l.heard) {
 		l.hear(<-l.heard)
 	}
+
 	for addr, k := range l.known {
 		if time.Now().After(k.until) {
 			delete(l.known, addr)
@@ -311,9 +335,11 @@ func (l *listener) seeds() ([]string, error) {
 	for addr := range l.known {
 		seeds = append(seeds, addr)
 	}
+
 	if len(seeds) == 0 {
 		return nil, &SourceError{l.source.String(), ErrNone, "no silo announces itself under that name: check the name, or start one"}
 	}
+
 	return tidy(seeds), nil
 }
 
@@ -325,6 +351,7 @@ func (n NATS) Seeds(ctx context.Context) ([]string, error) {
 		return nil, err
 	}
 	defer l.nc.Close()
+
 	l.collectAnswers(ctx)
 	seeds, err := l.seeds()
 	switch {
@@ -337,6 +364,7 @@ func (n NATS) Seeds(ctx context.Context) ([]string, error) {
 	case l.refused() != nil: // the server reports a denied subject later, and only in this way
 		return nil, l.source.failed(l.refused())
 	}
+
 	return nil, err
 }
 
@@ -351,6 +379,7 @@ func (n NATS) Watch(ctx context.Context) iter.Seq2[[]string, error] {
 			default:
 			}
 		}
+
 		heard := map[string]known{} // outlasts a connection that closes for good
 		for {
 			l, err := n.listen(ctx, nats.DisconnectErrHandler(func(*nats.Conn, error) { nudge() }), nats.ReconnectHandler(func(*nats.Conn) { nudge() }))
@@ -358,11 +387,14 @@ func (n NATS) Watch(ctx context.Context) iter.Seq2[[]string, error] {
 				l.known = heard
 				l.renew()
 				l.collectAnswers(ctx)
+
 				if closed := l.follow(ctx, &filter, changed); !closed {
 					return
 				}
+
 				err = l.source.failed(errBroken)
 			}
+
 			if ctx.Err() != nil || !filter.tell(nil, err) || !backoff.Sleep(ctx, time.Second) {
 				return
 			}
@@ -376,16 +408,21 @@ var errBroken = errors.New("the connection is broken")
 // up after any error of the server that it does not know.
 func (l *listener) follow(ctx context.Context, n *changeFilter, changed <-chan struct{}) (closed bool) {
 	defer l.nc.Close()
+
 	tick := time.NewTicker(shortestTTL / 2)
 	defer tick.Stop()
+
 	for connected := true; !l.nc.IsClosed(); {
 		seeds, err := l.seeds()
 		if !connected {
-			seeds, err = nil, l.source.failed(errBroken)
+			seeds = nil
+			err = l.source.failed(errBroken)
 		}
+
 		if ctx.Err() != nil || !n.tell(seeds, err) {
 			return false
 		}
+
 		select {
 		case <-ctx.Done():
 			return false
@@ -396,12 +433,14 @@ func (l *listener) follow(ctx context.Context, n *changeFilter, changed <-chan s
 				l.forget()
 			}
 		case <-changed:
-			if connected = l.nc.IsConnected(); connected {
+			connected = l.nc.IsConnected()
+			if connected {
 				l.renew()
 				_ = l.ask() // a silo that misses the question announces itself within its TTL
 			}
 		}
 	}
+
 	return true
 }
 
@@ -418,17 +457,20 @@ func (n NATS) Announce(ctx context.Context, addr string) (withdraw func(context.
 	if _, _, err := splitAddress(addr); err != nil {
 		return nil, &FormError{addr, err.Error()}
 	}
+
 	ttl := min(max(cmp.Or(n.TTL, defaultTTL), shortestTTL), longestTTL)
 	here, err := json.Marshal(announcement{addr, ttl.Milliseconds()})
 	if err != nil {
 		return nil, &FormError{addr, err.Error()}
 	}
+
 	life, end := context.WithCancel(context.WithoutCancel(ctx))
 	a := &announcer{source: n, life: life, here: here}
 	if err := a.connect(ctx); err != nil {
 		end()
 		return nil, err
 	}
+
 	var repeats sync.WaitGroup
 	repeats.Go(func() {
 		for backoff.Sleep(life, ttl/3) {
@@ -438,12 +480,14 @@ func (n NATS) Announce(ctx context.Context, addr string) (withdraw func(context.
 			a.say(a.nc)
 		}
 	})
+
 	var once sync.Once
 	return func(ctx context.Context) error {
 		once.Do(func() {
 			end()
 			repeats.Wait()
 			defer a.nc.Close()
+
 			gone, _ := json.Marshal(announcement{Addr: addr}) // an address encodes
 			err = errors.Join(a.questions.Unsubscribe(), a.nc.Publish(n.subject("here"), gone))
 			if err == nil {
@@ -453,6 +497,7 @@ func (n NATS) Announce(ctx context.Context, addr string) (withdraw func(context.
 				err = n.failed(err)
 			}
 		})
+
 		return err
 	}, nil
 }
@@ -476,6 +521,7 @@ func (a *announcer) connect(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	l := &listener{source: a.source, nc: nc, before: nc.LastError()}
 	questions, err := nc.Subscribe(a.source.subject("who"), func(m *nats.Msg) {
 		if m.Reply != "" {
@@ -484,14 +530,18 @@ func (a *announcer) connect(ctx context.Context) error {
 	})
 	if err == nil {
 		a.say(nc)
-		if err = flush(ctx, nc); err == nil {
+		err = flush(ctx, nc)
+		if err == nil {
 			err = l.refused() // the server refuses a subject after it was asked for
 		}
 	}
+
 	if err != nil {
 		nc.Close()
 		return l.source.failed(err)
 	}
-	a.nc, a.questions = nc, questions
+
+	a.nc = nc
+	a.questions = questions
 	return nil
 }

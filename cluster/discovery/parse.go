@@ -16,10 +16,12 @@ func Parse(text string) (Source, error) {
 	if text == "" {
 		return nil, &FormError{text, "it is empty: name at least one host:port, or a source of them: " + forms}
 	}
+
 	list, err := parseStatic(text)
 	if err == nil { // first, because a host may be named as a scheme is
 		return list, nil
 	}
+
 	scheme, rest, _ := strings.Cut(text, ":")
 	switch scheme {
 	case "dns":
@@ -41,9 +43,11 @@ func Parse(text string) (Source, error) {
 	case "nats", "tls":
 		return parseNATS(scheme, text)
 	}
+
 	if strings.Contains(text, "@") { // there may be a password in it
 		return nil, &FormError{redact(text), "no source has this form; it is host:port,host:port or " + forms}
 	}
+
 	return nil, &FormError{text, err.Error() + "; it is host:port,host:port or " + forms}
 }
 
@@ -51,20 +55,24 @@ const forms = "dns:name:port, dns+srv:_service._tcp.name, file:/path, nats://hos
 
 func parseStatic(text string) (list Static, err error) {
 	for addr := range strings.SplitSeq(text, ",") {
-		if addr = strings.TrimSpace(addr); addr == "" {
+		addr = strings.TrimSpace(addr)
+		if addr == "" {
 			continue
 		}
 		if _, _, err := splitAddress(addr); err != nil {
 			return nil, err
 		}
+
 		list = append(list, addr)
 	}
+
 	if len(list) > maxSeeds {
 		return nil, fmt.Errorf("%d addresses are more than %d", len(list), maxSeeds)
 	}
 	if len(list) == 0 {
 		return nil, fmt.Errorf("there is no address in it")
 	}
+
 	return list, nil
 }
 
@@ -77,10 +85,12 @@ func splitAddress(addr string) (host string, port uint16, err error) {
 	if len(addr) > maxAddress {
 		return "", 0, fmt.Errorf("an address of %d bytes is longer than any", len(addr))
 	}
+
 	host, text, err := net.SplitHostPort(addr)
 	if err != nil {
 		return "", 0, fmt.Errorf("%q is no host:port", addr)
 	}
+
 	n, err := strconv.ParseUint(text, 10, 16)
 	if err != nil || n == 0 {
 		return "", 0, fmt.Errorf("the port of %q is no number from 1 to 65535", addr)
@@ -88,6 +98,7 @@ func splitAddress(addr string) (host string, port uint16, err error) {
 	if _, err := netip.ParseAddr(host); err != nil && !isName(host) {
 		return "", 0, fmt.Errorf("the host of %q is neither a name nor an IP address", addr)
 	}
+
 	return host, uint16(n), nil
 }
 

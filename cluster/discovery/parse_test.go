@@ -32,6 +32,7 @@ func TestParse(t *testing.T) {
 // What a source calls itself can be read again, and tells no password.
 func TestSourcesSayWhatTheyAre(t *testing.T) {
 	t.Parallel()
+
 	for _, text := range []string{
 		"b:2,a:1", "dns:silos:7000", "dns+srv:_silo._tcp.silos", "file:/etc/silos", "nats://n:4222,m:4222/wine", "tls://n:4222/wine",
 	} {
@@ -39,9 +40,11 @@ func TestSourcesSayWhatTheyAre(t *testing.T) {
 		require.NoError(t, err, text)
 		require.Equal(t, text, s.String())
 	}
+
 	s, err := Parse("nats://me:secret@n:4222/wine")
 	require.NoError(t, err)
 	require.Equal(t, "nats://n:4222/wine", s.String())
+
 	for _, text := range []string{"nats://me:secret@n:4222", "ntas://me:secret@n:4222/wine", "nats://me:secret@n/wine"} {
 		_, err = Parse(text)
 		require.Error(t, err, text)
@@ -51,6 +54,7 @@ func TestSourcesSayWhatTheyAre(t *testing.T) {
 
 func TestWhatIsNoSource(t *testing.T) {
 	t.Parallel()
+
 	for text, says := range map[string]string{
 		"":                               "name at least one",
 		",":                              "no address",
@@ -85,6 +89,7 @@ func TestWhatIsNoSource(t *testing.T) {
 		require.ErrorContains(t, err, says, text)
 		require.Less(t, len(err.Error()), 1000, "an error is a line, whatever the text was")
 	}
+
 	_, err := Parse(strings.Repeat("a:1,", maxSeeds+1))
 	require.ErrorContains(t, err, "more than")
 }
@@ -94,6 +99,7 @@ func FuzzParse(f *testing.F) {
 	for _, s := range []string{"a:1", "dns:a:1", "dns+srv:_a._tcp.b", "file:/a", "nats://a:1/b", "nats://u:p@a:1,[::1]:2/b", "tls://@:1/b"} {
 		f.Add(s)
 	}
+
 	f.Fuzz(func(t *testing.T, text string) {
 		s, err := Parse(text)
 		if err != nil {
@@ -103,6 +109,7 @@ func FuzzParse(f *testing.F) {
 			}
 			return
 		}
+
 		if list, ok := s.(Static); ok {
 			for _, addr := range list {
 				if _, _, err := splitAddress(addr); err != nil {
@@ -110,6 +117,7 @@ func FuzzParse(f *testing.F) {
 				}
 			}
 		}
+
 		again, err := Parse(s.String())
 		if err != nil || again.String() != s.String() {
 			t.Fatalf("%q says that it is %q, which is %v (%v)", text, s, again, err)
@@ -118,14 +126,19 @@ func FuzzParse(f *testing.F) {
 }
 
 func FuzzAnnouncement(f *testing.F) {
-	for _, s := range []string{`{"addr":"a:1","ttl_ms":15000}`, `{"addr":"a:1"}`, `{"addr":"a:1","ttl_ms":0}`, `{"addr":"a:1","ttl_ms":9223372036854775807}`, `{"addr":"a:1","ttl_ms":-1}`, `[]`, `null`, ``} {
+	for _, s := range []string{
+		`{"addr":"a:1","ttl_ms":15000}`, `{"addr":"a:1"}`, `{"addr":"a:1","ttl_ms":0}`,
+		`{"addr":"a:1","ttl_ms":9223372036854775807}`, `{"addr":"a:1","ttl_ms":-1}`, `[]`, `null`, ``,
+	} {
 		f.Add([]byte(s))
 	}
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		a, err := decodeAnnouncement(b)
 		if err != nil {
 			return
 		}
+
 		if _, _, err := splitAddress(a.Addr); err != nil {
 			t.Fatal(err)
 		}

@@ -88,11 +88,14 @@ type changeFilter struct {
 func (n *changeFilter) tell(seeds []string, err error) bool {
 	wrong := ""
 	if err != nil {
-		seeds, wrong = nil, err.Error()
+		seeds = nil
+		wrong = err.Error()
 	}
+
 	if n.told && n.wrong == wrong && slices.Equal(n.seeds, seeds) {
 		return true
 	}
+
 	n.told, n.seeds, n.wrong = true, slices.Clone(seeds), wrong
 	return n.yield(seeds, err)
 }

@@ -31,15 +31,18 @@ func MakeDir(on FS, dir string) error {
 	if _, err := on.Stat(dir); err == nil || !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
+
 	parent := on.PathDir(dir)
 	if parent != dir {
 		if err := MakeDir(on, parent); err != nil {
 			return err
 		}
 	}
+
 	if err := on.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
+
 	return SyncDir(on, parent)
 }
 
@@ -63,18 +66,22 @@ func Replace(on FS, path string, data []byte) error {
 	if err != nil {
 		return err
 	}
+
 	_, err = f.Write(append([]byte(nil), data...)) // an FS may change what it is given
 	if err == nil {
 		err = f.Sync()
 	}
+
 	err = errors.Join(err, f.Close())
 	if err == nil {
 		err = on.Rename(name, path)
 	}
+
 	if err != nil {
 		_ = on.Remove(name) // on a full disk it would take what room there is
 		return err
 	}
+
 	return SyncDir(on, on.PathDir(path))
 }
 
@@ -85,10 +92,12 @@ func Read(on FS, path string, limit int64) ([]byte, error) {
 		return nil, err
 	}
 	defer func() { _ = f.Close() }()
+
 	data, err := io.ReadAll(io.LimitReader(f, limit+1))
 	if err == nil && int64(len(data)) > limit {
 		err = fmt.Errorf("%s has more than %d bytes", path, limit)
 	}
+
 	return data, err
 }
 
@@ -113,5 +122,6 @@ func WithoutSum(data []byte, end string) ([]byte, error) {
 	if at := len(data) - length; at >= 0 && bytes.Equal(WithSum(data[:at:at]), data) {
 		return data[:at], nil
 	}
+
 	return nil, ErrSum
 }

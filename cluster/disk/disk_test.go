@@ -28,6 +28,7 @@ func TestReplaceSurvivesAPowerCut(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, "old", string(b))
 		require.NoError(t, Replace(again, "a/b/c", []byte("new")))
+
 		b, err = Read(again, "a/b/c", 10)
 		require.NoError(t, err)
 		require.Equal(t, "new", string(b))
@@ -36,6 +37,7 @@ func TestReplaceSurvivesAPowerCut(t *testing.T) {
 
 func TestNothingIsWrittenWithoutPower(t *testing.T) {
 	t.Parallel()
+
 	on := NewMemory()
 	f, err := on.Create("f", Category)
 	require.NoError(t, err)
@@ -50,6 +52,7 @@ func TestNothingIsWrittenWithoutPower(t *testing.T) {
 
 func TestSums(t *testing.T) {
 	t.Parallel()
+
 	const text = "{\n}\n"
 	whole := WithSum([]byte(text))
 	for _, data := range []string{text, string(whole)} { // the first release wrote none
@@ -57,6 +60,7 @@ func TestSums(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, text, string(b))
 	}
+
 	for i := range whole {
 		spoilt := []byte(string(whole))
 		spoilt[i] ^= 4
@@ -67,9 +71,11 @@ func TestSums(t *testing.T) {
 
 func TestMarks(t *testing.T) {
 	t.Parallel()
+
 	on := NewMemory()
 	m := OpenMarks(on, "marks")
 	require.Zero(t, m.Of("a"))
+
 	m.Set("a", Mark{10, 1})
 	m.Set(strings.Repeat("b", 255), Mark{20, 2})
 	m.Set("c", Mark{30, 3})
@@ -78,6 +84,7 @@ func TestMarks(t *testing.T) {
 	m = OpenMarks(on, "marks")
 	require.ElementsMatch(t, []string{strings.Repeat("b", 255), "c"}, m.All())
 	require.Equal(t, Mark{30, 3}, m.Of("c"))
+
 	b, err := Read(on, "marks", marksLimit)
 	require.NoError(t, err)
 	b[len(b)/2] ^= 1

@@ -49,14 +49,19 @@ func OpenMarks(on FS, path string) *Marks {
 	if err != nil || len(b) < marksHead {
 		return m
 	}
-	sum, size := binary.LittleEndian.Uint64(b), binary.LittleEndian.Uint32(b[8:])
-	if b = b[marksHead:]; uint64(size) > uint64(len(b)) || xxh3.Hash(b[:size]) != sum {
+
+	sum := binary.LittleEndian.Uint64(b)
+	size := binary.LittleEndian.Uint32(b[8:])
+	b = b[marksHead:]
+	if uint64(size) > uint64(len(b)) || xxh3.Hash(b[:size]) != sum {
 		return m
 	}
+
 	// An entry has 17 bytes before its name, and byte 16 is the name's length: see marksHead.
 	for b = b[:size]; len(b) > 17 && len(b) >= 17+int(b[16]); b = b[17+int(b[16]):] {
 		m.held[string(b[17:][:b[16]])] = Mark{int64(binary.LittleEndian.Uint64(b)), binary.LittleEndian.Uint64(b[8:])}
 	}
+
 	return m
 }
 
@@ -71,10 +76,12 @@ func (m *Marks) Of(name string) Mark {
 func (m *Marks) All() []string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	var names []string
 	for name := range m.held {
 		names = append(names, name)
 	}
+
 	return names
 }
 
@@ -82,8 +89,10 @@ func (m *Marks) All() []string {
 func (m *Marks) Set(name string, mark Mark) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	_, known := m.held[name]
 	m.held[name] = mark
+
 	// Sync only a file's first mark, and the directory only once. Later marks cost no sync.
 	if m.write() == nil && !known && m.file.SyncData() == nil && !m.named {
 		m.named = SyncDir(m.on, m.on.PathDir(m.path)) == nil
@@ -94,13 +103,16 @@ func (m *Marks) Set(name string, mark Mark) {
 func (m *Marks) Renew(name string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	if _, known := m.held[name]; !known {
 		return nil
 	}
+
 	delete(m.held, name)
 	if err := m.write(); err != nil {
 		return err
 	}
+
 	return m.file.SyncData()
 }
 
@@ -108,6 +120,7 @@ func (m *Marks) Renew(name string) error {
 func (m *Marks) Drop(name string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	if _, known := m.held[name]; known {
 		delete(m.held, name)
 		_ = m.write()
@@ -123,16 +136,19 @@ func (m *Marks) write() error {
 		}
 		m.file = f
 	}
+
 	b := append(m.encoded[:0], make([]byte, marksHead)...)
 	for name, mark := range m.held {
 		b = binary.LittleEndian.AppendUint64(b, uint64(mark.End))
 		b = binary.LittleEndian.AppendUint64(b, mark.Sum)
 		b = append(append(b, byte(len(name))), name...)
 	}
+
 	binary.LittleEndian.PutUint64(b, xxh3.Hash(b[marksHead:]))
 	binary.LittleEndian.PutUint32(b[8:], uint32(len(b)-marksHead))
 	m.encoded = b
 	_, err := m.file.WriteAt(b, 0)
+
 	return err
 }
 
@@ -140,9 +156,11 @@ func (m *Marks) write() error {
 func (m *Marks) Close() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	if m.file == nil {
 		return nil
 	}
+
 	f := m.file
 	m.file = nil
 	return errors.Join(f.Sync(), f.Close())

@@ -38,18 +38,24 @@ func (m *Memory) Cut(unsynced int, seed uint64) *Memory {
 func (m *Memory) powered(do func() error) error {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
+
 	if m.off {
 		return ErrNoPower
 	}
+
 	return do()
 }
 
 func (m *Memory) open(open func() (File, error)) (File, error) {
 	var f File
-	err := m.powered(func() (err error) { f, err = open(); return err })
+	err := m.powered(func() (err error) {
+		f, err = open()
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}
+
 	return &memoryFile{f, m}, nil
 }
 
@@ -108,7 +114,10 @@ func (m *Memory) MkdirAll(name string, perm os.FileMode) error {
 
 // Lock implements FS.
 func (m *Memory) Lock(name string) (unlock io.Closer, err error) {
-	err = m.powered(func() error { unlock, err = m.MemFS.Lock(name); return err })
+	err = m.powered(func() error {
+		unlock, err = m.MemFS.Lock(name)
+		return err
+	})
 	return unlock, err
 }
 
@@ -119,12 +128,18 @@ type memoryFile struct {
 }
 
 func (f *memoryFile) Write(b []byte) (n int, err error) {
-	err = f.on.powered(func() error { n, err = f.File.Write(b); return err })
+	err = f.on.powered(func() error {
+		n, err = f.File.Write(b)
+		return err
+	})
 	return n, err
 }
 
 func (f *memoryFile) WriteAt(b []byte, offset int64) (n int, err error) {
-	err = f.on.powered(func() error { n, err = f.File.WriteAt(b, offset); return err })
+	err = f.on.powered(func() error {
+		n, err = f.File.WriteAt(b, offset)
+		return err
+	})
 	return n, err
 }
 
@@ -132,6 +147,9 @@ func (f *memoryFile) Sync() error     { return f.on.powered(f.File.Sync) }
 func (f *memoryFile) SyncData() error { return f.on.powered(f.File.SyncData) }
 
 func (f *memoryFile) SyncTo(n int64) (full bool, err error) {
-	err = f.on.powered(func() error { full, err = f.File.SyncTo(n); return err })
+	err = f.on.powered(func() error {
+		full, err = f.File.SyncTo(n)
+		return err
+	})
 	return full, err
 }

@@ -42,6 +42,7 @@ func observe(by observer, op action, name string, do func() error) error {
 		return err
 	}
 	defer by.end(began)
+
 	return do()
 }
 
@@ -57,10 +58,14 @@ func (o observed) Unwrap() FS { return o.FS }
 
 func (o observed) open(op action, name string, open func() (File, error)) (File, error) {
 	var f File
-	err := observe(o.by, op, name, func() (err error) { f, err = open(); return err })
+	err := observe(o.by, op, name, func() (err error) {
+		f, err = open()
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}
+
 	return &observedFile{File: f, by: o.by, name: name}, nil
 }
 
@@ -106,19 +111,28 @@ func (o observed) MkdirAll(dir string, mode os.FileMode) error {
 
 // Lock implements FS.
 func (o observed) Lock(name string) (lock io.Closer, err error) {
-	err = observe(o.by, opOpen, name, func() error { lock, err = o.FS.Lock(name); return err })
+	err = observe(o.by, opOpen, name, func() error {
+		lock, err = o.FS.Lock(name)
+		return err
+	})
 	return lock, err
 }
 
 // List implements FS.
 func (o observed) List(dir string) (names []string, err error) {
-	err = observe(o.by, opList, dir, func() error { names, err = o.FS.List(dir); return err })
+	err = observe(o.by, opList, dir, func() error {
+		names, err = o.FS.List(dir)
+		return err
+	})
 	return names, err
 }
 
 // Stat implements FS.
 func (o observed) Stat(name string) (info vfs.FileInfo, err error) {
-	err = observe(o.by, opList, name, func() error { info, err = o.FS.Stat(name); return err })
+	err = observe(o.by, opList, name, func() error {
+		info, err = o.FS.Stat(name)
+		return err
+	})
 	return info, err
 }
 
@@ -145,16 +159,25 @@ func (f *observedFile) pieces(op action, b []byte, move func(b []byte, at int64)
 			}
 			f.unsynced.Add(int64(len(next)))
 		}
+
 		moved := 0
-		err := observe(f.by, op, f.name, func() (err error) { moved, err = move(next, int64(n)); return err })
-		if n += moved; err != nil || moved < len(next) || n == len(b) {
+		err := observe(f.by, op, f.name, func() (err error) {
+			moved, err = move(next, int64(n))
+			return err
+		})
+
+		n += moved
+		if err != nil || moved < len(next) || n == len(b) {
 			return n, err
 		}
 	}
 }
 
 func (f *observedFile) Read(b []byte) (n int, err error) {
-	err = observe(f.by, opRead, f.name, func() error { n, err = f.File.Read(b[:min(len(b), piece)]); return err })
+	err = observe(f.by, opRead, f.name, func() error {
+		n, err = f.File.Read(b[:min(len(b), piece)])
+		return err
+	})
 	return n, err
 }
 
@@ -185,7 +208,10 @@ func (f *observedFile) SyncData() error {
 }
 
 func (f *observedFile) SyncTo(length int64) (full bool, err error) {
-	err = observe(f.by, opSync, f.name, func() error { full, err = f.File.SyncTo(length); return err })
+	err = observe(f.by, opSync, f.name, func() error {
+		full, err = f.File.SyncTo(length)
+		return err
+	})
 	return full, err
 }
 

@@ -65,20 +65,25 @@ func Protect(dir string, unvisited ...string) error {
 	if err != nil {
 		return err
 	}
+
 	return filepath.WalkDir(root, func(path string, entry fs.DirEntry, err error) error {
 		if err != nil || !entry.IsDir() && !entry.Type().IsRegular() {
 			return err
 		}
+
 		info, err := entry.Info()
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
+
 		if err == nil && info.Mode().Perm()&others != 0 {
 			err = os.Chmod(path, info.Mode().Perm()&^others)
 		}
+
 		if err == nil && entry.IsDir() && filepath.Dir(path) == root && slices.Contains(unvisited, entry.Name()) {
 			return fs.SkipDir
 		}
+
 		return err
 	})
 }

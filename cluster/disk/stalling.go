@@ -63,9 +63,11 @@ func (s *Stalling) intercept(op Ops, path string) error {
 	s.mu.Lock()
 	hook := s.hook
 	s.mu.Unlock()
+
 	if hook == nil {
 		return nil
 	}
+
 	return hook(op, path)
 }
 
@@ -111,12 +113,14 @@ func (s *Stalling) begin(op action, name string) (int, error) {
 		s.syncs++
 	}
 	s.mu.Unlock()
+
 	for _, one := range stalls {
 		waits := op == opSync || op.class == one.ops || one.ops == Everything
 		if waits && strings.HasPrefix(asDir(name), one.below) {
 			<-one.over
 		}
 	}
+
 	return 0, s.intercept(op.class, name)
 }
 

@@ -43,10 +43,12 @@ func IsOS(on FS) bool {
 func (w *Watched) begin(op action, name string) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	at := slices.IndexFunc(w.running, func(o operation) bool { return o.op == "" })
 	if at < 0 {
 		at, w.running = len(w.running), append(w.running, operation{})
 	}
+
 	w.running[at] = operation{op.name, name, notSeen}
 	return at, nil
 }
@@ -62,6 +64,7 @@ func (w *Watched) end(at int) {
 func (w *Watched) Pass(d time.Duration) (longest Stalled) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	w.now += d
 	for i, o := range w.running {
 		switch {
@@ -72,6 +75,7 @@ func (w *Watched) Pass(d time.Duration) (longest Stalled) {
 			longest = Stalled{Op: o.op, Path: o.name, For: w.now - o.began}
 		}
 	}
+
 	return longest
 }
 

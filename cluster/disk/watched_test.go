@@ -19,15 +19,18 @@ func TestAnOperationThatDoesNotReturnIsNamed(t *testing.T) {
 			w := Watch(stalling)
 			require.NoError(t, errors.Join(MakeDir(w, "silo-1"), MakeDir(w, "silo-10")))
 			require.Zero(t, w.Pass(time.Hour))
+
 			resume := stalling.Stall("silo-1", ops)
 			done := make(chan error)
 			go func() { done <- Replace(w, "silo-1/a", []byte("a")) }()
 			synctest.Wait()
 			require.Zero(t, w.Pass(time.Hour), "it may have begun a moment ago")
+
 			for i := range time.Duration(3) {
 				require.NoError(t, Replace(w, "silo-10/b", []byte("b")), "what returns does not hide it")
 				require.Equal(t, Stalled{Op: want, Path: "silo-1/a.new", For: (i + 1) * time.Second}, w.Pass(time.Second))
 			}
+
 			resume()
 			require.NoError(t, <-done)
 			require.Zero(t, w.Pass(time.Second))
@@ -53,7 +56,8 @@ func (l *loads) WriteAt(b []byte, at int64) (int, error) {
 }
 
 func (l *loads) SyncData() error {
-	l.most, l.unsynced = max(l.most, l.unsynced), 0
+	l.most = max(l.most, l.unsynced)
+	l.unsynced = 0
 	return l.broken
 }
 
@@ -96,6 +100,7 @@ func TestAWatchAllocatesNothing(t *testing.T) {
 // A file that is lost with a power cut can only be missed if its mark is not.
 func TestTheFirstMarkOfAFileSurvivesAPowerCut(t *testing.T) {
 	t.Parallel()
+
 	memory := NewMemory()
 	require.NoError(t, MakeDir(memory, "dir"))
 	marks := OpenMarks(memory, "dir/synced")

@@ -28,14 +28,17 @@ func (e *engine) Atomic(ctx context.Context, c wire.Closure) error {
 	if wire.BlockOf(ctx) != nil { // it is a part of the outer one
 		return e.link.Engine().Atomic(ctx, c)
 	}
+
 	var written sync.Map
 	if err := e.link.Engine().Atomic(context.WithValue(ctx, writtenKey{}, &written), c); err != nil {
 		return err
 	}
+
 	var all []wire.ID
 	for id := range written.Range {
 		all = append(all, id.(wire.ID))
 	}
+
 	(*Node)(e).catchUp(ctx, all...)
 	return nil
 }

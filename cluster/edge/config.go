@@ -85,10 +85,12 @@ func (c Config) withDefaults() Config {
 	if c.MaxAcknowledged == 0 {
 		c.MaxAcknowledged = 1 << 20
 	}
+
 	c.Logger = remote.OrDiscard(c.Logger)
 	if c.Now == nil {
 		c.Now = time.Now
 	}
+
 	return c
 }
 
@@ -101,6 +103,7 @@ func (c Config) kinds() (map[string]wire.Kind, error) {
 	if c.Dir != "" && c.Store != nil {
 		return nil, &ConfigError{"Store", "is set, and so is Dir. Remove one"}
 	}
+
 	kinds := map[string]wire.Kind{record.Name: record.Kind()}
 	for _, k := range c.Grains {
 		if other, twice := kinds[k.Name()]; twice {
@@ -109,7 +112,9 @@ func (c Config) kinds() (map[string]wire.Kind, error) {
 		if v := k.Variable(); v != nil && v.Problem != nil {
 			return nil, &ConfigError{"Grains", fmt.Sprintf("variable %q: %v", k.Name(), v.Problem)}
 		}
+
 		kinds[k.Name()] = k
 	}
+
 	return kinds, nil
 }

@@ -49,11 +49,14 @@ func (e *engine) Prefix(family, text string) embedded.Range {
 func (e *engine) Persist(ctx context.Context) error {
 	w := e.writer
 	w.mu.Lock()
-	behind, failure := w.writing || len(w.records) > 0, w.failure
+	behind := w.writing || len(w.records) > 0
+	failure := w.failure
 	w.mu.Unlock()
+
 	if !behind || failure != nil {
 		return failure
 	}
+
 	return w.sync(ctx)
 }
 
@@ -61,10 +64,12 @@ func (e *engine) Persist(ctx context.Context) error {
 func (e *engine) Pull(id wire.ID, at *wire.Tail) (state []byte, err error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+
 	object, err := e.machine.Pull(id, at)
 	if object != nil {
 		state = object.State()
 	}
+
 	return state, named(id, err)
 }
 
@@ -78,15 +83,19 @@ func (e *engine) Overtake(ctx context.Context, id wire.ID) error {
 	if err != nil {
 		return named(id, err)
 	}
+
 	var at wire.Tail
 	for len(lacking) > 0 {
 		if err := (*Node)(e).tail(ctx, id, &at, (*Node)(e).whenHeld, func(wire.Object) {}); err != nil {
 			return named(id, err)
 		}
-		if lacking, err = e.lacks(ctx, id, lacking); err != nil {
+
+		lacking, err = e.lacks(ctx, id, lacking)
+		if err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -96,12 +105,14 @@ func (e *engine) lacks(ctx context.Context, id wire.ID, delta []byte) ([]byte, e
 	if err := e.Read(ctx, id, func(o wire.Object) { shown = o.State() }); err != nil {
 		return nil, err
 	}
+
 	trial := e.kinds[id.Kind()].Variable().Lattice.New()
 	if len(shown) > 0 {
 		if _, err := trial.Join(shown); err != nil {
 			return nil, err
 		}
 	}
+
 	return trial.Join(delta)
 }
 
@@ -111,11 +122,13 @@ func (e *engine) readWidely(ctx context.Context, id wire.ID) (state []byte, err 
 	if err != nil {
 		return nil, err
 	}
+
 	for _, level := range []wire.Level{wire.All, wire.Majority, wire.One} {
 		err = silo.Read(wire.WithConsistency(ctx, func(c *wire.Consistency) { c.Level = level }), id, func(o wire.Object) { state = o.State() })
 		if tooFew := errors.Is(err, wire.ErrNotExecuted) && !errors.Is(err, ErrOffline); !tooFew {
 			break
 		}
 	}
+
 	return state, err
 }

@@ -39,6 +39,7 @@ func (e *engine) silo(ctx context.Context) (wire.Engine, error) {
 			return nil, err
 		}
 	}
+
 	return e.link.Engine(), nil
 }
 
@@ -49,7 +50,8 @@ func needsReplicas(how wire.Consistency) bool {
 
 // Read implements wire.Engine.
 func (e *engine) Read(ctx context.Context, id wire.ID, use func(wire.Object)) error {
-	n, how := (*Node)(e), wire.ConsistencyOf(ctx)
+	n := (*Node)(e)
+	how := wire.ConsistencyOf(ctx)
 	switch {
 	case how.Tail != nil && how.Tail.Now:
 		return named(id, n.whenHeld(ctx, id, func() error {
@@ -70,6 +72,7 @@ func (e *engine) Read(ctx context.Context, id wire.ID, use func(wire.Object)) er
 		}
 		return silo.Read(ctx, id, use)
 	}
+
 	return named(id, n.whenHeld(ctx, id, func() error {
 		state, err := n.machine.Read(id)
 		if err == nil {
@@ -105,6 +108,7 @@ func (e *engine) siloAfterFlush(ctx context.Context, id wire.ID) (wire.Engine, e
 	if err := (*Node)(e).flush(ctx, id, true); err != nil {
 		return nil, fmt.Errorf("%w: %w", err, wire.ErrNotExecuted)
 	}
+
 	return silo, nil
 }
 
@@ -112,6 +116,7 @@ func (e *engine) siloAfterFlush(ctx context.Context, id wire.ID) (wire.Engine, e
 // use with the whole state, or leaves the deltas in at.Novelties. Held is whenHeld or ifHeld.
 func (n *Node) tail(ctx context.Context, id wire.ID, at *wire.Tail, held func(context.Context, wire.ID, func() error) error, use func(wire.Object)) error {
 	defer n.keepWhileAwaited(id)()
+
 	for {
 		var changed chan struct{}
 		err := held(ctx, id, func() error {
@@ -119,25 +124,30 @@ func (n *Node) tail(ctx context.Context, id wire.ID, at *wire.Tail, held func(co
 			if state != nil {
 				use(state)
 			} else if err == nil && len(at.Novelties) == 0 {
-				if changed = n.watching[id]; changed == nil {
+				changed = n.watching[id]
+				if changed == nil {
 					changed = make(chan struct{})
 					n.watching[id] = changed
 				}
 			}
+
 			return err
 		})
 		if err == nil && changed != nil {
 			err = n.wait(ctx, changed)
 		}
+
 		switch {
 		case errors.Is(err, wire.ErrNotExecuted): // a watch would take it for a replica that is away, and try again
 			return finalError{err}
 		case err != nil || changed == nil:
 			return err
 		}
+
 		n.mu.Lock()
 		_, err = n.machine.Read(id)
 		n.mu.Unlock()
+
 		if err != nil { // it was released or revoked, and must not be fetched again
 			return err
 		}
@@ -159,6 +169,7 @@ func (e finalError) As(target any) bool { return errors.As(e.cause, target) }
 func (e *engine) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 	n := (*Node)(e)
 	g := n.groupOf(ctx)
+
 	// A global variable is one that all linked regions share. Devices only read those.
 	if k := e.kinds[id.Kind()].Variable(); k != nil && k.Global {
 		if g != nil {
@@ -166,9 +177,11 @@ func (e *engine) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 		}
 		return named(id, wire.ErrGlobalOnDevice)
 	}
+
 	if wire.BlockOf(ctx) == nil {
 		wire.RecordChange(ctx)
 	}
+
 	if g != nil {
 		return g.mutate(ctx, id, op)
 	}
@@ -178,21 +191,28 @@ func (e *engine) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 	if writesAtSilo(ctx) {
 		return e.mutateAtSilo(ctx, id, op, nil)
 	}
+
 	var stored <-chan error
 	err := n.whenHeld(ctx, id, func() error {
 		record, err := n.machine.Make(id, op)
+
 		// The record has no key if Make has failed, or if the operation changes nothing.
-		if n.applyEffects(); record.Key != "" {
+		n.applyEffects()
+		if record.Key != "" {
 			stored = n.writer.commit(withReceipt(ctx, record)...)
 		}
+
 		return err
 	})
+
 	if needs, ok := errors.AsType[*device.NeedsSilo](err); ok {
 		return e.mutateAtSilo(ctx, id, op, needs)
 	}
+
 	if stored != nil {
 		err = <-stored
 	}
+
 	return named(id, asFull(err))
 }
 
@@ -208,8 +228,10 @@ func (e *engine) Writer(ctx context.Context) wire.Writer {
 	if writesAtSilo(ctx) {
 		return wire.Writer{}
 	}
+
 	e.mu.Lock()
 	defer e.mu.Unlock()
+
 	return e.machine.Writer()
 }
 
@@ -228,6 +250,7 @@ func asFull(err error) error {
 	case errors.Is(err, device.ErrUndismissed):
 		return tooMany{err, "call Redo or Dismiss"}
 	}
+
 	return err
 }
 
@@ -252,14 +275,17 @@ func (e *engine) mutateAtSilo(ctx context.Context, id wire.ID, op []byte, needs 
 	case needs != nil && needs.Stale: // op names changes of this device, which the silos know under other names
 		return named(id, wire.ErrStale)
 	}
+
 	if err := beforeSilo(ctx); err != nil {
 		return named(id, err)
 	}
+
 	err = silo.Mutate(ctx, id, op)
 	if wire.BlockOf(ctx) != nil {
 		noteWritten(ctx, id)
 		return err
 	}
+
 	if errors.As(err, new(*crdt.NoRights)) && wire.ConsistencyOf(ctx).Once == nil {
 		// The ledger owns the rights that devices have added to a bounded counter. So try again in a block, which can use them.
 		inLedger := txn.Atomic(ctx, wire.NewCaller(silo), func(ctx context.Context) error { return silo.Mutate(ctx, id, op) })
@@ -267,9 +293,11 @@ func (e *engine) mutateAtSilo(ctx context.Context, id wire.ID, op []byte, needs 
 			err = inLedger
 		}
 	}
+
 	if err == nil {
 		(*Node)(e).catchUp(ctx, id)
 	}
+
 	return err
 }
 
@@ -295,9 +323,11 @@ func (e *engine) beforeView(node string) error {
 	if e.life.Err() != nil {
 		return fmt.Errorf("view %s: %w", node, ErrClosed)
 	}
+
 	if time.Duration(e.offset.Load()).Abs() > time.Minute { // the clock may have been set right, and nothing ticks offline
 		(*Node)(e).step(func(m *device.Machine) { m.Now() })
 	}
+
 	return nil
 }
 
@@ -348,9 +378,11 @@ func (l *local) Keys(ctx context.Context, family string) ([]string, error) {
 func (l *local) Held(kind string) (keys []string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	for _, id := range l.machine.Held(kind) {
 		keys = append(keys, id.Key())
 	}
+
 	return keys
 }
 

@@ -18,14 +18,17 @@ import (
 
 // A device changes a counter while it is offline, keeps the change over a restart, and hands it in when it reaches a silo.
 func Example() {
-	ctx, quiet := context.Background(), slog.New(slog.DiscardHandler)
+	ctx := context.Background()
+	quiet := slog.New(slog.DiscardHandler)
 	s, err := silo.Start(ctx, silo.Config{Grains: bank.Grains(), Logger: quiet})
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer s.Stop(ctx)
+
 	server := httptest.NewServer(s.Edges(func(*http.Request) (string, error) { return "alice", nil })) // check a login here
 	defer server.Close()
+
 	dir, err := os.MkdirTemp("", "device")
 	if err != nil {
 		log.Fatal(err)
@@ -40,6 +43,7 @@ func Example() {
 	if err := bank.Sent.At(n, "alice").Add(ctx, 3); err != nil {
 		log.Fatal(err)
 	}
+
 	fmt.Println(n.Status().Pending, "pending")
 	if err := n.Close(); err != nil {
 		log.Fatal(err)
@@ -51,9 +55,11 @@ func Example() {
 		log.Fatal(err)
 	}
 	defer n.Close()
+
 	if err := n.Flush(ctx); err != nil {
 		log.Fatal(err)
 	}
+
 	fmt.Println(n.Status().Pending, "pending")
 	fmt.Println(bank.Sent.At(s, "alice").Value(ctx)) // at the silo
 	// Output:

@@ -35,16 +35,19 @@ func (n *Node) Group(ctx context.Context, f func(ctx context.Context) error) err
 	if wire.BlockOf(ctx) != nil {
 		return errBlockInGroup()
 	}
+
 	g := &group{node: n}
 	n.step(func(m *device.Machine) { g.changes = m.NewGroup() })
 	err := f(context.WithValue(ctx, groupKey{n}, groupContext(g)))
 	if err == nil && ctx.Err() != nil {
 		err = fmt.Errorf("%w: %w", ctx.Err(), wire.ErrNotExecuted)
 	}
+
 	stored, err := g.end(ctx, err)
 	if stored != nil {
 		return <-stored
 	}
+
 	return err
 }
 
@@ -80,6 +83,7 @@ func (g *group) use(ctx context.Context, id wire.ID, f func(*device.Machine) err
 	if how := wire.ConsistencyOf(ctx); needsReplicas(how) || how.Once != nil && how.Once.Silo != "" {
 		return fmt.Errorf("a group reads and writes on the device. Leave out the level, the session or the receipt: %w", wire.ErrUnsupported)
 	}
+
 	return g.node.whenHeld(ctx, id, func() error {
 		if g.changes == nil {
 			return fmt.Errorf("the group of this context has ended. Use another context: %w", wire.ErrNotExecuted)
@@ -119,16 +123,22 @@ func (g *group) end(ctx context.Context, err error) (stored <-chan error, _ erro
 	n := g.node
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	changes := g.changes
-	switch g.changes = nil; {
+	g.changes = nil
+
+	switch {
 	case err != nil || g.failure != nil:
 		return nil, cmp.Or(err, g.failure)
 	case n.closed:
 		return nil, ErrClosed
 	}
+
 	records, err := n.machine.MakeGroup(changes)
-	if n.applyEffects(); len(records) > 0 {
+	n.applyEffects()
+	if len(records) > 0 {
 		stored = n.writer.commit(withReceipt(ctx, records...)...)
 	}
+
 	return stored, asFull(err)
 }

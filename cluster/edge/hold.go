@@ -39,6 +39,7 @@ func (n *Node) Hold(ctx context.Context, all ...Holdable) error {
 	if err := n.writer.sync(ctx); n.writer.failed() == nil { // Otherwise the status reports the failure.
 		return err
 	}
+
 	return nil
 }
 
@@ -54,14 +55,17 @@ func (n *Node) hold(ctx context.Context, all []Holdable) error {
 			if ranges && !n.closed {
 				r.ask(m)
 			}
+
 			if ranges || n.closed || n.isView(h.ID()) {
 				continue
 			}
+
 			if _, err := m.Read(h.ID()); !gone(err) { // those are asked for below, if the node is online
 				_ = m.Hold(h.ID()) // its error comes again below
 			}
 		}
 	})
+
 	for _, h := range all {
 		var err error
 		r, ranges := h.(keyRange)
@@ -79,13 +83,16 @@ func (n *Node) hold(ctx context.Context, all []Holdable) error {
 					err = n.machine.Hold(id) // whenHeldAfter has only borrowed a variable that was gone
 					n.applyEffects()
 				}
+
 				return err
 			}))
 		}
+
 		if first == nil {
 			first = err
 		}
 	}
+
 	return first
 }
 
@@ -104,12 +111,14 @@ func (n *Node) Create(ctx context.Context, all ...Holdable) error {
 			}
 			continue
 		}
+
 		n.step(func(m *device.Machine) {
 			if _, err := m.Read(h.ID()); !n.closed && !withheld(err) {
 				_ = m.Create(h.ID()) // its error comes again below
 			}
 		})
 	}
+
 	return n.hold(ctx, all) // The first change makes them durable.
 }
 
@@ -132,6 +141,7 @@ func (n *Node) CatchUp(ctx context.Context) error {
 	if err := n.contact(ctx); err != nil {
 		return err
 	}
+
 	// First wait until the silo has listed the keys of all held ranges. listed has their variables, also those without a
 	// copy yet. lacking is a range whose family the silo's build does not declare.
 	var listing bool
@@ -141,15 +151,18 @@ func (n *Node) CatchUp(ctx context.Context) error {
 		listing, listed, lacking = m.Listing()
 		return !listing || n.lines[device.Silo] == nil
 	})
+
 	if listing {
 		return cmp.Or(err, ErrOffline)
 	}
+
 	for _, id := range append(listed, n.Held()...) {
 		current, lacks := false, false
 		err := n.await(ctx, func(m *device.Machine) bool {
 			current, lacks = !m.Asked(id) || m.Current(id), m.Lacking(id)
 			return current || lacks || n.lines[device.Silo] == nil
 		})
+
 		switch {
 		case err != nil:
 			return named(id, err)
@@ -159,9 +172,11 @@ func (n *Node) CatchUp(ctx context.Context) error {
 			lacking = id
 		}
 	}
+
 	if lacking.IsZero() {
 		return nil
 	}
+
 	return named(lacking, fmt.Errorf("the silo's build does not declare it: %w", wire.ErrNoSuchKind))
 }
 
@@ -221,15 +236,18 @@ const (
 func (n *Node) ifHeld(_ context.Context, id wire.ID, use func() error) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	if n.closed {
 		return ErrClosed
 	}
+
 	// Use marks the variable as recently used, and says whether that must be stored. Unlisted says that the key is in a
 	// held range, and that no silo can be asked about it now. If the node knows all keys of that range, and this is none
 	// of them, Presume gives the variable an empty copy. So a new key of a range works offline.
 	if n.machine.Use(id) || n.machine.Unlisted(id) && n.machine.Presume(id) {
 		n.applyEffects()
 	}
+
 	return use()
 }
 
@@ -244,21 +262,25 @@ func (n *Node) whenHeldAfter(ctx context.Context, id wire.ID, lastFetch uint64, 
 	if !missing(err) {
 		return err
 	}
+
 	n.mu.Lock()
 	lastFetch = min(lastFetch, n.machine.LastFetch())
 	final := withheld(err) && !n.machine.Asked(id) // The machine asks again after a refusal that may be outdated.
 	n.mu.Unlock()
+
 	offline := n.contact(ctx)
 	if offline != nil && final {
 		return err
 	}
 	defer n.keepWhileAwaited(id)()
+
 	if err := n.obtain(ctx, id, lastFetch, offline); err != nil {
 		if _, unfetched := err.(*notHeld); unfetched {
 			return fmt.Errorf("%w. If the variable is new, call Create first", err)
 		}
 		return err
 	}
+
 	return n.ifHeld(ctx, id, use)
 }
 
@@ -267,10 +289,13 @@ func (n *Node) keepWhileAwaited(id wire.ID) (done func()) {
 	add := func(callers int) {
 		n.mu.Lock()
 		defer n.mu.Unlock()
-		if n.awaited[id] += callers; n.awaited[id] == 0 {
+
+		n.awaited[id] += callers
+		if n.awaited[id] == 0 {
 			delete(n.awaited, id)
 		}
 	}
+
 	add(1)
 	return func() { add(-1) }
 }
@@ -285,9 +310,11 @@ func (n *Node) inUse(id wire.ID) bool {
 // postponedTime if the silo has postponed it, and for peerTime if there are peers. offline is why the caller has reached no
 // silo, or nil. A refusal counts only if it answers a fetch after lastFetch.
 func (n *Node) obtain(ctx context.Context, id wire.ID, lastFetch uint64, offline error) (err error) {
-	if n.step(func(m *device.Machine) { err = m.Borrow(id) }); err != nil {
+	n.step(func(m *device.Machine) { err = m.Borrow(id) })
+	if err != nil {
 		return err
 	}
+
 	// wait returns when the read has a result other than ErrNotHeld, the variable is released, hope fails, or limit has
 	// passed. A limit of 0 is none. So after one wait has brought the copy, the others return at once.
 	wait := func(limit time.Duration, hope func(*device.Machine) bool) {
@@ -297,6 +324,7 @@ func (n *Node) obtain(ctx context.Context, id wire.ID, lastFetch uint64, offline
 			bounded, cancel = context.WithTimeout(ctx, limit)
 			defer cancel()
 		}
+
 		_ = n.await(bounded, func(m *device.Machine) bool { // err says what is missing
 			if m.FetchAgain(id, lastFetch) {
 				n.applyEffects()
@@ -305,13 +333,16 @@ func (n *Node) obtain(ctx context.Context, id wire.ID, lastFetch uint64, offline
 			return !errors.Is(err, ErrNotHeld) || !m.Asked(id) || !hope(m)
 		})
 	}
+
 	online := func(*device.Machine) bool { return n.lines[device.Silo] != nil }
 	wait(0, func(m *device.Machine) bool { return online(m) && !m.Postponed(id) })
 	wait(postponedTime, online)
 	wait(peerTime, func(m *device.Machine) bool { return m.Peers() > 0 })
+
 	if !errors.Is(err, ErrNotHeld) {
 		return err
 	}
+
 	switch {
 	case n.life.Err() != nil:
 		return ErrClosed
@@ -320,9 +351,11 @@ func (n *Node) obtain(ctx context.Context, id wire.ID, lastFetch uint64, offline
 	case offline == nil:
 		offline = n.Status().Offline
 	}
+
 	if offline != nil {
 		return &notHeld{err, offline}
 	}
+
 	return err
 }
 
@@ -344,8 +377,10 @@ func (n *Node) catchUp(ctx context.Context, all ...wire.ID) {
 			m.Refresh(id)
 		}
 	})
+
 	ctx, cancel := context.WithTimeout(ctx, contactTime)
 	defer cancel()
+
 	for _, id := range all {
 		_ = n.await(ctx, func(m *device.Machine) bool { return !m.Asked(id) || m.Current(id) || n.lines[device.Silo] == nil })
 	}

@@ -40,11 +40,15 @@ type line struct {
 func (l *line) put(b []byte) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.bytes += len(b); l.bytes > l.most {
+
+	l.bytes += len(b)
+	if l.bytes > l.most {
 		l.session.Close(errLagging)
 		return
 	}
-	if l.queue = append(l.queue, b); !l.sending {
+
+	l.queue = append(l.queue, b)
+	if !l.sending {
 		l.sending = true
 		go l.send()
 	}
@@ -54,7 +58,8 @@ func (l *line) put(b []byte) {
 func (l *line) send() {
 	for {
 		l.mu.Lock()
-		if l.sending = len(l.queue) > 0; !l.sending {
+		l.sending = len(l.queue) > 0
+		if !l.sending {
 			l.queue = nil
 			l.mu.Unlock()
 			return
@@ -62,6 +67,7 @@ func (l *line) send() {
 		b := l.queue[0]
 		l.queue[0], l.queue, l.bytes = nil, l.queue[1:], l.bytes-len(b)
 		l.mu.Unlock()
+
 		if err := l.session.Notify(l.session.Context(), l.service, session.Changes, b); err != nil {
 			l.session.Close(err)
 			return
@@ -75,6 +81,7 @@ func (n *Node) connect(id device.PeerID, s *session.Session) (leave func()) {
 	l := &line{session: s, service: session.ServiceSync, most: maxQueued}
 	n.lines[id] = l
 	s.HandleNotify(session.ServiceSync, func(b []byte) error { return n.receive(id, l, b) })
+
 	return func() {
 		n.step(func(*device.Machine) {
 			if n.lines[id] == l {
@@ -90,24 +97,29 @@ func (n *Node) receive(id device.PeerID, l *line, b []byte) error {
 	if device.PeersLinked && id != device.Silo { // PeersLinked is false in builds that leave out the code for peers
 		decode = device.DecodeOfDevice
 	}
+
 	message, err := decode(b)
 	if err != nil {
 		return err
 	}
+
 	n.step(func(m *device.Machine) {
 		if n.lines[id] == l {
 			err = m.Receive(id, message)
 		}
 	})
+
 	if message.Handed != nil { // the answer to a hand-in
 		n.writer.answered()
 	}
+
 	return err
 }
 
 // drop tells the machine that a line has ended. The caller holds mu.
 func (n *Node) drop(id device.PeerID) {
-	if delete(n.lines, id); id == device.Silo {
+	delete(n.lines, id)
+	if id == device.Silo {
 		n.machine.Disconnect()
 	} else {
 		n.machine.Part(id)
@@ -128,12 +140,16 @@ func (n *Node) attach(s *session.Session, w session.Welcome) (detach func(), err
 	if n.principal != "" && w.Principal != n.principal {
 		return nil, &Mismatch{What: "principal", Stored: n.principal, Found: w.Principal}
 	}
+
 	var leave func()
 	n.step(func(m *device.Machine) {
-		if err = ErrClosed; n.closed {
+		err = ErrClosed
+		if n.closed {
 			return
 		}
-		if err = m.Connect(device.Welcome(w)); err == nil {
+
+		err = m.Connect(device.Welcome(w))
+		if err == nil {
 			leave = n.connect(device.Silo, s)
 			if n.friends != nil {
 				n.friends.Attach(s)
@@ -143,10 +159,13 @@ func (n *Node) attach(s *session.Session, w session.Welcome) (detach func(), err
 			}
 		}
 	})
+
 	if err != nil {
 		return nil, err
 	}
-	leaveViews, leavePeers := n.copies.Attach(s), n.peers.Attach(s)
+
+	leaveViews := n.copies.Attach(s)
+	leavePeers := n.peers.Attach(s)
 	return func() {
 		leavePeers()
 		leaveViews()
@@ -164,6 +183,7 @@ func (n *Node) linkChanged() {
 			n.step(func(*device.Machine) { n.friends.Forget() })
 		}
 	}
+
 	n.wake()
 }
 
@@ -176,12 +196,14 @@ func (n *Node) servePeer(ctx context.Context, c session.Conn) {
 		n.lastPeer++
 		leave = n.connect(n.lastPeer, s)
 		m.Meet(n.lastPeer)
+
 		if n.friends != nil { // the changes of friends travel between peers too
 			part = n.friends.Meet(n.lastPeer, s)
 		}
 	})
 	defer part()
 	defer leave()
+
 	s.Start()
 	select {
 	case <-ctx.Done():
@@ -203,15 +225,19 @@ func (n *Node) contact(ctx context.Context) error {
 	case n.link == nil:
 		return errNoSync
 	}
+
 	bounded, cancel := context.WithTimeout(ctx, contactTime)
 	defer cancel()
+
 	err := n.link.Try(bounded)
 	if err != nil && ctx.Err() == nil && bounded.Err() != nil {
 		_, err = n.link.State() // it is not the caller's context that has ended
 	}
+
 	if err != nil && !errors.Is(err, ErrOffline) {
 		return &refusedLink{err}
 	}
+
 	return err
 }
 

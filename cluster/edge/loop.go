@@ -42,18 +42,22 @@ func (l *writeLoop) stored(m *device.Machine) {
 	if !l.enabled {
 		return
 	}
+
 	now := time.Now()
 	switch {
 	case l.since.IsZero():
-		if l.pauses++; now.Sub(l.last) >= streamGap {
+		l.pauses++
+		if now.Sub(l.last) >= streamGap {
 			l.pauses = 0
 		}
+
 		l.since = now
 		m.GiveWay(true)
 	case now.Sub(l.since) >= loopTime:
 		l.since = now
 		m.Hurry()
 	}
+
 	l.last = now
 }
 
@@ -61,7 +65,8 @@ func (l *writeLoop) stored(m *device.Machine) {
 // what frees room.
 func (l *writeLoop) failed(m *device.Machine) {
 	if !l.since.IsZero() {
-		l.since, l.pauses = time.Time{}, 0
+		l.since = time.Time{}
+		l.pauses = 0
 		m.GiveWay(false)
 	}
 }
@@ -73,19 +78,24 @@ func (w *writer) endLoop() {
 	if l.since.IsZero() {
 		return
 	}
+
 	for range 4 { // now and then, the scheduler resumes a goroutine that has yielded before it runs the others
-		if runtime.Gosched(); w.hasChanges() {
+		runtime.Gosched()
+		if w.hasChanges() {
 			return
 		}
 	}
+
 	stream := l.pauses >= streamPauses
 	if left := streamGap - time.Since(l.last); stream && left > 0 {
 		w.pauseStream(left)
 		return
 	}
+
 	l.since = time.Time{}
 	w.node.step(func(m *device.Machine) {
-		if m.GiveWay(false); stream {
+		m.GiveWay(false)
+		if stream {
 			m.Hurry()
 		}
 	})

@@ -41,15 +41,19 @@ var clicks = variable.Counter("clicks")
 func inPage(t *testing.T, test func(page)) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	defer debug.SetGCPercent(debug.SetGCPercent(-1)) // a collection is a pause between writes
+
 	synctest.Test(t, func(t *testing.T) {
 		n, err := Open(t.Context(), Config{Grains: []grains.Kind{variable.CounterKind(clicks)}, Store: slowStore{store.NewMemory()}})
 		require.NoError(t, err)
 		defer func() { require.NoError(t, n.Close()) }()
+
 		p := page{n, t, &line{most: maxQueued, sending: true}} // so its messages stay in the queue
 		n.step(func(m *device.Machine) {
-			n.writer.loop.enabled, n.lines[device.Silo] = true, p.silo
+			n.writer.loop.enabled = true
+			n.lines[device.Silo] = p.silo
 			err = m.Connect(device.Welcome{Cluster: "c", Now: time.Now().UnixNano(), MaxMessage: 1 << 20})
 		})
+
 		require.NoError(t, err)
 		test(p)
 	})
@@ -65,6 +69,7 @@ func (p page) write(times int) {
 func (p page) handedIn() (changes int) {
 	p.silo.mu.Lock()
 	defer p.silo.mu.Unlock()
+
 	for _, b := range p.silo.queue {
 		m, err := device.DecodeMessage(b)
 		require.NoError(p.t, err)
@@ -72,6 +77,7 @@ func (p page) handedIn() (changes int) {
 			changes += len(m.HandIn.Changes)
 		}
 	}
+
 	return changes
 }
 
@@ -115,6 +121,7 @@ func (p page) answer() {
 	p.silo.mu.Lock()
 	queue := p.silo.queue
 	p.silo.mu.Unlock()
+
 	for _, b := range slices.Backward(queue) {
 		m, err := device.DecodeMessage(b)
 		require.NoError(p.t, err)
@@ -143,9 +150,11 @@ func (p page) paced(writes int, pause time.Duration) (followed []int) {
 			followed = append(followed, i)
 			p.answer()
 		}
+
 		time.Sleep(pause)
 		require.Equal(p.t, after, p.handedIn())
 	}
+
 	return followed
 }
 
@@ -182,9 +191,11 @@ func TestAPageStoresAnAnswerBeforeTheNextWrite(t *testing.T) {
 		synctest.Wait()
 		p.answer()
 		require.Zero(t, p.Status().Pending)
+
 		synctest.Wait() // no time passes
 		p.writer.mu.Lock()
 		defer p.writer.mu.Unlock()
+
 		require.Empty(t, p.writer.records)
 	})
 }
@@ -198,10 +209,12 @@ type tightStore struct {
 
 func (s *tightStore) Write(ctx context.Context, batch []store.Record, durable bool) error {
 	defer s.writes.Add(1)
+
 	if s.writes.Load() == 0 {
 		s.atFirst()
 		return store.ErrFull
 	}
+
 	time.Sleep(time.Second)
 	return s.Store.Write(ctx, batch, durable)
 }

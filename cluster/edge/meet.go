@@ -62,6 +62,7 @@ func (n *Node) meeting(side peer.Meeting, err error) (*Meeting, error) {
 	case err != nil:
 		return nil, err
 	}
+
 	return &Meeting{side}, nil
 }
 
@@ -77,5 +78,6 @@ func (n *Node) AddPeer(addr string) (remove func(), err error) {
 	case !n.config.hasPeers():
 		return nil, &ConfigError{"Listen", "is empty, and so are Peers and Friends, so the node has got no ticket for peers. Set one of them"}
 	}
+
 	return n.peers.Dial(addr)
 }

@@ -77,22 +77,27 @@ const viewsPrefix, ticketKey = "w", "t"
 func Open(ctx context.Context, c Config) (_ *Node, err error) {
 	c = c.withDefaults()
 	n := &Node{config: c, lines: map[device.PeerID]*line{}, watching: map[wire.ID]chan struct{}{}, awaited: map[wire.ID]int{}}
-	if n.kinds, err = c.kinds(); err != nil {
+	n.kinds, err = c.kinds()
+	if err != nil {
 		return nil, err
 	}
+
 	n.principal, _ = ctx.Value(embedded.PrincipalKey{}).(string)
 	s := c.Store
 	if c.Dir != "" {
-		if s, err = store.Open(ctx, c.Dir); err != nil {
+		s, err = store.Open(ctx, c.Dir)
+		if err != nil {
 			return nil, fmt.Errorf("edge: %w", err)
 		}
 	} else if s == nil {
 		s = store.NewMemory()
 	}
+
 	n.place = wire.NewPlace((*engine)(n))
 	n.life, n.end = context.WithCancel(context.Background())
 	n.shared = copies.New(n.readForCopy, 0)
 	n.writer = newWriter(n, s)
+
 	opened := time.Now()
 	n.machine = device.New(device.Config{
 		Kinds: n.kinds, Keep: c.Keep, MaxPending: c.MaxPending, MaxAcknowledged: c.MaxAcknowledged,
@@ -100,6 +105,7 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 		Now: func() int64 { return c.Now().UnixNano() }, Steady: func() int64 { return int64(time.Since(opened)) },
 		Random: random, InUse: n.inUse,
 	})
+
 	n.openFriends()
 	n.copies = mirror.New(mirror.Config{
 		Kinds: n.kinds, Now: n.now, Keep: c.Keep, NotHeld: ErrNotHeld, Contact: n.contact,
@@ -110,12 +116,14 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 			}
 		},
 	})
+
 	ticket, err := n.load(ctx, s)
 	if err != nil {
 		n.copies.Close()
 		n.end()
 		return nil, errors.Join(err, s.Close())
 	}
+
 	go n.writer.run()
 	n.step(func(m *device.Machine) {
 		m.Start()
@@ -123,9 +131,11 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 			n.friends.Start()
 		}
 	})
+
 	if err := n.start(ticket); err != nil {
 		return nil, errors.Join(err, n.Close())
 	}
+
 	return n, nil
 }
 
@@ -147,14 +157,17 @@ func (n *Node) load(ctx context.Context, s store.Store) (ticket []byte, err erro
 		case strings.HasPrefix(key, viewsPrefix):
 			return n.copies.Load(key, value)
 		}
+
 		return n.machine.Load(key, value)
 	})
 	if errors.Is(err, wire.ErrDecode) {
 		err = &Damaged{Dir: n.config.Dir, Cause: err}
 	}
+
 	if err != nil {
 		return nil, fmt.Errorf("edge: %w", err)
 	}
+
 	return ticket, nil
 }
 
@@ -168,20 +181,25 @@ func (n *Node) startPeers(ticket []byte) (err error) {
 		n.peers, err = peer.Start(peer.Config{})
 		return err
 	}
+
 	peers := peer.Config{
 		Listen: c.Listen, Addrs: c.Peers, WebRTC: c.WebRTC, ICEServers: c.ICEServers, Ticket: ticket, Now: n.now, Serve: n.servePeer,
 		Save:   func(ticket []byte) { n.writer.add(device.Record{Key: ticketKey, Value: ticket}) },
 		Failed: func(err error) { c.Logger.Warn("edge: no connection to a peer", "error", err) },
 	}
+
 	if n.friends != nil {
-		peers.Credentials, peers.ServeFriend = n.friends.Credentials, n.friends.ServeFriend
+		peers.Credentials = n.friends.Credentials
+		peers.ServeFriend = n.friends.ServeFriend
 	}
+
 	n.peers, err = peer.Start(peers)
 	if wrong, ok := errors.AsType[*peer.ConfigError](err); ok {
 		return &ConfigError{strings.Replace(wrong.Option, "Addrs", "Peers", 1), wrong.Problem}
 	} else if err != nil {
 		return fmt.Errorf("edge: Config.Listen: %w", err)
 	}
+
 	return nil
 }
 
@@ -190,6 +208,7 @@ func (n *Node) start(ticket []byte) (err error) {
 	if err := n.startPeers(ticket); err != nil {
 		return err
 	}
+
 	c := n.config
 	if c.Sync != "" {
 		// The link may call Changed before Keep has returned, and linkChanged needs n.link.
@@ -201,13 +220,16 @@ func (n *Node) start(ticket []byte) (err error) {
 				n.linkChanged()
 			},
 		})
+
 		close(made)
 	}
+
 	if wrong, ok := errors.AsType[*remote.ConfigError](err); ok {
 		return &ConfigError{strings.Replace(wrong.Field, "URLs", "Sync", 1), wrong.Reason}
 	} else if err != nil {
 		return err
 	}
+
 	d, err := derive.New(derive.Config{
 		Node: (*local)(n), Kinds: n.kinds, Follow: n.copies.Follow, NotHeld: ErrNotHeld,
 		Failed: func(process, key string, err error) {
@@ -217,15 +239,18 @@ func (n *Node) start(ticket []byte) (err error) {
 	if err != nil {
 		return &ConfigError{"Grains", err.Error()}
 	}
+
 	n.derived.Store(d)
 	if c.hasPeers() {
 		n.step(func(*device.Machine) { n.startTicks(n.life) })
 	}
+
 	// Tell d what has happened while it was being made.
 	d.SettledChanged()
 	for _, id := range n.Held() {
 		d.VariableChanged(id)
 	}
+
 	return nil
 }
 
@@ -244,31 +269,39 @@ func (n *Node) applyEffects() {
 	n.offset.Store(int64(n.machine.Offset()))
 	n.writer.add(effects.Records...)
 	n.adjustTicker()
+
 	for _, s := range effects.Sends {
 		if l := n.lines[s.To]; l != nil {
 			l.put(s.Message.Append(nil))
 		}
 	}
+
 	if n.friends != nil {
 		n.friends.Act()
 	}
+
 	d := n.derived.Load()
+
 	// Tell the processes of this before the changed variables, so that they know when a change of this device is why they run.
 	// Showing says that a change waits for the silos, and shows on this device.
 	if settled := n.lines[device.Silo] != nil && !n.machine.Showing(); settled != n.settled {
-		if n.settled = settled; d != nil {
+		n.settled = settled
+		if d != nil {
 			d.SettledChanged()
 		}
 	}
+
 	for _, id := range effects.Changed {
 		if changed := n.watching[id]; changed != nil {
 			close(changed)
 			delete(n.watching, id)
 		}
+
 		if d != nil {
 			d.VariableChanged(id)
 		}
 	}
+
 	if effects.Moved {
 		n.wakeLocked()
 	}
@@ -292,8 +325,10 @@ func (n *Node) wake() {
 func (n *Node) await(ctx context.Context, done func(*device.Machine) bool) error {
 	for {
 		n.mu.Lock()
-		is, moved := done(n.machine), n.nextEvent()
+		is := done(n.machine)
+		moved := n.nextEvent()
 		n.mu.Unlock()
+
 		if is {
 			return nil
 		}
@@ -332,6 +367,7 @@ func (n *Node) Close() error {
 		n.mu.Lock()
 		n.closed = true
 		n.mu.Unlock()
+
 		n.shared.Close(ErrClosed)
 		n.end()
 		if d := n.derived.Load(); d != nil {
@@ -343,9 +379,11 @@ func (n *Node) Close() error {
 		if n.peers != nil {
 			n.err = errors.Join(n.err, n.peers.Close())
 		}
+
 		n.copies.Close()
 		n.running.Wait()
 		n.err = errors.Join(n.err, n.writer.close())
 	})
+
 	return n.err
 }

@@ -55,6 +55,7 @@ func Under[K, F comparable, H any](n *Node, f variable.Family[K, H], first F) Ra
 		r.wrong = fmt.Errorf("the keys of %s are no structs that have a %T and further fields. Convert the value, or use edge.Prefix", f.Name, first)
 		return r
 	}
+
 	// The text of a struct key is the texts of its fields, joined by commas.
 	return Prefix(n, f, firsts.Text(struct{ First F }{first})+",")
 }
@@ -69,6 +70,7 @@ func (r Range[K]) Keys(ctx context.Context) ([]K, error) {
 			keys = append(keys, key)
 		}
 	}
+
 	return keys, err
 }
 
@@ -80,14 +82,17 @@ func (r Range[K]) Watch(ctx context.Context) iter.Seq2[[]K, error] {
 			n.mu.Lock()
 			moved := n.nextEvent()
 			n.mu.Unlock()
+
 			keys, err := r.Keys(ctx)
 			if err == nil {
 				// last is nil only before the first yield: Keys returns an empty slice for no keys.
 				if news := last == nil || !slices.Equal(keys, last); news && !yield(slices.Clone(keys), nil) {
 					return
 				}
-				last, err = keys, n.wait(ctx, moved)
+				last = keys
+				err = n.wait(ctx, moved)
 			}
+
 			if err != nil {
 				yield(nil, err)
 				return
@@ -133,20 +138,26 @@ func (p prefix) hold(ctx context.Context, n *Node, isNew bool, lastFetch uint64)
 	if p.wrong != nil {
 		return p.wrong
 	}
+
 	var lacking error
 	n.step(func(m *device.Machine) {
-		if err = ErrClosed; !n.closed {
+		err = ErrClosed
+		if !n.closed {
 			err = m.HoldPrefix(p.id, isNew)
 			_, _, lacking = m.Keys(p.id, true)
 		}
 	})
+
 	if err != nil || lacking == nil {
 		return p.named(err)
 	}
+
 	offline := n.contact(ctx)
-	if _, err = p.texts(ctx, n, true, lastFetch); offline != nil && errors.Is(err, ErrNotHeld) {
+	_, err = p.texts(ctx, n, true, lastFetch)
+	if offline != nil && errors.Is(err, ErrNotHeld) {
 		return &notHeld{err, offline}
 	}
+
 	return err
 }
 
@@ -163,10 +174,12 @@ func (p prefix) texts(ctx context.Context, n *Node, all bool, lastFetch uint64) 
 	if p.wrong != nil {
 		return nil, p.wrong
 	}
+
 	ended := n.await(ctx, func(m *device.Machine) bool {
 		if m.ListAgain(p.id, lastFetch) {
 			n.applyEffects()
 		}
+
 		var coming bool
 		keys, coming, err = m.Keys(p.id, all)
 		return !coming && !n.closed
@@ -174,5 +187,6 @@ func (p prefix) texts(ctx context.Context, n *Node, all bool, lastFetch uint64) 
 	if ended != nil {
 		return nil, p.named(ended)
 	}
+
 	return keys, p.named(err)
 }

@@ -56,6 +56,7 @@ func (r *Refusal) Error() string {
 	case commit.CauseTooOld:
 		why += ". Make it again"
 	}
+
 	return fmt.Sprintf("variable %v: %v: %s", r.Variable, ErrRefused, why)
 }
 
@@ -72,6 +73,7 @@ func (r *Refusal) Is(target error) bool {
 	case commit.CauseForgotten, commit.CauseForked, commit.CauseWithdrawn:
 		return target == ErrRefused || target == wire.ErrUnknown
 	}
+
 	return target == ErrRefused
 }
 
@@ -79,6 +81,7 @@ func (r *Refusal) Is(target error) bool {
 func (n *Node) Refused() (all []*Refusal) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	refused := n.machine.Refused()
 	reasons := device.DenialReasons(refused)
 	for i, r := range refused {
@@ -86,6 +89,7 @@ func (n *Node) Refused() (all []*Refusal) {
 		shown := fixedEngine{wire.Of(place{}), n, r.Variable, func(m *device.Machine) (wire.Object, error) { return m.Undelivered(r), nil }}
 		all = append(all, &Refusal{wire.NewPlace(refusalEngine{shown}), r.Variable, n.machine.Removes(r), r.Group.ID, reasons[i], r})
 	}
+
 	return all
 }
 
@@ -106,12 +110,14 @@ func (n *Node) Redo(ctx context.Context, all ...*Refusal) error {
 		if groups[r.Group] {
 			continue
 		}
+
 		// redo makes a whole group again at its first change, so skip the others. Group 0 is no group.
 		groups[r.Group] = r.Group != 0
 		if err := n.redo(ctx, r); err != nil {
 			return named(r.Variable, asFull(err))
 		}
 	}
+
 	return nil
 }
 
@@ -120,14 +126,18 @@ func (n *Node) redo(ctx context.Context, r *Refusal) error {
 	if err := ctx.Err(); err != nil {
 		return fmt.Errorf("%w: %w", err, wire.ErrNotExecuted)
 	}
+
 	var stored <-chan error
 	remake := func() error {
 		records, err := n.machine.Remake(r.change)
-		if n.applyEffects(); len(records) > 0 {
+		n.applyEffects()
+		if len(records) > 0 {
 			stored = n.writer.commit(records...)
 		}
+
 		return err
 	}
+
 	err := n.whenHeld(ctx, r.Variable, remake)
 	if r.Group != 0 && missing(err) { // it may be another variable of the group
 		for _, other := range n.Refused() {
@@ -136,12 +146,15 @@ func (n *Node) redo(ctx context.Context, r *Refusal) error {
 			}
 		}
 	}
+
 	if errors.Is(err, wire.ErrDenied) { // A user who may not read a map can still set its records.
 		err = n.ifHeld(ctx, r.Variable, remake)
 	}
+
 	if stored != nil {
 		return <-stored
 	}
+
 	return err
 }
 
@@ -151,6 +164,7 @@ func (n *Node) Dismiss(all ...*Refusal) {
 	for _, r := range all {
 		gone[cmp.Or(r.Group, r.change.Place)] = r
 	}
+
 	n.step(func(m *device.Machine) {
 		m.Dismiss(func(r device.Refused) bool {
 			given := gone[cmp.Or(r.Group.ID, r.Place)]
@@ -185,12 +199,15 @@ func (s fixedEngine) Read(ctx context.Context, id wire.ID, use func(wire.Object)
 	if id != s.variable || wire.ConsistencyOf(ctx).Tail != nil {
 		return named(id, fmt.Errorf("a refusal or a leftover shows one value, of %v: %w", s.variable, wire.ErrUnsupported))
 	}
+
 	s.node.mu.Lock()
 	state, err := s.state(s.node.machine)
 	s.node.mu.Unlock()
+
 	if state == nil {
 		return named(id, cmp.Or(err, wire.ErrNoSuchKind))
 	}
+
 	use(state)
 	return nil
 }

@@ -46,22 +46,28 @@ func (n *Node) Share(ctx context.Context, all ...Holdable) (err error) {
 	if n.friends == nil {
 		return errNoFriends
 	}
+
 	for _, h := range all {
 		if id := h.ID(); n.kinds[id.Kind()].Variable() == nil {
 			return fmt.Errorf("%.300v is no variable of Config.Grains. To share a view, share its sources", id)
 		}
-		if n.step(func(*device.Machine) { err = n.friends.Share(scopeOf(h)) }); err != nil {
+
+		n.step(func(*device.Machine) { err = n.friends.Share(scopeOf(h)) })
+		if err != nil {
 			return err
 		}
 	}
+
 	if err := n.Hold(ctx, all...); err != nil {
 		return err
 	}
+
 	for _, h := range all {
 		if err := n.awaitGrant(ctx, scopeOf(h)); err != nil {
 			return named(h.ID(), fmt.Errorf("it is not shared: %w", err))
 		}
 	}
+
 	return n.writer.sync(ctx)
 }
 
@@ -75,7 +81,9 @@ func (n *Node) awaitGrant(ctx context.Context, s grant.Scope) error {
 			ready, refusal = n.friends.Shares(s)
 			return ready || refusal != nil || n.lines[device.Silo] == nil
 		})
-		if err = errors.Join(refusal, err); ready || err != nil {
+
+		err = errors.Join(refusal, err)
+		if ready || err != nil {
 			return err
 		}
 		if err := errors.Join(ctx.Err(), n.contact(ctx)); err != nil {
@@ -90,6 +98,7 @@ func (n *Node) Unshare(all ...Holdable) {
 	if n.friends == nil {
 		return
 	}
+
 	for _, h := range all {
 		n.step(func(*device.Machine) { n.friends.Unshare(scopeOf(h)) })
 	}
@@ -100,8 +109,10 @@ func (n *Node) Friends() []string {
 	if n.friends == nil {
 		return nil
 	}
+
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	return slices.Compact(slices.Sorted(slices.Values(n.friends.Connected())))
 }
 
@@ -116,19 +127,23 @@ func (n *Node) Pipe(other *Node) (part func(), err error) {
 	if n.friends == nil || other.friends == nil {
 		return nil, errNoFriends
 	}
+
 	isOther, err := n.friends.Admit(other.friends, n.now())
 	if err != nil {
 		return nil, err
 	}
+
 	isThis, err := other.friends.Admit(n.friends, other.now())
 	if err != nil {
 		return nil, err
 	}
+
 	here, there := session.Pipe()
 	ctx, cancel := context.WithCancel(n.life)
 	var serving sync.WaitGroup
 	serving.Go(func() { n.friends.ServeFriend(ctx, here, isOther) })
 	serving.Go(func() { other.friends.ServeFriend(other.life, there, isThis) })
+
 	return func() {
 		cancel()
 		serving.Wait()

@@ -14,6 +14,7 @@ import (
 // The tests with silos are in integration/internal/edges.
 func TestFriendsNeedASiloOnce(t *testing.T) {
 	t.Parallel()
+
 	clicks := variable.Counter("clicks")
 	open := func(f *edge.Friends) *edge.Node {
 		n, err := edge.Open(t.Context(), edge.Config{Grains: []grains.Kind{variable.CounterKind(clicks)}, Friends: f})
@@ -21,11 +22,15 @@ func TestFriendsNeedASiloOnce(t *testing.T) {
 		t.Cleanup(func() { require.NoError(t, n.Close()) })
 		return n
 	}
+
 	enabled := friends.Enable(friends.Config{})
-	alice, bob, loner := open(enabled), open(enabled), open(nil)
+	alice := open(enabled)
+	bob := open(enabled)
+	loner := open(nil)
 	require.NoError(t, alice.Create(t.Context(), clicks.On(alice)))
 	require.ErrorIs(t, alice.Share(t.Context(), clicks.On(alice)), edge.ErrOffline)
 	require.NoError(t, clicks.On(alice).Add(t.Context(), 1))
+
 	_, err := alice.Pipe(bob)
 	require.ErrorContains(t, err, "no certificate")
 	_, err = alice.Pipe(loner)

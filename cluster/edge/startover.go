@@ -44,9 +44,12 @@ func (n *Node) HandBack(ctx context.Context) error {
 	if !errors.As(err, new(*Mismatch)) {
 		return err
 	}
-	if err = n.startOver(ctx, (*device.Machine).HandBack); err == nil {
+
+	err = n.startOver(ctx, (*device.Machine).HandBack)
+	if err == nil {
 		_ = n.contact(ctx) // Status says why if it fails
 	}
+
 	return err
 }
 
@@ -58,10 +61,12 @@ func (n *Node) startOver(ctx context.Context, reset func(*device.Machine) error)
 		if m.Drafts() > 0 {
 			return false
 		}
+
 		for id, l := range n.lines {
 			l.session.Close(nil)
 			n.drop(id)
 		}
+
 		refused = reset(m)
 		n.applyEffects()
 		return true
@@ -69,11 +74,13 @@ func (n *Node) startOver(ctx context.Context, reset func(*device.Machine) error)
 	if err != nil || refused != nil {
 		return errors.Join(err, refused)
 	}
+
 	n.peers.Forget()
 	n.copies.Clear()
 	if n.link != nil {
 		n.link.Retry()
 	}
+
 	return n.writer.sync(ctx)
 }
 
@@ -98,6 +105,7 @@ type Leftover struct {
 func (n *Node) Leftovers() (all []*Leftover) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	for _, l := range n.machine.Leftovers() {
 		shown := fixedEngine{wire.Of(place{}), n, l.Variable, func(m *device.Machine) (wire.Object, error) {
 			if !m.Shows(l) {
@@ -105,8 +113,10 @@ func (n *Node) Leftovers() (all []*Leftover) {
 			}
 			return m.Show(l), nil
 		}}
+
 		all = append(all, &Leftover{wire.NewPlace(shown), l.Variable, time.Unix(0, l.Since), l})
 	}
+
 	return all
 }
 

@@ -38,17 +38,26 @@ func (s Status) Online() bool { return s.Offline == nil }
 func (n *Node) Status() Status {
 	s := Status{Offline: errNoSync, Storage: n.writer.failed()}
 	if n.link != nil {
-		if _, s.Offline = n.link.State(); s.Offline != nil && !errors.Is(s.Offline, ErrOffline) {
+		_, s.Offline = n.link.State()
+		if s.Offline != nil && !errors.Is(s.Offline, ErrOffline) {
 			s.Offline = &refusedLink{s.Offline}
 		}
 	}
+
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	s.Peers, s.Pending, s.Refused = n.machine.Peers(), n.machine.Count(), n.machine.CountRefused()
-	s.Waits, s.Undeclared, s.Leftovers = n.machine.Why(), n.machine.CountUndeclared(), len(n.machine.Leftovers())
+
+	s.Peers = n.machine.Peers()
+	s.Pending = n.machine.Count()
+	s.Refused = n.machine.CountRefused()
+	s.Waits = n.machine.Why()
+	s.Undeclared = n.machine.CountUndeclared()
+	s.Leftovers = len(n.machine.Leftovers())
+
 	if n.friends != nil {
 		s.Peers, s.Waits = s.Peers+len(n.friends.Connected()), cmp.Or(s.Waits, n.friends.Why())
 	}
+
 	return s
 }
 
@@ -59,12 +68,15 @@ func (n *Node) Watch(ctx context.Context) iter.Seq[Status] {
 			n.mu.Lock()
 			moved := n.nextEvent()
 			n.mu.Unlock()
+
 			s := n.Status()
 			if text := fmt.Sprint(s); text != last {
-				if last = text; !yield(s) {
+				last = text
+				if !yield(s) {
 					return
 				}
 			}
+
 			if n.wait(ctx, moved) != nil {
 				return
 			}
@@ -101,6 +113,7 @@ func (n *Node) flush(ctx context.Context, id wire.ID, whileOnline bool) error {
 		waits = m.Waits(id, mark)
 		return !waits || whileOnline && n.lines[device.Silo] == nil
 	})
+
 	switch offline := n.Status().Offline; {
 	case !waits:
 		return nil
@@ -109,14 +122,17 @@ func (n *Node) flush(ctx context.Context, id wire.ID, whileOnline bool) error {
 	case offline != nil && !errors.Is(err, ErrClosed):
 		return fmt.Errorf("changes wait for the silos: %w: %w", err, offline)
 	}
+
 	for _, p := range n.Pending() {
 		if p.Waits != "" {
 			return fmt.Errorf("changes of %v wait for the silos (%s): %w", p.Variable, p.Waits, err)
 		}
 	}
+
 	if why := n.Status().Waits; why != "" { // a group may keep them behind another variable
 		return fmt.Errorf("changes wait for the silos (%s): %w", why, err)
 	}
+
 	return fmt.Errorf("changes wait for the silos: %w", err)
 }
 

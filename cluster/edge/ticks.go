@@ -11,9 +11,12 @@ import (
 // node that is idle wakes the device seldom. The caller holds mu.
 func (n *Node) startTicks(ctx context.Context) {
 	t := time.NewTicker(device.TickTime)
-	n.ticker, n.idle = t, false
+	n.ticker = t
+	n.idle = false
+
 	n.running.Go(func() {
 		defer t.Stop()
+
 		for {
 			select {
 			case <-t.C:
@@ -31,7 +34,9 @@ func (n *Node) adjustTicker() {
 	if n.ticker == nil || n.idle == n.machine.Idle() {
 		return
 	}
-	if n.idle = !n.idle; n.idle {
+
+	n.idle = !n.idle
+	if n.idle {
 		n.ticker.Reset(device.IdleTickTime)
 	} else {
 		n.ticker.Reset(device.TickTime)

@@ -18,14 +18,19 @@ func TestAnIdleNodeTicksSeldom(t *testing.T) {
 		var readings atomic.Int64 // each tick reads the clock once
 		n, err := Open(t.Context(), Config{
 			Grains: []grains.Kind{variable.CounterKind(clicks)},
-			Now:    func() time.Time { readings.Add(1); return time.Now() },
+			Now: func() time.Time {
+				readings.Add(1)
+				return time.Now()
+			},
 		})
 		require.NoError(t, err)
 		defer func() { require.NoError(t, n.Close()) }()
+
 		n.step(func(m *device.Machine) {
 			err = m.Connect(device.Welcome{Cluster: "c", Now: time.Now().UnixNano(), MaxMessage: 1 << 20})
 			n.startTicks(n.life)
 		})
+
 		require.NoError(t, err)
 		ticksIn := func(d time.Duration) int64 {
 			readings.Store(0)

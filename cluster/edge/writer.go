@@ -84,12 +84,15 @@ func (w *writer) add(records ...device.Record) {
 	if len(records) == 0 {
 		return
 	}
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	w.records = slices.Grow(w.records, len(records))
 	for _, r := range records {
 		w.records = append(w.records, store.Record(r))
 	}
+
 	w.writeAfter(batchDelay)
 }
 
@@ -98,10 +101,12 @@ func (w *writer) writeAfter(d time.Duration) {
 	if w.timer != nil || w.closed {
 		return
 	}
+
 	w.timer = time.AfterFunc(d, func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		w.timer, w.due = nil, true
+		w.timer = nil
+		w.due = true
 		w.kick()
 	})
 }
@@ -112,6 +117,7 @@ func (w *writer) commit(records ...device.Record) <-chan error {
 	c := change{converted[store.Record](records), make(chan error, 1)}
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	w.changes = append(w.changes, c)
 	w.kick()
 	return c.done
@@ -123,6 +129,7 @@ func (w *writer) sync(ctx context.Context) error {
 	w.mu.Lock()
 	w.syncs = append(w.syncs, done)
 	w.mu.Unlock()
+
 	w.kick()
 	select {
 	case err := <-done:
@@ -151,10 +158,12 @@ func (w *writer) failed() error {
 // close writes what is left. Copies that find no room are no error: they are fetched again.
 func (w *writer) close() error {
 	w.mu.Lock()
-	if w.closed = true; w.timer != nil {
+	w.closed = true
+	if w.timer != nil {
 		w.timer.Stop()
 	}
 	w.mu.Unlock()
+
 	w.kick()
 	<-w.ended
 	return w.store.Close()
@@ -162,27 +171,39 @@ func (w *writer) close() error {
 
 func (w *writer) run() {
 	defer close(w.ended)
+
 	for last := false; !last; {
 		<-w.wake
 		w.mu.Lock()
-		changes, syncs := w.changes, w.syncs
+		changes := w.changes
+		syncs := w.syncs
 		var records []store.Record
+
 		// After a failure, records wait for the timer, or each change would be delayed by a write that fails again.
-		if last = w.closed; last || w.due || w.failure == nil || len(syncs) > 0 {
-			records, w.records = w.records, nil
+		last = w.closed
+		if last || w.due || w.failure == nil || len(syncs) > 0 {
+			records = w.records
+			w.records = nil
 		}
-		w.changes, w.syncs, w.due, w.writing = nil, nil, false, len(records) > 0
+
+		w.changes = nil
+		w.syncs = nil
+		w.due = false
+		w.writing = len(records) > 0
 		w.unsynced = w.unsynced || w.writing
 		w.mu.Unlock()
+
 		err := w.write(records, changes, last || len(syncs) > 0)
 		if err == nil && len(syncs)+len(changes) > 0 {
 			w.mu.Lock()
 			w.unsynced = false
 			w.mu.Unlock()
 		}
+
 		for _, done := range syncs {
 			done <- err
 		}
+
 		w.endLoop()
 	}
 }
@@ -193,11 +214,13 @@ func (w *writer) write(records []store.Record, changes []change, durable bool) e
 	if len(records)+len(changes) == 0 && !durable {
 		return nil
 	}
+
 	records = latest(records)
 	batch := slices.Grow(slices.Clip(records), len(changes))
 	for _, c := range changes {
 		batch = append(batch, c.records...)
 	}
+
 	err := w.store.Write(context.Background(), batch, durable || len(changes) > 0)
 	ofChanges := err
 	if len(records) > 0 {
@@ -205,45 +228,59 @@ func (w *writer) write(records []store.Record, changes []change, durable bool) e
 		if errors.Is(err, store.ErrFull) {
 			left = w.deleteReleased(records)
 		}
-		if w.wrote(left, err); errors.Is(err, store.ErrFull) && len(left) > 0 {
+
+		w.wrote(left, err)
+		if errors.Is(err, store.ErrFull) && len(left) > 0 {
 			w.node.step(func(m *device.Machine) {
 				if w.node.lines[device.Silo] != nil { // they can be read again
 					m.Shed()
 				}
 			})
 		}
+
 		if errors.Is(err, store.ErrFull) && len(changes) > 0 {
 			ofChanges = w.store.Write(context.Background(), batch[len(records):], true)
 		}
 	}
+
 	if len(changes) == 0 {
 		return err
 	}
+
 	if errors.Is(ofChanges, store.ErrFull) && w.makeRoom() {
 		ofChanges = w.store.Write(context.Background(), batch[len(records):], true)
 	}
+
 	for errors.Is(ofChanges, store.ErrFull) && w.shed() {
 		w.makeRoom()
 		ofChanges = w.store.Write(context.Background(), batch[len(records):], true)
 	}
+
 	w.node.step(func(m *device.Machine) {
-		if w.node.wakeLocked(); ofChanges == nil {
+		w.node.wakeLocked()
+		if ofChanges == nil {
 			m.Stored(len(changes))
 			w.loop.stored(m)
 			return
 		}
+
 		m.NotStored() // this drops the changes that were queued meanwhile too: their numbers follow these. So they fail as well
 		w.loop.failed(m)
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		changes, w.changes = append(changes, w.changes...), nil
+
+		changes = append(changes, w.changes...)
+		w.changes = nil
 	})
+
 	if ofChanges != nil && !errors.Is(ofChanges, store.ErrFull) {
 		ofChanges = fmt.Errorf("the database has failed, and may have kept the change: %w: %w", ofChanges, wire.ErrUnknown)
 	}
+
 	for _, c := range changes {
 		c.done <- ofChanges
 	}
+
 	return err
 }
 
@@ -258,19 +295,24 @@ func (w *writer) shed() (some bool) {
 func (w *writer) makeRoom() bool {
 	w.mu.Lock()
 	records := latest(w.records)
-	w.records, w.writing = nil, len(records) > 0
+	w.records = nil
+	w.writing = len(records) > 0
 	w.mu.Unlock()
+
 	if len(records) == 0 {
 		return false
 	}
+
 	err := w.store.Write(context.Background(), records, false)
 	if !errors.Is(err, store.ErrFull) {
 		w.wrote(records, err)
 		return err == nil
 	}
+
 	waited := len(records)
 	records = w.deleteReleased(records)
 	freed := len(records) < waited
+
 	// batch has the deletions, and the small records that must go with them. rest has the copies, which go on waiting. A
 	// stored copy must contain each change that is deleted, so batch marks the copies that now lag as incomplete.
 	// StoreHeaders queues the records that undo those marks, to be written with rest.
@@ -279,6 +321,7 @@ func (w *writer) makeRoom() bool {
 	if written {
 		records = converted[store.Record](rest)
 	}
+
 	w.wrote(records, err)
 	w.node.step(func(m *device.Machine) { m.StoreHeaders(incomplete) })
 	return written || freed
@@ -293,6 +336,7 @@ func (w *writer) deleteReleased(records []store.Record) []store.Record {
 			released[name] = true
 		}
 	}
+
 	var batch, rest []store.Record
 	for _, r := range records {
 		if name, _ := copyOf(r.Key); released[name] {
@@ -301,9 +345,11 @@ func (w *writer) deleteReleased(records []store.Record) []store.Record {
 			rest = append(rest, r)
 		}
 	}
+
 	if len(batch) == 0 || w.store.Write(context.Background(), batch, true) != nil {
 		return records
 	}
+
 	return rest
 }
 
@@ -336,14 +382,17 @@ func (w *writer) wrote(records []store.Record, err error) {
 	if len(records) == 0 { // none is left to fail
 		err = nil
 	}
+
 	w.mu.Lock()
 	w.writing = false
 	news := (w.failure == nil) != (err == nil)
-	if w.failure = err; err != nil {
+	w.failure = err
+	if err != nil {
 		w.records = append(slices.Clip(records), w.records...)
 		w.writeAfter(retryTime)
 	}
 	w.mu.Unlock()
+
 	if news && err != nil {
 		w.node.config.Logger.Warn("edge: copies cannot be stored, and are kept in memory", "error", err)
 	}
@@ -358,12 +407,14 @@ func latest(records []store.Record) []store.Record {
 	for i, r := range records {
 		last[r.Key] = i
 	}
+
 	kept := records[:0]
 	for i, r := range records {
 		if last[r.Key] == i {
 			kept = append(kept, r)
 		}
 	}
+
 	clear(records[len(kept):])
 	return kept
 }

@@ -32,6 +32,7 @@ func checks(ctx context.Context, in *link.Branch) (bool, error) {
 	case in.Mode&link.ModeChecks == 0:
 		return false, host.ErrNoChecks
 	}
+
 	return true, nil
 }
 
@@ -40,17 +41,20 @@ func (e *Engine) readCopy(ctx context.Context, in *link.Branch, variable wire.ID
 	if in.ReadCopy(variable, use) {
 		return nil
 	}
+
 	var encoded []byte
 	at, err := e.Variables.ReadAt(wire.WithQuestion(ctx, nil), variable, in.After, func(o wire.Object) { encoded = o.State() })
 	if err != nil {
 		return err
 	}
+
 	state := e.Kinds[variable.Kind()].Variable().Lattice.New()
 	if len(encoded) > 0 {
 		if _, err := state.Join(encoded); err != nil {
 			return fmt.Errorf("copying variable %v: %w", variable, err)
 		}
 	}
+
 	in.Copies.Keep(variable, state, at)
 	in.ReadCopy(variable, use)
 	return nil

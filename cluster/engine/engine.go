@@ -82,10 +82,12 @@ func (e *Engine) Events() wire.EventLog { return e.Log }
 // for if it begins a block.
 func (e *Engine) Call(ctx context.Context, to wire.ID, c wire.Invocation) error {
 	if len(e.Outgoing) > 0 {
-		return wire.InterceptOutgoing(ctx, e.Outgoing, e, wire.TurnOf(ctx), to, c, func(ctx context.Context, e wire.Engine, to wire.ID, c wire.Invocation) error {
-			return e.(*Engine).call(ctx, to, c)
-		})
+		return wire.InterceptOutgoing(ctx, e.Outgoing, e, wire.TurnOf(ctx), to, c,
+			func(ctx context.Context, e wire.Engine, to wire.ID, c wire.Invocation) error {
+				return e.(*Engine).call(ctx, to, c)
+			})
 	}
+
 	return e.call(ctx, to, c)
 }
 
@@ -146,10 +148,12 @@ func (e *Engine) Prepare(ctx context.Context, variable wire.ID, op []byte) (comm
 	if in.Mode&link.ModeReadOnly != 0 {
 		return commit.Operation{}, fmt.Errorf("variable %v: %w", variable, link.ErrReadsOnly)
 	}
+
 	prepared, at, err := e.Variables.Prepare(ctx, variable, op, in.After)
 	if err != nil {
 		return commit.Operation{}, err
 	}
+
 	return in.Changed(commit.Operation{Variable: variable, Op: prepared, At: at}), nil
 }
 
@@ -190,7 +194,8 @@ func (e *Engine) Read(ctx context.Context, variable wire.ID, use func(wire.Objec
 type readFunc func(ctx context.Context, variable wire.ID, after uint64, use func(wire.Object)) (at uint64, err error)
 
 // readChanged reads a variable with the changes of a block. after and at are those of read.
-func (e *Engine) readChanged(ctx context.Context, read readFunc, in *link.Branch, variable wire.ID, after uint64, use func(wire.Object)) (at uint64, err error) {
+func (e *Engine) readChanged(ctx context.Context, read readFunc, in *link.Branch,
+	variable wire.ID, after uint64, use func(wire.Object)) (at uint64, err error) {
 	if err := in.Fetch(ctx, variable); err != nil {
 		return 0, err
 	}
@@ -205,20 +210,24 @@ func (e *Engine) readWith(ctx context.Context, read readFunc, variable wire.ID, 
 	}
 
 	var wrong error
+
 	// A position above 0 tells the replica that the one which it reports matters.
 	at, err = read(ctx, variable, max(after, 1), func(o wire.Object) {
 		if len(changes) > 0 {
 			if l, ok := e.Kinds[variable.Kind()].Variable().Lattice.(wire.LateLattice); ok {
-				if o, wrong = l.With(o, changes); wrong != nil {
+				o, wrong = l.With(o, changes)
+				if wrong != nil {
 					return
 				}
 			}
 		}
+
 		use(o)
 	})
 	if err == nil && wrong != nil {
 		err = fmt.Errorf("variable %s, as the block has changed it: %w", variable, wrong)
 	}
+
 	return at, err
 }
 
@@ -287,6 +296,7 @@ func (d *Door) sharedCopies() *copies.Set {
 			return d.Read(ctx, variable, use)
 		}, 0)
 	})
+
 	return d.copies
 }
 
@@ -297,10 +307,12 @@ func (d *Door) enter() (*Engine, error) {
 	if err := d.Barred(); err != nil {
 		return nil, err
 	}
+
 	e := d.engine.Load()
 	if e == nil {
 		return nil, fmt.Errorf("%s does not serve yet: %w", d.Node, wire.ErrNotExecuted)
 	}
+
 	return e, nil
 }
 

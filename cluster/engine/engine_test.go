@@ -31,7 +31,9 @@ func (invocation) Method() wire.Handler {
 // took it for "not executed" would pay twice.
 func TestARepetitionThatWasNotMade(t *testing.T) {
 	t.Parallel()
-	to, id := wire.NewID("bank.Account", "ann"), wire.BlockID{Client: 3, Seq: 7}
+
+	to := wire.NewID("bank.Account", "ann")
+	id := wire.BlockID{Client: 3, Seq: 7}
 	for cause, unknown := range map[error]bool{
 		wire.ErrNotExecuted: true, wire.ErrNoLease: true, wire.ErrOverloaded: true, wire.ErrUnknown: false,
 		wire.ErrAborted: false, wire.ErrReplyLost: false,
@@ -48,6 +50,7 @@ func TestARepetitionThatWasNotMade(t *testing.T) {
 			require.ErrorIs(t, err, cause)
 			continue
 		}
+
 		require.ErrorIs(t, err, grains.ErrUnknown)
 		require.NotErrorIs(t, err, grains.ErrNotExecuted)
 		again, ok := txn.IDOf(err)
@@ -72,6 +75,7 @@ func TestAnIdempotentCallWithoutAnIDIsNotRepeated(t *testing.T) {
 			},
 		}})
 		defer blocks.Stop()
+
 		to := wire.NewID("bank.Account", "ann")
 		var repeats []bool
 		e := &Engine{Blocks: blocks, Route: func(ctx context.Context, _ wire.ID, c wire.Invocation, _ wire.BlockID, _ bool) error {

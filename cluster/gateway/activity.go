@@ -25,20 +25,25 @@ func (g *Guest) noteRequest(service session.Service, r *protocol.Request, reply 
 	default:
 		return
 	}
+
 	took := time.Since(began)
-	if g.activity.Count(took, reply.Error != nil || reply.Status == protocol.MethodError); !g.activity.Keeps() {
+	g.activity.Count(took, reply.Error != nil || reply.Status == protocol.MethodError)
+	if !g.activity.Keeps() {
 		return
 	}
+
 	one := activity.Request{
 		At: began, Via: "session", Op: op, Kind: r.To.Kind(), Key: r.To.Key(), Method: r.Method.Name, Principal: g.Principal,
 		Seconds: took.Seconds(), Result: activity.OK,
 	}
+
 	if err := errorOf(reply); err != nil {
 		if hasRun(reply) {
 			err = front.Ran{Err: err}
 		}
 		one.Result, one.Error = front.Explain(err).Name, err.Error()
 	}
+
 	g.activity.Add(one)
 }
 
@@ -47,19 +52,25 @@ func (d *holder) noteChanges(changes []commit.Change, handed commit.Handed, fail
 	if !d.guest.activity.Keeps() {
 		return
 	}
+
 	answers := map[commit.Sequence]*commit.Answered{}
 	for i := range handed.Sequences {
 		answers[handed.Sequences[i].Sequence] = &handed.Sequences[i]
 	}
+
 	for i := range changes {
 		c := &changes[i]
 		one := activity.Request{
 			At: d.began, Via: "device", Op: "write", Kind: c.Variable.Kind(), Key: c.Variable.Key(), Principal: d.guest.Principal,
 			Seconds: time.Since(d.began).Seconds(),
 		}
-		if one.Result, one.Error = resultOfChange(c, answers[c.Sequence()]); failure != nil {
-			one.Result, one.Error = "Unknown", failure.Error()
+
+		one.Result, one.Error = resultOfChange(c, answers[c.Sequence()])
+		if failure != nil {
+			one.Result = "Unknown"
+			one.Error = failure.Error()
 		}
+
 		d.guest.activity.Add(one)
 	}
 }
@@ -68,6 +79,7 @@ func resultOfChange(c *commit.Change, a *commit.Answered) (result, reason string
 	if a == nil {
 		return "Postponed", ""
 	}
+
 	at := slices.IndexFunc(a.Receipt.Refusals, func(r commit.Refusal) bool { return r.First <= c.Number && c.Number <= r.Last })
 	switch {
 	case at >= 0 && a.Receipt.Refusals[at].Cause == commit.CauseDenied:
@@ -77,5 +89,6 @@ func resultOfChange(c *commit.Change, a *commit.Answered) (result, reason string
 	case c.Number > a.Receipt.Count:
 		return "Postponed", a.Reason
 	}
+
 	return activity.OK, ""
 }

@@ -39,20 +39,24 @@ func (l *pendingConns) enter(addr string, end context.CancelFunc) *pendingConn {
 	v := &pendingConn{host: host, end: end}
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if l.all.Len() >= l.capacity {
 		oldest := l.all.Front().Value.(*pendingConn)
 		if own := l.from[host]; own != nil && own.Len() >= l.capacity/2 {
 			oldest = own.Front().Value.(*pendingConn)
 		}
+
 		oldest.end()
 		l.remove(oldest)
 	}
+
 	if l.from == nil {
 		l.from = map[string]*list.List{}
 	}
 	if l.from[host] == nil {
 		l.from[host] = list.New()
 	}
+
 	v.all, v.among = l.all.PushBack(v), l.from[host].PushBack(v)
 	return v
 }
@@ -61,6 +65,7 @@ func (l *pendingConns) enter(addr string, end context.CancelFunc) *pendingConn {
 func (l *pendingConns) greeted(v *pendingConn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if v != nil && v.all != nil {
 		l.all.MoveToBack(v.all)
 		l.from[v.host].MoveToBack(v.among)
@@ -77,10 +82,13 @@ func (l *pendingConns) leave(v *pendingConn) {
 
 func (l *pendingConns) remove(v *pendingConn) {
 	l.all.Remove(v.all)
-	if l.from[v.host].Remove(v.among); l.from[v.host].Len() == 0 {
+	l.from[v.host].Remove(v.among)
+	if l.from[v.host].Len() == 0 {
 		delete(l.from, v.host)
 	}
-	v.all, v.among = nil, nil
+
+	v.all = nil
+	v.among = nil
 }
 
 // sessionShare is how many sessions a principal keeps when the handler is full, or an eighth of all if that is less.
@@ -102,25 +110,32 @@ func (s *sessionLimiter) take(g *Guest) *session.Refused {
 	if s == nil {
 		return nil
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.taken >= s.limit {
 		full := &session.Refused{Reason: session.Full, Detail: fmt.Sprintf("the silo allows %d sessions", s.limit)}
 		var newest *Guest
+
 		// Only a principal with more sessions than this may lose one.
 		most := max(min(sessionShare, s.limit/8), len(s.of[g.Principal])+1)
 		for _, guests := range s.of {
 			if len(guests) > most {
-				most, newest = len(guests), guests[len(guests)-1]
+				most = len(guests)
+				newest = guests[len(guests)-1]
 			}
 		}
+
 		if newest == nil {
 			return full
 		}
+
 		s.unlist(newest)
 		_ = newest.sessionQuota.refusal(newest.sessionQuota.account.Refuse(quota.Sessions, 0)) // for the metric and the log
 		go newest.Session.Close(full)
 	}
+
 	s.taken++
 	if g.sessionQuota != nil && !g.sessionQuota.account.Limited(quota.Sessions) {
 		if s.of == nil {
@@ -128,12 +143,14 @@ func (s *sessionLimiter) take(g *Guest) *session.Refused {
 		}
 		s.of[g.Principal] = append(s.of[g.Principal], g)
 	}
+
 	context.AfterFunc(g.Session.Context(), func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.taken--
 		s.unlist(g)
 	})
+
 	return nil
 }
 

@@ -57,11 +57,14 @@ func (c *client) atomic(ctx context.Context, r *protocol.Request) protocol.Reply
 	} else if r.ID.Client != 0 && r.Block == 0 {
 		err = c.silo.MayUse(ctx, principal, r.ID.Client)
 	}
+
 	if err != nil {
 		return protocol.Reply{Error: fmt.Errorf("atomic block %v: %w: %w", r.ID, wire.ErrAborted, err)}
 	}
+
 	w := c.startTimer()
 	defer w.stop()
+
 	err = c.silo.Blocks.AtomicFor(ctx, blocks.Guest{
 		ID: r.ID, Answered: r.Answered, ReadOnly: r.Op.Reads(), Committed: c.committed, Younger: c.debts.of(principal),
 		Run:   func(ctx context.Context) error { return c.runAttempt(ctx, r.ID, w) },
@@ -70,6 +73,7 @@ func (c *client) atomic(ctx context.Context, r *protocol.Request) protocol.Reply
 	if errors.Is(err, errFailed) {
 		return protocol.Reply{Status: protocol.Failed}
 	}
+
 	return protocol.Reply{Error: err}
 }
 
@@ -88,7 +92,8 @@ func (c *client) runAttempt(ctx context.Context, id wire.BlockID, w *blockTimer)
 	}
 	c.last++
 	r := protocol.Request{ID: id, Block: c.last}
-	c.attempts[r.Block], w.running = a, a
+	c.attempts[r.Block] = a
+	w.running = a
 	c.mu.Unlock()
 
 	b, err := c.guest.Session.Request(a.ctx, session.ServiceRun, session.Calls, r.Append(nil))
@@ -131,19 +136,25 @@ func (c *client) enter(ctx context.Context, r *protocol.Request) (inside context
 	if r.Op.Reads() {
 		changes = 0
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	a := c.attempts[r.Block]
 	if a == nil {
 		return nil, nil, errAttemptOver
 	}
+
 	if r.Op == protocol.Mutate {
 		const overhead = 128 // of an operation in memory
-		if a.bytes += overhead + len(r.To.Key()) + len(r.Body); a.bytes > maxOperations {
+		a.bytes += overhead + len(r.To.Key()) + len(r.Body)
+		if a.bytes > maxOperations {
 			return nil, nil, fmt.Errorf("the block changes too much. Split it: %w: %w", wire.ErrTooLarge, wire.ErrNotExecuted)
 		}
 	}
-	a.changes, a.requests = a.changes+changes, a.requests+1
+
+	a.changes = a.changes + changes
+	a.requests = a.requests + 1
 	inside, cancel := context.WithCancel(wire.WithBlock(ctx, wire.BlockOf(a.ctx)))
 	stop := context.AfterFunc(a.ctx, cancel)
 	return inside, func() {
@@ -151,7 +162,10 @@ func (c *client) enter(ctx context.Context, r *protocol.Request) (inside context
 		cancel()
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		a.changes, a.requests, a.answered = a.changes-changes, a.requests-1, true
+
+		a.changes = a.changes - changes
+		a.requests = a.requests - 1
+		a.answered = true
 	}, nil
 }
 
@@ -160,26 +174,34 @@ func (c *client) enter(ctx context.Context, r *protocol.Request) (inside context
 func (c *client) ledger(ctx context.Context, r *protocol.Request) (reply protocol.Reply) {
 	ctx, cancel := link.Bounded(ctx)
 	defer cancel()
-	principal, number := c.guest.Principal, r.ID.Client
+
+	principal := c.guest.Principal
+	number := r.ID.Client
 	switch r.Op {
 	case protocol.Register:
 		// The guest's ids will be this number (Client) with the counts after Seq. Reply.Trail carries Seq.
 		before, err := c.silo.Blocks.NewSeries(ctx, commit.OwnerOf(principal))
-		reply.Number, reply.Trail, reply.Error = before.Client, before.Seq, err
+		reply.Number = before.Client
+		reply.Trail = before.Seq
+		reply.Error = err
 	case protocol.Outcome:
 		if err := c.silo.MayAsk(ctx, principal, number); err != nil {
 			return protocol.Reply{Error: fmt.Errorf("asking for the outcome of atomic block %v: %w", r.ID, err)}
 		}
+
 		// The last argument says that the id is the principal's own. Only then may the question make the ledger forget older
 		// ids.
 		outcome, err := c.silo.Blocks.OutcomeFor(ctx, r.ID, c.silo.MayUse(ctx, principal, number) == nil)
-		reply.Number, reply.Error = uint64(outcome), err
+		reply.Number = uint64(outcome)
+		reply.Error = err
 	case protocol.End:
-		if reply.Error = c.silo.MayUse(ctx, principal, number); reply.Error == nil {
+		reply.Error = c.silo.MayUse(ctx, principal, number)
+		if reply.Error == nil {
 			reply.Error = c.silo.Blocks.EndFor(ctx, number)
 		}
 	default:
 		return unsupported(r)
 	}
+
 	return reply
 }

@@ -53,15 +53,18 @@ func (t *deniedWrites) has(one deniedWrite) bool {
 func (t *deniedWrites) add(one deniedWrite) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	if t.all == nil {
 		t.all = map[deniedWrite]struct{}{}
 	}
+
 	if len(t.all) >= maxDeniedWrites {
 		for other := range t.all {
 			delete(t.all, other)
 			break
 		}
 	}
+
 	t.all[one] = struct{}{}
 }
 
@@ -76,24 +79,34 @@ func (c *client) callInBlock(ctx context.Context, r *protocol.Request) protocol.
 	c.mu.Lock()
 	a := c.attempts[r.Block]
 	c.mu.Unlock()
+
 	if a == nil {
 		return protocol.Reply{Error: errAttemptOver}
 	}
+
 	method := deniedWrite{c.guest.Principal, r.To.Kind(), r.Method.Number}
+
 	// This asks the hook about a made-up write of the grain's state, whether or not the call would write.
 	checkIfDeniedBefore := func() error {
 		if !c.deniedWrites.has(method) {
 			return nil
 		}
-		return c.mayChange(ctx, a, nil, commit.Record{Participant: commit.Participant{Grain: r.To}, Writes: []commit.Write{{Key: commit.StateKey{Grain: r.To}}}})
+
+		return c.mayChange(ctx, a, nil, commit.Record{
+			Participant: commit.Participant{Grain: r.To},
+			Writes:      []commit.Write{{Key: commit.StateKey{Grain: r.To}}},
+		})
 	}
+
 	refuse := func(err error) protocol.Reply { // The guest learns of it at once, so add to deniedWrites first.
 		a.end(&abortCause{err})
 		return protocol.Reply{Error: fmt.Errorf("%w: %w", wire.ErrAborted, err)}
 	}
+
 	if err := checkIfDeniedBefore(); err != nil {
 		return refuse(err)
 	}
+
 	reply := c.callWithReservation(ctx, r)
 	var records []commit.Record
 	var ops []commit.Operation
@@ -103,12 +116,14 @@ func (c *client) callInBlock(ctx context.Context, r *protocol.Request) protocol.
 		whole = b.Attempt() == branch.Holder.Attempt && b.Phase() == commit.Running && !errors.Is(b.Err(), commit.ErrContradiction)
 		records, ops = slices.Clone(b.Records()), b.Operations()
 	})
+
 	if !whole {
 		return protocol.Reply{Error: errAttemptOver}
 	}
 	if err := checkIfDeniedBefore(); err != nil { // another block may have been denied meanwhile
 		return refuse(err)
 	}
+
 	if err := c.mayChange(ctx, a, ops, records...); err != nil {
 		// Blame the method only if the called grain has itself changed something.
 		if slices.ContainsFunc(records, func(o commit.Record) bool { return o.Participant.Grain == r.To && len(o.Writes)+len(o.Ops) > 0 }) {
@@ -116,9 +131,11 @@ func (c *client) callInBlock(ctx context.Context, r *protocol.Request) protocol.
 		}
 		return refuse(err)
 	}
+
 	if branch.Refused() || reply.Status == protocol.MethodError && errors.Is(wire.DecodeError(reply.Body, nil), wire.ErrReadOnly) {
 		c.deniedWrites.add(method) // it has tried to write in a read-only block
 	}
+
 	return reply
 }
 
@@ -127,6 +144,7 @@ func (c *client) callInBlock(ctx context.Context, r *protocol.Request) protocol.
 func (c *client) mayChange(ctx context.Context, a *attempt, ops []commit.Operation, records ...commit.Record) (err error) {
 	a.asking.Lock()
 	defer a.asking.Unlock()
+
 	ctx = wire.WithBlock(ctx, nil) // The calls that the hook makes are no part of the block.
 	for _, r := range records {
 		grain := r.Participant.Grain
@@ -134,14 +152,19 @@ func (c *client) mayChange(ctx context.Context, a *attempt, ops []commit.Operati
 		for ; had.ops < len(r.Ops) && err == nil; had.ops++ {
 			err = c.mayOperate(ctx, r.Ops[had.ops], ops)
 		}
+
 		if err == nil && !had.state && len(r.Writes) > 0 {
-			had.state, err = true, c.mayDecide(ctx, commit.Decision{Writes: r.Writes})
+			had.state = true
+			err = c.mayDecide(ctx, commit.Decision{Writes: r.Writes})
 		}
+
 		if err != nil {
 			return err
 		}
+
 		a.allowed[grain] = had
 	}
+
 	return nil
 }
 
@@ -154,14 +177,18 @@ func (c *client) mayOperate(ctx context.Context, o commit.Operation, all []commi
 			if other.Order == o.Order && other.Variable == o.Variable && bytes.Equal(other.Op, o.Op) {
 				break
 			}
+
 			if other.Variable == id {
 				ops = append(ops, other.Op)
 			}
 		}
+
 		return ops
 	}}
+
 	ctx = c.guest.asking(wire.Asking(ctx, asked), o.Variable)
 	asked.InBlock = true
 	access := wire.Access{Principal: c.guest.Principal, Variable: o.Variable}
+
 	return wire.Denied(access, c.guest.Authorize(ctx, access))
 }

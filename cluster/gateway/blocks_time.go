@@ -42,6 +42,7 @@ func (d *debts) of(principal string) time.Duration {
 func (d *debts) add(principal string, more, limit time.Duration) time.Duration {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	now := time.Now()
 	if d.paid == nil {
 		d.paid = map[string]time.Time{}
@@ -49,9 +50,11 @@ func (d *debts) add(principal string, more, limit time.Duration) time.Duration {
 		maps.DeleteFunc(d.paid, func(_ string, paid time.Time) bool { return paid.Before(now) })
 		d.kept = len(d.paid)
 	}
+
 	debt := max(0, d.paid[principal].Sub(now)/repayment)
 	debt = max(debt, min(debt+more, limit))
 	d.paid[principal] = now.Add(debt * repayment)
+
 	return debt
 }
 
@@ -73,6 +76,7 @@ func (c *client) startTimer() *blockTimer {
 	w := &blockTimer{client: c, began: time.Now(), most: min(cmp.Or(c.guest.blockTime, defaultBlockTime), year)}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	w.timer = time.AfterFunc(w.most/10, w.tick)
 	return w
 }
@@ -90,21 +94,30 @@ func (w *blockTimer) tick() {
 	c := w.client
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if w.over {
 		return
 	}
-	step, a := w.most/100, w.running
+
+	step := w.most / 100
+	a := w.running
 	var more, limit time.Duration
+
 	// The cases say whose fault the delay is. Nothing is owed between attempts, during the commit, or while the attempt
 	// waits for its first result.
 	switch {
 	case a != nil && a.requests == 0: // The silo waits for the guest's function.
-		more, limit = step, 2*w.most
+		more = step
+		limit = 2 * w.most
 	case a != nil && a.answered: // It may wait for another block's lock, or pretend to. So it owes half.
-		more, limit = step/2, w.most/2
+		more = step / 2
+		limit = w.most / 2
 	}
-	debt, age := c.debts.add(c.guest.Principal, more, limit), time.Since(w.began)
-	if w.over = age >= 2*w.most || age >= w.most && debt > w.most/5; !w.over {
+
+	debt := c.debts.add(c.guest.Principal, more, limit)
+	age := time.Since(w.began)
+	w.over = age >= 2*w.most || age >= w.most && debt > w.most/5
+	if !w.over {
 		w.timer.Reset(step)
 	} else if a != nil {
 		a.end(&abortCause{w.late()})

@@ -23,11 +23,16 @@ func (s *scheduler) busy() bool {
 	if s.sample[0].Value.Kind() != metrics.KindFloat64Histogram {
 		return false
 	}
-	waits, count, sum := s.sample[0].Value.Float64Histogram(), s.count, s.sum
-	s.count, s.sum = 0, 0
+
+	waits := s.sample[0].Value.Float64Histogram()
+	count := s.count
+	sum := s.sum
+	s.count = 0
+	s.sum = 0
 	for i, n := range waits.Counts {
 		s.count += n
 		s.sum += float64(n) * math.Max(waits.Buckets[i], 0) // the first bucket begins at minus infinity
 	}
+
 	return s.sum-sum > float64(s.count-count)*busyDelay.Seconds()
 }

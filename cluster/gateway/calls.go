@@ -19,17 +19,20 @@ func (c *client) call(ctx context.Context, r *protocol.Request) protocol.Reply {
 		In:  link.BranchOf(wire.BlockOf(ctx)),
 		For: &link.Relay{Principal: c.guest.Principal, Claims: c.guest.claims.Load(), Written: c.guest.written.all(), Serve: c.silo.ServeCall},
 	}
+
 	how.For.ServeRequest = c.silo.ServeRequest
 	if v := c.guest.visitor; v != nil {
 		how.For.Serve = v.serve
 		how.For.ServeRequest = v.serveRequest
 	}
+
 	refuse := func(cause error, detail string) protocol.Reply {
 		return protocol.Reply{Error: &wire.CallError{To: r.To, Method: r.Method.Name, Cause: cause, Detail: detail}}
 	}
 	if how.In != nil && r.Method.OneWay {
 		return refuse(wire.ErrOneWayInBlock, "")
 	}
+
 	// A call outside of blocks may have an id, so that a repetition commits once. The id must be the principal's own.
 	if how.In == nil && r.ID.Client != 0 {
 		if err := c.silo.MayUse(ctx, c.guest.Principal, r.ID.Client); errors.Is(err, wire.ErrDenied) {
@@ -37,18 +40,25 @@ func (c *client) call(ctx context.Context, r *protocol.Request) protocol.Reply {
 		} else if err != nil {
 			return refuse(wire.ErrNotExecuted, err.Error())
 		}
-		how.Root, how.Retry, how.Answered = r.ID, r.Retry, r.Answered
+
+		how.Root = r.ID
+		how.Retry = r.Retry
+		how.Answered = r.Answered
 	}
+
 	if r.Op == protocol.ValidatedCall {
 		ctx = requiring(ctx, wire.Consistency{Validated: true})
 	}
+
 	m := r.Method
 	inv := &relayed{args: r.Body, method: wire.Method[struct{}, struct{}]{Number: m.Number, Name: m.Name, Traits: m.Traits, Of: m.Of}}
 	err := c.silo.Router.Call(wire.WithValues(calling.WithID(ctx, m.Traits, how.Root), r.Values), c.silo.Self, r.To, inv, how)
+
 	// The method's own error goes on encoded: only the client may know its type.
 	if err != nil && err == inv.failure {
 		return protocol.Reply{Status: protocol.MethodError, Body: inv.result}
 	}
+
 	return protocol.Reply{Error: err, Body: inv.result}
 }
 

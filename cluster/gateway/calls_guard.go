@@ -26,13 +26,16 @@ func (c *client) guardedCall(ctx context.Context, r *protocol.Request) protocol.
 		if err := k.Closed(r.Method.Number, r.Body); err != nil {
 			return protocol.Reply{Error: &wire.CallError{To: r.To, Method: r.Method.Name, Cause: wire.ErrDenied, Detail: err.Error()}}
 		}
+
 		if len(r.Body) > lightBody && c.guest.visitor == nil { // For a visitor, package api has asked.
 			if err := c.mayCall(ctx, r, true); err != nil { // early: about the sender alone
 				return protocol.Reply{Error: err}
 			}
 		}
+
 		w := &weight{guest: c.guest, body: len(r.Body)}
 		defer w.release()
+
 		if err := w.weighCall(kind, r, c.silo.MaxMessage); err != nil {
 			return protocol.Reply{Error: err}
 		}
@@ -43,21 +46,28 @@ func (c *client) guardedCall(ctx context.Context, r *protocol.Request) protocol.
 			}
 		}
 	}
+
 	if s := c.guest.sessionQuota; kind.Events() != nil && !c.traitsOf(r).Stream && s != nil { // It publishes.
 		if err := s.refusal(s.account.Spend(quota.Written, int64(len(r.Body)), time.Now())); err != nil {
 			return protocol.Reply{Error: err}
 		}
 	}
+
 	if kind.Events() != nil || r.Values != nil {
 		var fits bool
-		if r.Values, fits = r.Values.Renamed(c.ownName); !fits {
-			return protocol.Reply{Error: fmt.Errorf("the values leave no room for the key of the call. Send fewer: %w: %w", wire.ErrTooLarge, wire.ErrNotExecuted)}
+		r.Values, fits = r.Values.Renamed(c.ownName)
+		if !fits {
+			return protocol.Reply{Error: fmt.Errorf("the values leave no room for the key of the call. Send fewer: %w: %w",
+				wire.ErrTooLarge, wire.ErrNotExecuted)}
 		}
+
 		r.Body = kind.Renamed(r.Method.Number, r.Body, c.ownName)
 	}
+
 	if r.Block != 0 && c.guest.Authorize != nil {
 		return c.callInBlock(ctx, r)
 	}
+
 	return c.callWithReservation(ctx, r)
 }
 

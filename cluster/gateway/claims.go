@@ -29,16 +29,20 @@ func (h *Handler) askWho(r *http.Request) (principal string, _ *wire.Claims, err
 			host.Logins.NoteClaims()
 		}
 	}
+
 	if err != nil || principal != note.Principal {
 		return principal, nil, err
 	}
+
 	// Package login stores and shows its principals with their prefix. The caller adds Config.Prefix, so take it off here.
 	if note.Whole {
 		var fits bool
-		if principal, fits = strings.CutPrefix(principal, h.config.Prefix); !fits {
+		principal, fits = strings.CutPrefix(principal, h.config.Prefix)
+		if !fits {
 			return "", nil, errPrefix
 		}
 	}
+
 	return principal, note.Claims, nil
 }
 
@@ -47,10 +51,12 @@ func claimsKey(c *wire.Claims) string {
 	if c == nil {
 		return ""
 	}
+
 	b := wire.AppendText(wire.AppendText(nil, c.Name), c.Email)
 	for _, role := range c.Roles {
 		b = wire.AppendText(b, role)
 	}
+
 	return string(b)
 }
 
@@ -64,10 +70,12 @@ func (g *Guest) renew(now *wire.Claims, shared bool) error {
 	if claimsKey(before) == claimsKey(now) {
 		return nil
 	}
+
 	kept := now.Copy().Roles
 	if shared || slices.ContainsFunc(before.Copy().Roles, func(role string) bool { return !slices.Contains(kept, role) }) {
 		return errClaimsChanged
 	}
+
 	g.claims.Store(now)
 	return nil
 }
@@ -88,8 +96,10 @@ func (o *friendRequest) claimsOfAuthor(author string) (claims *wire.Claims, err 
 		defer cancel()
 		claims, err = sources[0].LastClaims(ctx, author)
 	}
+
 	if err == nil && claims == nil && o.config.Logins.GivesClaims() {
 		return nil, errNoClaims
 	}
+
 	return claims, err
 }

@@ -65,15 +65,18 @@ type Clients struct {
 // NewClients returns the part.
 func NewClients(s Silo) *Clients {
 	c := &Clients{silo: s}
+
 	// Guests use the replicas that clients without a zone use, and not this silo's own. So they read what they wrote,
 	// at whichever silo their next session is.
 	c.variables = variables.NewClient(s.Views, s.Kinds, replicas{s.Replicas, &c.silo}, s.MaxMessage+protocol.Slack).ForSessions()
 	c.engine = engine.Engine{Variables: c.variables, Blocks: s.Blocks, Kinds: s.Kinds, Untrusted: true}
+
 	c.copies = copies.New(func(ctx context.Context, variable wire.ID, use func(wire.Object)) error {
 		ctx, cancel := calling.Bounded(ctx)
 		defer cancel()
 		return c.variables.Read(ctx, variable, use)
 	}, s.CopyBytes)
+
 	return c
 }
 
@@ -98,6 +101,7 @@ func (c *Clients) Attach(g *Guest) (detach func()) {
 	one.handle(session.ServiceLedger, (*client).ledger)
 	one.handle(session.ServiceAtomic, (*client).atomic)
 	one.handle(session.ServiceObservers, (*client).observer)
+
 	return func() { c.observerProxies.leave(g) }
 }
 
@@ -114,22 +118,27 @@ func (c *client) handle(service session.Service, serve func(*client, context.Con
 		if err == nil {
 			err = grains.CheckKey(r.To, c.silo.MaxKey)
 		}
+
 		if err != nil {
 			return nil, err
 		}
 		if most := c.silo.MaxMessage; len(r.Body) > most+protocol.Slack {
 			return nil, fmt.Errorf("%d bytes, of %d at most: %w: %w", len(r.Body), most, wire.ErrTooLarge, wire.ErrNotExecuted)
 		}
+
 		if r.Block != 0 {
 			var exit func()
-			if ctx, exit, err = c.enter(ctx, r); err != nil {
+			ctx, exit, err = c.enter(ctx, r)
+			if err != nil {
 				return nil, err
 			}
 			defer exit()
 		}
+
 		began := time.Now()
 		reply := serve(c, ctx, r)
 		c.guest.noteRequest(service, r, reply, began)
+
 		return c.shown(ctx, service, r, reply), nil
 	})
 }

@@ -42,14 +42,19 @@ func (p *presenceCache) of(kind string, ask func(string) Presence) Presence {
 	if ask == nil {
 		return Unheard
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if time.Since(p.since) > presenceTime {
-		p.since, p.byKind = time.Now(), map[string]Presence{}
+		p.since = time.Now()
+		p.byKind = map[string]Presence{}
 	}
+
 	if _, asked := p.byKind[kind]; !asked {
 		p.byKind[kind] = ask(kind)
 	}
+
 	return p.byKind[kind]
 }
 
@@ -70,6 +75,7 @@ func (h *Holds) unknownKind(kind string) error {
 	case Elsewhere:
 		return fmt.Errorf("the silo's build does not have variable %.100s, and another silo's does: finish the upgrade: %w", kind, wire.ErrNoSuchKind)
 	}
+
 	return fmt.Errorf("the silo's build does not have variable %.100s: %w", kind, errUnheard)
 }
 
@@ -83,6 +89,7 @@ func (d *holder) abandoned(changes []commit.Change, verdicts map[wire.ID]error) 
 		if !errors.Is(verdicts[c.Variable], errUnheard) || counted == nil {
 			continue
 		}
+
 		// A device sets CauseWithdrawn on its own changes of a variable that its build has dropped. A counted change shows
 		// that the silos once had the variable.
 		if c.Refusal == commit.CauseWithdrawn || counted(owner, c.Sequence()) {
@@ -92,5 +99,6 @@ func (d *holder) abandoned(changes []commit.Change, verdicts map[wire.ID]error) 
 			all[c.Sequence()] = true
 		}
 	}
+
 	return all
 }

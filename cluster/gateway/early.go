@@ -23,19 +23,24 @@ func (g *Guest) mayAccess(ctx context.Context, access wire.Access, asked *wire.A
 	if g.Authorize == nil {
 		return nil
 	}
+
 	access.Principal = g.Principal
 	err := g.Authorize(g.asking(wire.Asking(ctx, asked), access.Variable), access)
 	if asked.Early && (asked.Looked.Load() || rules.Undecided(err)) { // the whole request will be asked about
 		return nil
 	}
+
 	// Without a method, the access is to a variable. The refusal of a call is a *wire.CallError.
 	if err == nil || access.Method == "" {
 		return wire.Denied(access, err)
 	}
+
 	refusal := &wire.CallError{To: access.Grain, Method: access.Method, Cause: wire.ErrDenied, Detail: wire.Denied(access, err).Error()}
-	if refusal.Detail = reasonOf(errors.New(refusal.Detail)); rules.Undecided(err) {
+	refusal.Detail = reasonOf(errors.New(refusal.Detail))
+	if rules.Undecided(err) {
 		refusal.Cause = wire.ErrNotExecuted
 	}
+
 	return refusal
 }
 
@@ -46,11 +51,13 @@ func (c *client) mayCall(ctx context.Context, r *protocol.Request, early bool) e
 	if kind.Grain() == nil || kind.Grain().Method(r.Method.Number) == nil {
 		return nil
 	}
+
 	called := kind.Grain().Method(r.Method.Number)
 	name, err := kind.Grain().Subject(called, r.Body)
 	if err != nil {
 		return nil
 	}
+
 	return c.guest.mayAccess(ctx, wire.Access{Grain: r.To, Method: name}, &wire.Asked{Early: early, Kind: kind, Method: called, Args: r.Body})
 }
 
@@ -65,11 +72,13 @@ func (v *Visitor) MayBegin(ctx context.Context, access wire.Access, key string) 
 		reply.Error = v.guest.mayAccess(ctx, access, &wire.Asked{Early: true, Kind: v.silo.Kinds[access.Grain.Kind()]})
 		return reply
 	}
+
 	// The usual case costs no quota here. Otherwise v.ask counts the request, so that refused requests cannot run rules for
 	// free.
 	if !v.refused.Load() && ask(ctx, nil).Error == nil {
 		return nil
 	}
+
 	r := &protocol.Request{Method: wire.MethodInfo{Traits: wire.Traits{ReadOnly: true}}} // so a silo that stops does not wait for it
 	err := v.ask(ctx, session.ServiceCalls, r, func(ctx context.Context, r *protocol.Request) protocol.Reply {
 		reply := ask(ctx, r)
@@ -78,6 +87,7 @@ func (v *Visitor) MayBegin(ctx context.Context, access wire.Access, key string) 
 		}
 		return reply
 	}).Error
+
 	v.refused.Store(err != nil)
 	return err
 }

@@ -77,42 +77,60 @@ func (d *holder) serveFriends(ctx context.Context, b []byte) ([]byte, error) {
 	if d.guest.Principal == "" {
 		return nil, fmt.Errorf("a session without a principal has no friends. Log in: %w", wire.ErrDenied)
 	}
+
 	r, err := friend.DecodeRequest(b)
 	if err != nil {
 		return nil, &wire.DecodeFailure{Err: err}
 	}
+
 	// Count the memory of the largest state once, if any statement is wanted.
 	release, err := d.guest.Session.Hold(min(len(r.Wants), 1) * friend.MaxState)
 	if err != nil {
 		return nil, err
 	}
 	defer release()
+
 	d.guest.sessionQuota.worked(ctx, ticketWork+(len(r.Scopes)+len(r.Wants)+len(r.Units))*signatureWork)
 	if len(r.Wants)+len(r.Units) == 0 {
 		d.awaitsBulletin.Store(true) // before the bulletin is read, so that the device hears of the next
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, friendsTime)
 	defer cancel()
+
 	config := d.holds.config.Friends
-	n := friend.Notary{Silo: &friendRequest{holder: d, config: config, ctx: ctx}, Principal: d.guest.Principal, GrantTime: cmp.Or(config.GrantTime, 7*24*time.Hour)}
+	n := friend.Notary{
+		Silo:      &friendRequest{holder: d, config: config, ctx: ctx},
+		Principal: d.guest.Principal,
+		GrantTime: cmp.Or(config.GrantTime, 7*24*time.Hour),
+	}
+
 	var answer friend.Answer
-	if n.Authority, n.Bulletin, err = config.Office(ctx); err == nil {
+	n.Authority, n.Bulletin, err = config.Office(ctx)
+	if err == nil {
 		answer, err = n.Answer(r)
 	}
+
 	if err == nil && len(r.Units) > 0 {
-		if err = config.Ledger.Halted(); err != nil { // receipts may have been missing
+		err = config.Ledger.Halted()
+		if err != nil { // receipts may have been missing
 			answer = friend.Answer{}
 		}
 	}
-	if config.Tally.Count(r, answer, n.Forged); !errors.Is(ctx.Err(), context.Canceled) { // that is a device which has left
+
+	config.Tally.Count(r, answer, n.Forged)
+	if !errors.Is(ctx.Err(), context.Canceled) { // that is a device which has left
 		config.Tally.Served(err)
 	}
+
 	for i, result := range answer.Results {
 		answer.Results[i].Reason = d.guest.errors.Text(result.Reason)
 	}
+
 	if grouped, _ := d.holds.cutNow(); grouped != "" && len(r.Wants) > 0 {
 		d.sendCut() // the device takes no statement that is ahead of its cut
 	}
+
 	return answer.Append(nil), err
 }
 
@@ -121,6 +139,7 @@ func (d *holder) serveFriends(ctx context.Context, b []byte) ([]byte, error) {
 func (h *Holds) announceBulletin() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	for d := range h.holders {
 		if s := d.guest.Session; d.awaitsBulletin.Swap(false) {
 			go func() { _ = s.Notify(s.Context(), session.ServiceFriends, session.Control, []byte{1}) }() // It ends with the session.
@@ -184,16 +203,19 @@ func (o *friendRequest) shareable(id wire.ID) error {
 	if o.holds.config.Kinds[id.Kind()].Variable() == nil {
 		return o.holds.unknownKind(id.Kind())
 	}
+
 	return nil
 }
 
 func (o *friendRequest) Rights(s grant.Scope) (bool, error) {
 	ctx, cancel := context.WithTimeout(o.ctx, hookTime)
 	defer cancel()
+
 	write, err := o.rights(ctx, s)
 	if ctx.Err() != nil && o.ctx.Err() == nil {
 		o.config.Tally.Undecided(s)
 	}
+
 	return write, asFinal(undecided(ctx, err))
 }
 
@@ -206,13 +228,16 @@ func (o *friendRequest) rights(ctx context.Context, s grant.Scope) (write bool, 
 	if err := o.guest.MayRead(ctx, wire.Reading{Variable: s.Variable, Keys: s.Prefix}); err != nil {
 		return false, err
 	}
+
 	if hook := o.config.Grant; hook != nil {
-		if write, err = hook(o.guest.asking(ctx, s.Variable), Sharing{o.guest.Principal, s.Variable, s.Prefix}); err != nil || !write || s.Prefix {
+		write, err = hook(o.guest.asking(ctx, s.Variable), Sharing{o.guest.Principal, s.Variable, s.Prefix})
+		if err != nil || !write || s.Prefix {
 			return write, wire.Denied(s.Variable, err)
 		}
 	} else if s.Prefix {
 		return false, fmt.Errorf("the silos grant no prefix. Set Friends.Grant: %w", wire.ErrDenied)
 	}
+
 	switch f := o.ask(ctx, s.Variable, nil); {
 	case f.verdict == nil || f.perChange: // a hook that looks at changes judges each when it is handed in
 		return true, nil
@@ -228,30 +253,39 @@ func (o *friendRequest) rights(ctx context.Context, s grant.Scope) (write bool, 
 func (o *friendRequest) State(id wire.ID, position uint64) (state, past []byte, err error) {
 	ctx, cancel := context.WithTimeout(o.ctx, hookTime)
 	defer cancel()
+
 	h := o.holds
 	h.mu.Lock()
 	allowed := o.allowed(id)
 	h.mu.Unlock()
-	if err = o.shareable(id); err == nil && !allowed {
+
+	err = o.shareable(id)
+	if err == nil && !allowed {
 		err = o.mayRead(ctx, id)
 	}
+
 	if err != nil {
 		return nil, nil, asFinal(err)
 	}
+
 	defer func() {
 		h.mu.Lock()
 		defer h.mu.Unlock()
 		// Reading begins an interest in the variable. End it, unless a device holds the variable.
 		h.dropUnheld(id)
 	}()
-	if state, err = o.whole(ctx, variables.Comparison{Variable: id, After: position}); err != nil {
+
+	state, err = o.whole(ctx, variables.Comparison{Variable: id, After: position})
+	if err != nil {
 		return nil, nil, err
 	}
+
 	sources, err := h.interests.Progress(ctx, slices.Values([]wire.ID{id}))
 	marks := device.Past{Marks: []device.Mark{h.config.Mark(0)}}
 	for _, p := range sources {
 		marks.Marks = append(marks.Marks, MarkOf(p))
 	}
+
 	return state, marks.Append(nil), err
 }
 
@@ -261,6 +295,7 @@ func (o *friendRequest) Advance(id wire.ID, state, past []byte, deltas [][]byte)
 	if err != nil {
 		return nil, nil, err
 	}
+
 	marks.Marks[0] = o.holds.config.Mark(0)
 	state, err = o.joined(id, append([][]byte{state}, deltas...))
 	return state, marks.Append(nil), err
@@ -270,27 +305,36 @@ func (o *friendRequest) Advance(id wire.ID, state, past []byte, deltas [][]byte)
 func (o *friendRequest) whole(ctx context.Context, c variables.Comparison) ([]byte, error) {
 	h := o.holds
 	pieces, err := h.interests.Lacks(ctx, c)
+
 	// A large variable needs a token of the principal and one of the silo. Then ask again.
-	if c.Large = errors.Is(err, variables.ErrLarge); c.Large {
+	c.Large = errors.Is(err, variables.ErrLarge)
+	if c.Large {
 		defer o.guest.sessionQuota.large(ctx)()
+
 		select {
 		case h.large <- struct{}{}:
 			defer func() { <-h.large }()
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
+
 		pieces, err = h.interests.Lacks(ctx, c)
 	}
+
 	if err != nil {
 		return nil, err
 	}
+
 	size := 0
 	for _, piece := range pieces {
 		size += len(piece)
 	}
-	if o.guest.sessionQuota.worked(ctx, size); size > 2*friend.MaxState { // pieces take more than their sum
+
+	o.guest.sessionQuota.worked(ctx, size)
+	if size > 2*friend.MaxState { // pieces take more than their sum
 		return nil, friend.TooLarge(size)
 	}
+
 	return o.joined(c.Variable, pieces)
 }
 
@@ -305,8 +349,10 @@ func (o *friendRequest) joined(id wire.ID, pieces [][]byte) ([]byte, error) {
 			return nil, err
 		}
 	}
+
 	if state.Hash() == 0 {
 		return nil, nil
 	}
+
 	return state.State(), nil
 }

@@ -31,14 +31,17 @@ func (o *friendRequest) Vet(p *friend.Opened) error {
 			return friend.Refusal{Why: err}
 		}
 	}
+
 	// Past is the marks that the author had seen. Units with the same marks need one verdict.
 	if bytes.Equal(p.Past, o.judged) {
 		return nil
 	}
+
 	past, err := device.DecodePast(p.Past)
 	if err != nil {
 		return friend.Refusal{Why: err}
 	}
+
 	past.Cluster = o.config.Cluster
 	switch verdict, err := o.holds.judge(o.ctx, &past); {
 	case err != nil:
@@ -46,6 +49,7 @@ func (o *friendRequest) Vet(p *friend.Opened) error {
 	case verdict > device.Same: // the dots that it removes may be those of other elements now
 		return friend.Refusal{Why: errors.New("its author has seen changes that the cluster has lost")}
 	}
+
 	o.judged = p.Past
 	return nil
 }
@@ -56,9 +60,11 @@ func (o *friendRequest) Renamed(id wire.ID, op []byte, by crdt.Renaming) ([]byte
 	type renaming interface {
 		Renamed(op []byte, by crdt.Renaming) ([]byte, error)
 	}
+
 	if l, ok := o.holds.config.Kinds[id.Kind()].Variable().Lattice.(renaming); ok {
 		return l.Renamed(op, by)
 	}
+
 	return op, nil
 }
 
@@ -82,6 +88,7 @@ func (s stoppedSequences) withoutRefusals(changes []commit.Change) (rest []commi
 			rest = append(rest, unit...)
 		}
 	}
+
 	return rest
 }
 
@@ -93,31 +100,38 @@ var (
 
 // Apply makes the hand-in that the author's device would make, under the author's rights, claims and quotas.
 func (o *friendRequest) Apply(author string, changes []commit.Change) (stopped map[commit.Sequence]error, err error) {
-	carrier, s := o.guest, stoppedSequences{}
+	carrier := o.guest
+	s := stoppedSequences{}
 	g := &Guest{Principal: author, Session: carrier.Session, Authorize: carrier.Authorize, rechecked: carrier.rechecked}
 	if carrier.sessionQuota != nil {
 		carrier.sessionQuota.worked(o.ctx, sessionWork) // not the author: a carrier can repeat a denied unit at will
 		var over *wire.OverQuota
-		if g.sessionQuota, over = carrier.sessionQuota.quotas.openUnpaced(author); over != nil {
+		g.sessionQuota, over = carrier.sessionQuota.quotas.openUnpaced(author)
+		if over != nil {
 			return s.all(changes, errPutOff), nil
 		}
 		defer g.sessionQuota.close()
 	}
+
 	claims, err := o.claimsOfAuthor(author)
 	if err != nil {
 		o.config.Logger.Debug("a change that a friend has handed in waits for its author", "error", err)
 		return s.all(changes, errPutOff), nil
 	}
+
 	g.claims.Store(claims)
 	defer func() {
 		if p := recover(); p != nil { // or a friend could make all requests of the carrier fail
 			o.config.Logger.Error("a hook or a type has panicked on a change that a friend has handed in", "author", author, "panic", fmt.Sprint(p))
-			stopped, err = s.all(changes, errNotTaken), nil
+			stopped = s.all(changes, errNotTaken)
+			err = nil
 		}
 	}()
+
 	// Shared tells the ledger that other devices may have built on these changes. Open stays zero: only the author knows which
 	// receipts it needs no more.
 	h := commit.HandIn{Device: changes[0].Opening.Device, Shared: true, Changes: slices.Clone(changes)}
+
 	// This holder stands for the author, and holds nothing. With stoppedSequences set, holder.append leaves refused changes
 	// out of the entry, and notes their sequences in s.
 	as := &holder{holds: o.holds, guest: g, stoppedSequences: s}
@@ -125,10 +139,12 @@ func (o *friendRequest) Apply(author string, changes []commit.Change) (stopped m
 	if h.HasGroup() {
 		propose = as.proposeInOrder
 	}
+
 	handed, err := propose(o.ctx, h)
 	if err != nil {
 		return nil, err
 	}
+
 	for _, a := range handed.Sequences {
 		carrier.written.add(a.Variable)
 		if a.Stop == commit.CauseLater {
@@ -137,5 +153,6 @@ func (o *friendRequest) Apply(author string, changes []commit.Change) (stopped m
 			s[a.Sequence] = errNotTaken
 		}
 	}
+
 	return s, o.config.Applied(o.ctx, handed.Pos)
 }

@@ -52,6 +52,7 @@ func (g *Guest) MayWrite(ctx context.Context, variable wire.ID) error {
 	if g.Authorize == nil {
 		return nil
 	}
+
 	a := wire.Access{Principal: g.Principal, Variable: variable}
 	return wire.Denied(a, g.Authorize(g.asking(ctx, variable), a))
 }
@@ -65,11 +66,13 @@ func (g *Guest) MayRead(ctx context.Context, r wire.Reading) error {
 	if g.AuthorizeRead == nil {
 		return nil
 	}
+
 	r.Principal = g.Principal
 	about := r.Variable
 	if r.View != "" {
 		about = wire.NewID(r.View, "")
 	}
+
 	return wire.Denied(r, g.AuthorizeRead(g.asking(ctx, about), r))
 }
 

@@ -28,11 +28,13 @@ const handInTime = 5 * time.Second
 // handIn has the ledger apply the changes of a device, and answers it.
 func (d *holder) handIn(h *commit.HandIn, withTombstone bool) {
 	var answer device.Message
-	d.leftOut, d.began = nil, time.Now()
+	d.leftOut = nil
+	d.began = time.Now()
 	propose := d.propose
 	if h.HasGroup() {
 		propose = d.proposeInOrder
 	}
+
 	handed, err := propose(d.guest.Session.Context(), *h)
 	if err == nil {
 		err = d.completeAnswer(&handed)
@@ -40,11 +42,14 @@ func (d *holder) handIn(h *commit.HandIn, withTombstone bool) {
 	if err == nil && withTombstone {
 		answer.Tombstone, err = d.tombstone(h.Device, handed.Pos)
 	}
-	if d.guest.activity.Count(time.Since(d.began), err != nil); err != nil {
+
+	d.guest.activity.Count(time.Since(d.began), err != nil)
+	if err != nil {
 		answer.Failed = err.Error()
 	} else {
 		answer.Handed = &handed
 	}
+
 	d.holds.mu.Lock()
 	for i, one := range handed.Deltas {
 		if !d.allowed(one.Variable) { // a counter's delta has what others have added
@@ -53,6 +58,7 @@ func (d *holder) handIn(h *commit.HandIn, withTombstone bool) {
 	}
 	d.handing = false
 	d.holds.mu.Unlock()
+
 	d.send(session.Changes, &answer)
 }
 
@@ -62,12 +68,15 @@ func (d *holder) tombstone(device, pos uint64) (*commit.Tombstone, error) {
 	if d.holds.config.Tombstone == nil {
 		return nil, nil
 	}
+
 	ctx, cancel := context.WithTimeout(d.guest.Session.Context(), handInTime)
 	defer cancel()
+
 	t, err := d.holds.config.Tombstone(ctx, commit.OwnerOf(d.guest.Principal), device, pos)
 	if err != nil {
 		return nil, fmt.Errorf("the silo's replica of the ledger lags: %w", err)
 	}
+
 	return &t, nil
 }
 
@@ -86,30 +95,37 @@ func (d *holder) propose(ctx context.Context, h commit.HandIn) (handed commit.Ha
 	for _, a := range later {
 		d.postponed.note(a.Variable, true)
 	}
+
 	all, heavy := h.Changes, map[int]error{} // by index, the result of each weighing so far
 	weigh := func(i int) {
 		if _, done := heavy[i]; !done {
-			if heavy[i] = d.weigh(all[i].Variable, all[i].Op); heavy[i] != nil {
+			heavy[i] = d.weigh(all[i].Variable, all[i].Op)
+			if heavy[i] != nil {
 				device.MakeVoid(&all[i]) // so nobody decodes it
 			}
 		}
 	}
+
 	for i, c := range all {
 		if len(c.Op) <= lightBody {
 			weigh(i)
 		}
 	}
+
 	judged := d.authorize(ctx, h.Device, h.Changes)
 	verdicts := judged.verdicts
 	abandoned := d.abandoned(h.Changes, verdicts)
+
 	// MayApply makes a change wait while some silo's build lacks a field that it writes. It decodes the change, so weigh
 	// first.
 	mayApply := func(i int) error {
-		if weigh(i); verdicts[all[i].Variable] == nil && config.MayApply != nil {
+		weigh(i)
+		if verdicts[all[i].Variable] == nil && config.MayApply != nil {
 			verdicts[all[i].Variable] = config.MayApply(all[i].Variable, all[i].Op)
 		}
 		return verdicts[all[i].Variable]
 	}
+
 	deferred := map[int]bool{} // large changes that will probably be refused, so weighing them can wait
 	for i, c := range all {
 		if len(c.Op) > lightBody && judged.found[c.Variable].verdict != nil {
@@ -118,6 +134,7 @@ func (d *holder) propose(ctx context.Context, h commit.HandIn) (handed commit.Ha
 			_ = mayApply(i) // It notes its result in verdicts.
 		}
 	}
+
 	bytes := 0
 	h.Changes = make([]commit.Change, 0, len(all))
 	enter := func() error {
@@ -126,6 +143,7 @@ func (d *holder) propose(ctx context.Context, h commit.HandIn) (handed commit.Ha
 		join(&handed, part)
 		return err
 	}
+
 	for i, c := range all {
 		if judged.follows(ctx, &c) {
 			if err := enter(); err != nil {
@@ -133,18 +151,23 @@ func (d *holder) propose(ctx context.Context, h commit.HandIn) (handed commit.Ha
 			}
 			judged.entered()
 		}
+
 		verdict := judged.of(ctx, &c)
 		if verdict == errNoTime {
 			d.postponed.noteAll(all[i:])
 			break // the device sends the rest again
 		}
+
 		if errors.Is(verdict, errWeighed) {
 			weigh(i)
 		} else if verdict == nil && deferred[i] {
 			verdict = mayApply(i)
 		}
+
 		// The silo decides on refusals: one that the device has sent is dropped. A change that fits no case is allowed.
-		switch c.Refusal, c.Reason = 0, ""; {
+		c.Refusal = 0
+		c.Reason = ""
+		switch {
 		case abandoned[c.Sequence()] || errors.Is(verdict, errDropped): // earlier releases cannot read a new cause
 			c.Op, c.Refusal, c.Reason = nil, commit.CauseInvalid, device.ErrDropped.Error()
 		case heavy[i] != nil && (verdict == nil || refuses(verdict)):
@@ -161,21 +184,28 @@ func (d *holder) propose(ctx context.Context, h commit.HandIn) (handed commit.Ha
 			c.Refusal, c.Reason = commit.CauseInvalid, fmt.Sprintf("it has %d bytes, and the limit is %d", len(c.Op), config.MaxMessage)
 			c.Op = nil
 		}
+
 		c.Reason = wire.Cut(c.Reason, commit.MaxReason)
+
 		// The hand-in is full, and the device sends the rest again. The first change always fits.
-		if bytes += c.Size(); bytes > config.MaxMessage && bytes > c.Size() {
+		bytes += c.Size()
+		if bytes > config.MaxMessage && bytes > c.Size() {
 			d.postponed.noteAll(all[i:])
 			break
 		}
+
 		h.Changes = append(h.Changes, c)
 	}
+
 	if err := enter(); err != nil {
 		return commit.Handed{}, err
 	}
+
 	answered := map[commit.Sequence]bool{} // these need no answer that says "later": the device sends their rest again
 	for _, a := range handed.Sequences {
 		answered[a.Sequence] = true
 	}
+
 	handed.Sequences = append(handed.Sequences, slices.DeleteFunc(later, func(a commit.Answered) bool { return answered[a.Sequence] })...)
 	return handed, nil
 }
@@ -205,27 +235,35 @@ func (d *holder) append(ctx context.Context, h commit.HandIn) (handed commit.Han
 	if d.stoppedSequences != nil {
 		h.Changes = d.stoppedSequences.withoutRefusals(h.Changes)
 	}
+
 	config := &d.holds.config
-	if h.Owner = commit.OwnerOf(d.guest.Principal); len(h.Changes) > 0 {
+	h.Owner = commit.OwnerOf(d.guest.Principal)
+	if len(h.Changes) > 0 {
 		ctx, cancel := context.WithTimeout(ctx, handInTime)
 		defer cancel()
+
 		entry := h
+
 		// Hide refuses the changes of deleted variables, and replaces their names by hashes, so that the ledger never names
 		// them. Reveal puts the names back into the answer.
 		hidden := entry.Hide(config.Variables.IsDeleted)
-		if handed, err = decodeHanded(config.Propose(ctx, commit.EncodeEntry(entry))); err != nil {
+		handed, err = decodeHanded(config.Propose(ctx, commit.EncodeEntry(entry)))
+		if err != nil {
 			faults.Probe("devices/push-fails")
 			d.noteChanges(h.Changes, commit.Handed{}, err)
 			return commit.Handed{}, err
 		}
+
 		hidden.Reveal(&handed)
 		d.noteChanges(h.Changes, handed, nil)
 		d.guest.sessionQuota.wrote(h.Changes)
 	}
+
 	for _, s := range handed.Sequences {
 		config.Committed(s.Variable, handed.Pos)
 		d.guest.written.add(s.Variable)
 	}
+
 	return handed, nil
 }
 
@@ -242,14 +280,19 @@ func join(all *commit.Handed, next commit.Handed) {
 			if a.Before > first.Receipt.Count { // a copy or a peer has handed changes in meanwhile, so Deltas lack them
 				first.Before = a.Before
 			}
+
 			refusals := slices.Clone(first.Receipt.Refusals) // Merge keeps only the last, and an answer has all
 			for _, r := range a.Receipt.Refusals {
-				if r.First = max(r.First, first.Receipt.Count+1); r.First <= r.Last {
+				r.First = max(r.First, first.Receipt.Count+1)
+				if r.First <= r.Last {
 					refusals = append(refusals, r)
 				}
 			}
+
 			first.Receipt.Merge(a.Receipt)
-			first.Receipt.Refusals, first.Stop, first.Reason = refusals, a.Stop, a.Reason
+			first.Receipt.Refusals = refusals
+			first.Stop = a.Stop
+			first.Reason = a.Reason
 		}
 	}
 }
@@ -258,6 +301,7 @@ func decodeHanded(result []byte, err error) (commit.Handed, error) {
 	if err != nil {
 		return commit.Handed{}, err
 	}
+
 	results, err := commit.DecodeResults(result)
 	switch {
 	case err != nil:
@@ -267,5 +311,6 @@ func decodeHanded(result []byte, err error) (commit.Handed, error) {
 	case results[0].Code != commit.Done:
 		return commit.Handed{}, fmt.Errorf("the ledger has refused the hand-in: %s", results[0].Reason)
 	}
+
 	return commit.DecodeHanded(results[0].Reply)
 }

@@ -38,11 +38,14 @@ func (d *holder) admit(ctx context.Context, h *commit.HandIn) (later []commit.An
 			each[c.Variable] = append(each[c.Variable], c)
 		}
 	}
+
 	if d.leftOut == nil {
 		d.leftOut = map[wire.ID]error{}
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, admitTime)
 	defer cancel()
+
 	waits := d.leftOut
 	d.admitted++ // rotates the order, so that a variable whose replicas hang is not always the first
 	work := 0
@@ -57,22 +60,28 @@ func (d *holder) admit(ctx context.Context, h *commit.HandIn) (later []commit.An
 			work += more
 		}
 	}
+
 	d.guest.sessionQuota.compared(work)
+
 	// If a variable waits, its changes leave the entry. Adjacent changes of one sequence share an answer.
 	h.Changes = slices.DeleteFunc(h.Changes, func(c commit.Change) bool {
 		if c.Refusal == commit.CauseLater && waits[c.Variable] == nil {
 			waits[c.Variable] = errLeftOver
 		}
+
 		why := waits[c.Variable]
 		if why != nil && (len(later) == 0 || later[len(later)-1].Sequence != c.Sequence()) {
 			reason := why.Error()
 			later = append(later, commit.Answered{Sequence: c.Sequence(), Stop: commit.CauseLater, Reason: wire.Cut(reason, commit.MaxReason)})
 		}
+
 		return why != nil
 	})
+
 	size := 0
 	for i := range h.Changes { // reasons may be longer than the operations that they replace
-		if size += h.Changes[i].Size(); size > d.holds.config.MaxMessage && i > 0 {
+		size += h.Changes[i].Size()
+		if size > d.holds.config.MaxMessage && i > 0 {
 			for _, c := range h.Changes[i:] {
 				waits[c.Variable] = errLeftOver
 			}
@@ -80,11 +89,13 @@ func (d *holder) admit(ctx context.Context, h *commit.HandIn) (later []commit.An
 			break
 		}
 	}
+
 	for _, id := range order {
 		if waits[id] != nil { // a hook that reads it must not refuse the changes behind it
 			d.postponed.note(id, true)
 		}
 	}
+
 	return later
 }
 
@@ -92,13 +103,17 @@ func (d *holder) admit(ctx context.Context, h *commit.HandIn) (later []commit.An
 func (d *holder) admits(ctx context.Context, id wire.ID, op []byte) error {
 	ctx, cancel := context.WithTimeout(ctx, admitTime)
 	defer cancel()
+
 	c := &commit.Change{Variable: id, Op: op}
 	work, err := d.holds.config.Variables.AdmitChanges(ctx, id, time.Now().UnixNano(), []*commit.Change{c})
-	switch d.guest.sessionQuota.compared(work); {
+	d.guest.sessionQuota.compared(work)
+
+	switch {
 	case err != nil:
 		return fmt.Errorf("%s: %w", wire.WithoutFate(err.Error()), wire.ErrNotExecuted)
 	case c.Refusal != 0:
 		return errors.New(c.Reason)
 	}
+
 	return nil
 }

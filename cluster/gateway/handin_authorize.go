@@ -63,12 +63,14 @@ type handInAuth struct {
 func (d *holder) authorize(ctx context.Context, from uint64, changes []commit.Change) *handInAuth {
 	j := &handInAuth{holder: d, device: from, verdicts: map[wire.ID]error{}, found: map[wire.ID]authResult{}, changed: map[wire.ID]bool{}}
 	ops := map[wire.ID][]byte{}
+
 	// Going backwards leaves the first operation of each variable that is not void, if there is one.
 	for i := len(changes) - 1; i >= 0; i-- {
 		if c := &changes[i]; ops[c.Variable] == nil || !device.Void(c) {
 			ops[c.Variable] = c.Op
 		}
 	}
+
 	began := time.Now()
 	first := max(0, slices.IndexFunc(changes, func(c commit.Change) bool { return c.Variable == d.notAsked }))
 	d.notAsked = wire.ID{}
@@ -77,27 +79,35 @@ func (d *holder) authorize(ctx context.Context, from uint64, changes []commit.Ch
 		if _, seen := j.found[id]; seen {
 			continue
 		}
+
 		// A variable in d.slow has timed out before, so it is asked about in the background. If the hook times out now, the
 		// variable gets a nil entry there, and the next hand-in starts the background call.
 		var f authResult
 		if _, slow := d.slow[id]; slow {
 			f = d.askInBackground(ctx, id, ops[id])
 		} else if time.Since(began) > authorizeTime {
-			if f.verdict = errNotAsked; d.notAsked.IsZero() {
+			f.verdict = errNotAsked
+			if d.notAsked.IsZero() {
 				d.notAsked = id
 			}
-		} else if f = d.ask(ctx, id, ops[id]); errors.Is(f.verdict, context.DeadlineExceeded) && len(d.slow) < maxSlow {
-			if d.slow == nil {
-				d.slow = map[wire.ID]*backgroundCheck{}
+		} else {
+			f = d.ask(ctx, id, ops[id])
+			if errors.Is(f.verdict, context.DeadlineExceeded) && len(d.slow) < maxSlow {
+				if d.slow == nil {
+					d.slow = map[wire.ID]*backgroundCheck{}
+				}
+				d.slow[id] = nil
 			}
-			d.slow[id] = nil
 		}
+
 		// A refusal holds for all changes of the variable only if the hook has looked neither at the operation nor at a
 		// variable.
-		if j.found[id] = f; !refuses(f.verdict) || !f.perChange && len(f.reads) == 0 {
+		j.found[id] = f
+		if !refuses(f.verdict) || !f.perChange && len(f.reads) == 0 {
 			j.verdicts[id] = f.verdict
 		}
 	}
+
 	j.until = time.Now().Add(authorizeTime)
 	return j
 }
@@ -118,6 +128,7 @@ func (j *handInAuth) find(ctx context.Context, c *commit.Change) authResult {
 	case j.begun && time.Now().After(j.until):
 		return authResult{verdict: errNoTime}
 	}
+
 	f = j.holder.ask(ctx, c.Variable, c.Op)
 	j.found[c.Variable] = f
 	return f
@@ -141,6 +152,7 @@ func (j *handInAuth) entered() {
 			j.found[id] = f
 		}
 	}
+
 	clear(j.changed)
 }
 
@@ -148,6 +160,7 @@ func (j *handInAuth) entered() {
 // read a variable whose changes are still to come (handin_postponed.go).
 func (j *handInAuth) of(ctx context.Context, c *commit.Change) error {
 	d, id, f := j.holder, c.Variable, j.find(ctx, c)
+
 	// The device hands in a change of another device. Such changes come in no causal order, so a refusal may be premature.
 	carried := c.Opening.Device != j.device && !device.Void(c)
 	switch {
@@ -156,14 +169,18 @@ func (j *handInAuth) of(ctx context.Context, c *commit.Change) error {
 	case f.verdict != nil && d.postponed.holdsUp(id, f.reads), carried && refuses(f.verdict) && d.postponed.expects(id, f.reads):
 		f.verdict = errWaits
 	}
+
 	waits := f.verdict != nil && !refuses(f.verdict)
-	if d.postponed.note(id, waits); waits {
-		if j.verdicts[id] = f.verdict; f.verdict == errWaits {
+	d.postponed.note(id, waits)
+	if waits {
+		j.verdicts[id] = f.verdict
+		if f.verdict == errWaits {
 			d.postponed.follows(id)
 		}
 	} else {
 		j.begun, j.changed[id] = true, j.changed[id] || f.verdict == nil
 	}
+
 	return f.verdict
 }
 
@@ -176,6 +193,7 @@ func (d *holder) ask(ctx context.Context, id wire.ID, op []byte) authResult {
 func (d *holder) askAfter(ctx context.Context, id wire.ID, op []byte, earlier []commit.Change) authResult {
 	ctx, cancel := context.WithTimeout(ctx, hookTime)
 	defer cancel()
+
 	var mu sync.Mutex
 	reads := map[wire.ID]bool{}
 	a := &wire.Asked{Op: op, Reads: func(id wire.ID) {
@@ -183,6 +201,7 @@ func (d *holder) askAfter(ctx context.Context, id wire.ID, op []byte, earlier []
 		defer mu.Unlock()
 		reads[id] = true
 	}}
+
 	// An operation names dots as the device has made them, and replicas know them by the ledger's names. Names translates
 	// for rules.
 	a.Names = func(run crdt.Run, each func(crdt.Run)) error {
@@ -191,25 +210,33 @@ func (d *holder) askAfter(ctx context.Context, id wire.ID, op []byte, earlier []
 			a.Reads(id)
 			a.Doubt.Store(true)
 		}
+
 		return err
 	}
+
 	a.Admits = func(ctx context.Context, op []byte) error { return d.admits(ctx, id, op) }
 	if d.holds.config.Became == nil {
-		a.Names, a.Admits = nil, nil
+		a.Names = nil
+		a.Admits = nil
 	}
+
 	weighing := &lazyWeighing{weigh: func() error { return d.weigh(id, op) }}
 	if len(op) > lightBody {
 		a.Weigh = weighing.result
 	}
+
 	f := authResult{verdict: undecided(ctx, d.mayChange(wire.Asking(ctx, a), id)), op: op}
 	if weighing.refused() != nil {
 		f.verdict = wire.Denied(id, errWeighed)
 	}
+
 	mu.Lock()
 	defer mu.Unlock()
+
 	for id := range reads {
 		f.reads = append(f.reads, id)
 	}
+
 	f.perChange = a.Looked.Load()
 	return f
 }
@@ -232,6 +259,7 @@ func (d *holder) askInBackground(ctx context.Context, id wire.ID, op []byte) aut
 		default:
 			return authResult{verdict: errStillAuthorizing}
 		}
+
 		if time.Since(a.at) < hookTime && !errors.Is(a.verdict, context.DeadlineExceeded) {
 			delete(d.slow, id)
 			// The variables that the hook has read may have changed since, so find asks again before an error counts.
@@ -239,13 +267,16 @@ func (d *holder) askInBackground(ctx context.Context, id wire.ID, op []byte) aut
 			return a.authResult
 		}
 	}
+
 	a := &backgroundCheck{done: make(chan struct{}), authResult: authResult{verdict: errStillAuthorizing}}
 	d.slow[id] = a
+
 	go d.guarded(func() {
 		defer close(a.done)
 		a.authResult = d.ask(ctx, id, op)
 		a.at = time.Now()
 	})
+
 	return authResult{verdict: errStillAuthorizing}
 }
 
@@ -259,11 +290,13 @@ func (d *holder) mayChange(ctx context.Context, id wire.ID) error {
 	case k == nil:
 		return d.holds.unknownKind(id.Kind())
 	}
+
 	if err := config.MayHandIn(id.Kind()); err != nil {
 		return err
 	}
 	if id.Kind() == record.Name || !k.Family && id.Key() != "" {
 		return fmt.Errorf("no device writes %v: %w", id, wire.ErrDenied)
 	}
+
 	return d.guest.MayWrite(ctx, id)
 }

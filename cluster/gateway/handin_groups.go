@@ -53,15 +53,19 @@ type orderedHandIn struct {
 // the first other change that is not applied. The device sends those again, at the front of a hand-in.
 func (d *holder) proposeInOrder(ctx context.Context, h commit.HandIn) (commit.Handed, error) {
 	o := &orderedHandIn{holder: d, entry: h, changed: map[wire.ID]bool{}, inserted: map[wire.ID]variables.Inserted{}, over: map[wire.ID]error{}}
+
 	// The quota check overwrites the changes that it gets, and only its answers are needed here.
 	o.entry.Changes = slices.Clone(h.Changes)
 	_, later := d.guest.sessionQuota.handIn(o.entry)
 	for _, a := range later {
 		o.over[a.Variable] = errors.New(a.Reason)
 	}
-	began, bytes := time.Now(), 0
+
+	began := time.Now()
+	bytes := 0
 	o.entry.Changes, o.entry.Now = nil, began.UnixNano()
 	defer func() { d.guest.sessionQuota.compared(o.work) }()
+
 	for unit := range commit.Units(h.Changes) {
 		// The first unit is judged whatever it costs, so that each hand-in makes progress.
 		first := bytes == 0
@@ -69,6 +73,7 @@ func (d *holder) proposeInOrder(ctx context.Context, h commit.HandIn) (commit.Ha
 		if spent := bytes > d.holds.config.MaxMessage || o.work >= variables.MaxWork || time.Since(began) > authorizeTime; spent && !first {
 			break
 		}
+
 		verdict := o.judge(ctx, unit)
 		if verdict == errOutdated {
 			if err := o.flush(ctx); err != nil {
@@ -76,6 +81,7 @@ func (d *holder) proposeInOrder(ctx context.Context, h commit.HandIn) (commit.Ha
 			}
 			verdict = o.judge(ctx, unit)
 		}
+
 		if r, refused := verdict.(*refusal); refused && unit[0].Grouped() {
 			strip(unit)
 			unit[0].Refusal, unit[0].Reason = r.cause, wire.Cut(r.reason, commit.MaxReason)
@@ -84,10 +90,13 @@ func (d *holder) proposeInOrder(ctx context.Context, h commit.HandIn) (commit.Ha
 		} else if verdict != nil {
 			break
 		}
+
 		for _, c := range unit {
-			o.entry.Changes, o.changed[c.Variable] = append(o.entry.Changes, c), true
+			o.entry.Changes = append(o.entry.Changes, c)
+			o.changed[c.Variable] = true
 		}
 	}
+
 	err := o.flush(ctx)
 	return o.handed, err
 }
@@ -102,7 +111,9 @@ func sizeOf(unit []commit.Change) (bytes int) {
 // strip leaves only the names of changes. Each is marked as refused, so that none takes effect whatever stands beside it.
 func strip(unit []commit.Change) {
 	for i := range unit {
-		unit[i].Op, unit[i].Refusal, unit[i].Reason = nil, commit.CauseInvalid, ""
+		unit[i].Op = nil
+		unit[i].Refusal = commit.CauseInvalid
+		unit[i].Reason = ""
 	}
 }
 
@@ -110,8 +121,13 @@ func strip(unit []commit.Change) {
 func waiting(unit []commit.Change, why error) (handed commit.Handed) {
 	reason := why.Error()
 	for _, c := range unit {
-		handed.Sequences = append(handed.Sequences, commit.Answered{Sequence: c.Sequence(), Stop: commit.CauseLater, Reason: wire.Cut(reason, commit.MaxReason)})
+		handed.Sequences = append(handed.Sequences, commit.Answered{
+			Sequence: c.Sequence(),
+			Stop:     commit.CauseLater,
+			Reason:   wire.Cut(reason, commit.MaxReason),
+		})
 	}
+
 	return handed
 }
 
@@ -122,6 +138,7 @@ func (o *orderedHandIn) flush(ctx context.Context) error {
 	o.entry.Changes, o.entry.Now = nil, time.Now().UnixNano()
 	clear(o.changed)
 	clear(o.inserted)
+
 	return err
 }
 
@@ -134,29 +151,39 @@ func (o *orderedHandIn) judge(ctx context.Context, unit []commit.Change) error {
 			return err
 		}
 	}
+
 	for _, c := range unit {
 		if err := o.over[c.Variable]; err != nil {
 			return err
 		}
 	}
+
 	if !commit.Whole(unit) { // the ledger only answers with its receipts
 		return &refusal{commit.CauseInvalid, "a part of its group is missing"}
 	}
+
 	if bytes := sizeOf(unit); bytes > config.MaxMessage || len(unit) > device.MaxGroup {
-		return &refusal{commit.CauseInvalid, fmt.Sprintf("its group has %d changes and %d bytes, and the limits are %d and %d", len(unit), bytes, device.MaxGroup, config.MaxMessage)}
+		return &refusal{
+			commit.CauseInvalid,
+			fmt.Sprintf("its group has %d changes and %d bytes, and the limits are %d and %d", len(unit), bytes, device.MaxGroup, config.MaxMessage),
+		}
 	}
+
 	seen := preview{deltas: map[wire.ID][][]byte{}, owns: map[commit.Sequence][]byte{}}
 	for i := range unit {
 		if err := o.mayMake(guard.WithEarlier(ctx, maps.Clone(seen.deltas)), unit[i], unit[:i]); err != nil {
 			return err
 		}
+
 		if i < len(unit)-1 && o.guest.Authorize != nil {
 			o.extend(seen, unit[i], unit[:i])
 		}
 	}
+
 	if err := o.admitAll(ctx, unit); err != nil {
 		return err
 	}
+
 	// All silos must know the group's kinds as grouped before the ledger applies it (holds_cut.go).
 	return o.holds.announce(ctx, unit)
 }
@@ -167,17 +194,21 @@ func (o *orderedHandIn) mayMake(ctx context.Context, c commit.Change, earlier []
 	if device.Void(&c) {
 		return &refusal{commit.CauseInvalid, device.ErrLost.Error()}
 	}
+
 	weighing := &lazyWeighing{weigh: func() error { return o.weigh(c.Variable, c.Op) }}
 	var f authResult
+
 	// A small change is weighed before a rule can decode it. A large change is weighed only if it is read or allowed.
 	if len(c.Op) > lightBody || weighing.result() == nil {
 		f = o.askAfter(ctx, c.Variable, c.Op, earlier)
 	}
+
 	if f.verdict == nil || errors.Is(f.verdict, errWeighed) {
 		if err := weighing.result(); err != nil {
 			return &refusal{commit.CauseInvalid, wire.WithoutFate(err.Error())}
 		}
 	}
+
 	switch {
 	case slices.ContainsFunc(f.reads, func(id wire.ID) bool { return o.changed[id] }):
 		return errOutdated
@@ -206,6 +237,7 @@ func (o *orderedHandIn) extend(p preview, c commit.Change, earlier []commit.Chan
 	if !ok {
 		return
 	}
+
 	// Make the delta about as the ledger will. The change's dots begin after c.After, and Latest bounds the time of its
 	// writes.
 	naming := &crdt.Naming{After: c.After, Writer: commit.Actor, Latest: o.entry.Now + int64(crdt.DefaultMaxDrift) + int64(len(earlier))}
@@ -213,6 +245,7 @@ func (o *orderedHandIn) extend(p preview, c commit.Change, earlier []commit.Chan
 		_ = o.became(c.Variable, earlier, run, each) // this silo's ledger may lag, and the change is to show all the same
 		return nil
 	}
+
 	if delta, own, err := l.EffectAs(c.Opening.Name, p.owns[c.Sequence()], c.Op, naming); err == nil && len(delta) > 0 {
 		p.deltas[c.Variable], p.owns[c.Sequence()] = append(p.deltas[c.Variable], delta), own
 	}
@@ -227,9 +260,11 @@ func (d *holder) became(id wire.ID, earlier []commit.Change, run crdt.Run, each 
 		each(crdt.Run{Actor: run.Actor, From: max(run.From, earlier[i].After+1), To: run.To})
 		run.To = earlier[i].After
 	}
+
 	if run.From > run.To || d.holds.config.Became == nil {
 		return nil
 	}
+
 	return d.holds.config.Became(commit.OwnerOf(d.guest.Principal), id, run, each)
 }
 
@@ -237,27 +272,37 @@ func (d *holder) became(id wire.ID, earlier []commit.Change, run crdt.Run, each 
 // earlier changes of the entry insert, and that no replica has yet. So these insertions are passed along. Those of this unit
 // count in o.inserted only if the whole unit is admitted.
 func (o *orderedHandIn) admitAll(ctx context.Context, unit []commit.Change) error {
-	before, ofUnit := o.work, map[wire.ID]variables.Inserted{}
+	before := o.work
+	ofUnit := map[wire.ID]variables.Inserted{}
 	for i := range unit {
 		c := &unit[i]
-		if c.Refusal, c.Reason = 0, ""; o.work-before > maxGroupWork {
+		c.Refusal = 0
+		c.Reason = ""
+
+		if o.work-before > maxGroupWork {
 			return &refusal{commit.CauseInvalid, "checking its group takes too long. Make several"}
 		}
+
 		inserted, again := ofUnit[c.Variable]
 		if !again {
 			inserted = o.inserted[c.Variable]
 		}
+
 		bounded, cancel := context.WithTimeout(ctx, admitTime)
 		work, err := o.holds.config.Variables.AdmitAfter(bounded, c.Variable, o.entry.Now, &inserted, []*commit.Change{c})
 		cancel()
-		if o.work += work; err != nil {
+		o.work += work
+
+		if err != nil {
 			return err
 		}
 		if c.Refusal != 0 {
 			return &refusal{commit.CauseInvalid, fmt.Sprintf("%.100v: %s", c.Variable, c.Reason)}
 		}
+
 		ofUnit[c.Variable] = inserted
 	}
+
 	maps.Copy(o.inserted, ofUnit)
 	return nil
 }

@@ -50,7 +50,8 @@ func (p postponement) over() bool { return time.Now().After(p.until) }
 // catchUpTime.
 func (p *postponed) note(id wire.ID, waits bool) {
 	had, known := p.all[id]
-	switch known = known && !had.over(); {
+	known = known && !had.over()
+	switch {
 	case known && waits:
 		p.all[id] = postponement{order: had.order, since: had.since, until: time.Now().Add(offerTime)}
 	case known:
@@ -58,11 +59,13 @@ func (p *postponed) note(id wire.ID, waits bool) {
 	case !waits:
 		delete(p.all, id)
 	default:
-		if p.last++; p.all == nil {
+		p.last++
+		if p.all == nil {
 			p.all = map[wire.ID]postponement{}
 		} else if p.last%maxPostponed == 0 {
 			maps.DeleteFunc(p.all, func(_ wire.ID, one postponement) bool { return one.over() })
 		}
+
 		if len(p.all) < maxPostponed {
 			p.all[id] = postponement{order: p.last, since: time.Now(), until: time.Now().Add(offerTime)}
 		}
@@ -100,10 +103,12 @@ func (p *postponed) expects(id wire.ID, reads []wire.ID) bool {
 	if !slices.ContainsFunc(reads, func(read wire.ID) bool { return read != id }) {
 		return false
 	}
+
 	own, waits := p.all[id]
 	if !waits || own.over() {
 		p.carried = time.Now()
 		return true
 	}
+
 	return time.Since(p.carried) < catchUpTime && time.Since(own.since) < maxExpecting
 }

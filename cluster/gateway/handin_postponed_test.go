@@ -12,7 +12,8 @@ import (
 
 func TestNoRefusalWaitsForEver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		members, comments := wire.NewID("members", ""), wire.NewID("comments", "")
+		members := wire.NewID("members", "")
+		comments := wire.NewID("comments", "")
 		waited := func(p *postponed, waits func() bool) time.Duration {
 			began := time.Now()
 			for ; waits() && time.Since(began) < time.Hour; time.Sleep(time.Second) {
@@ -21,7 +22,8 @@ func TestNoRefusalWaitsForEver(t *testing.T) {
 			}
 			return time.Since(began)
 		}
-		reads, second := []wire.ID{members, comments}, float64(time.Second)
+		reads := []wire.ID{members, comments}
+		second := float64(time.Second)
 
 		var p postponed
 		p.note(members, true)

@@ -78,6 +78,7 @@ func NewHandler(who func(*http.Request) (string, error), host func() *Host, logg
 func newHandler(name string, who func(*http.Request) (string, error), host func() *Host, logger *slog.Logger, configs ...Config) *Handler {
 	h := &Handler{name: name, who: who, logger: logger}
 	h.errors.Store(conceal.New(new(view.Holder), logger))
+
 	h.host = func() *Host {
 		now := host()
 		if now != nil && now.Errors != h.errors.Load() {
@@ -85,16 +86,21 @@ func newHandler(name string, who func(*http.Request) (string, error), host func(
 		}
 		return now
 	}
+
 	if len(configs) > 0 {
 		h.config = configs[0]
 	}
 	if h.config.MaxSessions <= 0 {
 		h.config.MaxSessions = 10_000
 	}
-	h.sessionLimiter.limit, h.pendingConns.capacity = h.config.MaxSessions, max(h.config.MaxSessions, 256)
-	if h.broken = h.check(len(configs)); h.broken != nil {
+
+	h.sessionLimiter.limit = h.config.MaxSessions
+	h.pendingConns.capacity = max(h.config.MaxSessions, 256)
+	h.broken = h.check(len(configs))
+	if h.broken != nil {
 		logger.Error("all sessions will be refused", "error", h.broken)
 	}
+
 	return h
 }
 
@@ -108,12 +114,14 @@ func (h *Handler) check(configs int) error {
 	if h.config.BlockTime < 0 {
 		return errors.New("the BlockTime of Silo.Edges is negative. Leave it zero for the default, or set NoBlocks")
 	}
+
 	for _, origin := range h.config.Origins {
 		_, host, ok := strings.Cut(origin, "://")
 		if _, err := path.Match(origin, ""); err != nil || !ok || strings.Contains(host, "/") {
 			return fmt.Errorf("%q among the Origins of %s is no origin. Write it like https://shop.example", origin, h.name)
 		}
 	}
+
 	return nil
 }
 
@@ -123,10 +131,13 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		return // It has answered.
 	}
+
 	ctx, cancel := context.WithTimeout(context.Background(), greetingTime)
 	defer cancel()
+
 	v := h.pendingConns.enter(r.RemoteAddr, cancel)
 	defer h.pendingConns.leave(v)
+
 	if _, err := h.admit(ctx, c, r, v); err != nil {
 		h.logger.Debug("a session was not admitted", "from", r.RemoteAddr, "error", err)
 	}
@@ -141,6 +152,7 @@ func (h *Handler) Pipe() session.Conn {
 		defer cancel()
 		_, _ = h.admit(ctx, far, &http.Request{Header: http.Header{}}, nil) // The near end learns of an error.
 	}()
+
 	return near
 }
 
@@ -150,10 +162,12 @@ func (h *Handler) admit(ctx context.Context, c session.Conn, r *http.Request, v 
 		session.Refuse(ctx, c, why)
 		return nil, why
 	}
+
 	hello, err := session.AwaitHello(ctx, c)
 	if why, ok := errors.AsType[*session.Refused](err); ok {
 		return refuse(why)
 	}
+
 	switch {
 	case err != nil:
 		return nil, errors.Join(err, c.Close())
@@ -162,10 +176,13 @@ func (h *Handler) admit(ctx context.Context, c session.Conn, r *http.Request, v 
 	case !h.allows(r):
 		return refuse(&session.Refused{Reason: session.WrongOrigin, Detail: "the page is from " + r.Header.Get("Origin")})
 	}
+
 	h.pendingConns.greeted(v)
 	l := &login{handler: h, request: r.Clone(context.Background()), byToken: hello.Token != ""}
-	l.request.Body, l.request.GetBody = http.NoBody, nil
+	l.request.Body = http.NoBody
+	l.request.GetBody = nil
 	host := h.host()
+
 	// Read before the login is checked, so that the host notices a Revoke that comes during the check.
 	revocations := host.revocationCount()
 	principal, claims, why := l.ask(ctx, hello.Token)
@@ -178,14 +195,17 @@ func (h *Handler) admit(ctx context.Context, c session.Conn, r *http.Request, v 
 	if host == nil {
 		return refuse(errUnavailable)
 	}
+
 	a := checkedLogin{principal: principal, claims: claims, config: h.config, seen: hello.Seen, revocations: revocations}
 	if v != nil {
 		a.sessionLimiter = &h.sessionLimiter
 	}
+
 	g, err := host.serve(ctx, c, a)
 	if err == nil {
 		l.reconfirmPeriodically(g)
 	}
+
 	return g, err
 }
 
@@ -195,15 +215,18 @@ func (h *Handler) allows(r *http.Request) bool {
 	if origin == "" {
 		return true
 	}
+
 	// Behind a proxy that ends TLS, the scheme of the request is not known.
 	if u, err := url.Parse(origin); err == nil && strings.EqualFold(u.Host, r.Host) && (r.TLS == nil || u.Scheme == "https") {
 		return true
 	}
+
 	for _, pattern := range h.config.Origins {
 		if ok, _ := path.Match(strings.ToLower(pattern), origin); ok { // Patterns were checked.
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -232,6 +255,7 @@ func (h *Handler) identify(r *http.Request) (principal string, claims *wire.Clai
 			why = &session.Refused{Reason: session.Misconfigured, Detail: "the function who of " + h.name + " panicked"}
 		}
 	}()
+
 	principal, claims, err := h.askWho(r)
 	switch config := &h.config; {
 	case err == errPrefix:
@@ -246,6 +270,7 @@ func (h *Handler) identify(r *http.Request) (principal string, claims *wire.Clai
 	default:
 		return config.Prefix + principal, claims, nil
 	}
+
 	return "", nil, &session.Refused{Reason: session.Denied, Detail: h.shown(err.Error())}
 }
 
@@ -263,6 +288,7 @@ func unanswered(err error) bool {
 // reconfirmPeriodically checks the login at each Guest.Every, and closes the session if the check fails.
 func (l *login) reconfirmPeriodically(g *Guest) {
 	life := g.Session.Context()
+
 	// Each round asks the session's context to stop its timer. Stop withdraws that, so that a long session does not collect
 	// them.
 	var stop atomic.Pointer[func() bool]
@@ -270,6 +296,7 @@ func (l *login) reconfirmPeriodically(g *Guest) {
 		if stop := stop.Load(); stop != nil {
 			(*stop)()
 		}
+
 		if err := l.confirm(g); err != nil {
 			why, _ := err.(*session.Refused)
 			// Peers ends the principal's tickets if a login that has one was refused.
@@ -279,6 +306,7 @@ func (l *login) reconfirmPeriodically(g *Guest) {
 			l.reconfirmPeriodically(g)
 		}
 	})
+
 	stop.Store(new(context.AfterFunc(life, func() { timer.Stop() })))
 }
 
@@ -287,16 +315,19 @@ func (l *login) reconfirmPeriodically(g *Guest) {
 func (l *login) confirm(g *Guest) error {
 	ctx, cancel := context.WithTimeout(g.Session.Context(), greetingTime)
 	defer cancel()
+
 	var token []byte
 	if l.byToken {
 		var err error
-		if token, err = g.Session.Request(ctx, session.ServiceToken, session.Control, nil); err != nil {
+		token, err = g.Session.Request(ctx, session.ServiceToken, session.Control, nil)
+		if err != nil {
 			return fmt.Errorf("asking for the token again: %w", err)
 		}
 		if len(token) > session.MaxFrame {
 			return &session.Refused{Reason: session.Denied, Detail: "the token is too long"}
 		}
 	}
+
 	return l.reconfirm(ctx, g, string(token))
 }
 
@@ -310,5 +341,6 @@ func (l *login) reconfirm(ctx context.Context, g *Guest, token string) error {
 	case principal != g.Principal:
 		return &session.Refused{Reason: session.Denied, Detail: "the login is now that of another principal"}
 	}
+
 	return g.renew(claims, l.shared)
 }

@@ -127,10 +127,12 @@ type holder struct {
 // NewHolds returns the part. Close ends it.
 func NewHolds(c HoldsConfig) *Holds {
 	h := &Holds{config: c, large: make(chan struct{}, maxLarge), holders: map[*holder]struct{}{}}
+
 	// The second function is called when novelties of a variable may have been missed.
 	h.interests = c.Variables.Interests(h.changed, func(id wire.ID) { h.changed(id, nil) })
 	h.interests.OnPrefixes(h.named, h.missed)
 	h.followLedger()
+
 	return h
 }
 
@@ -145,25 +147,32 @@ func (h *Holds) Attach(g *Guest) (detach func()) {
 	d := &holder{holds: h, guest: g}
 	g.Session.HandleNotify(session.ServiceSync, d.handleMessage)
 	g.Session.Handle(session.ServicePast, h.servePast)
+
 	if h.config.Friends != nil {
 		g.Session.Handle(session.ServiceFriends, d.serveFriends)
 	}
+
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	h.holders[d] = struct{}{}
 	return func() {
 		h.mu.Lock()
 		defer h.mu.Unlock()
+
 		delete(h.holders, d)
 		if d.timer != nil {
 			d.timer.Stop()
 		}
+
 		for _, one := range slices.Collect(d.held.Values()) {
 			d.release(one.id)
 		}
+
 		for prefix := range d.follows {
 			d.unfollow(prefix)
 		}
+
 		d.detached = true
 	}
 }
@@ -177,54 +186,76 @@ func (d *holder) handleMessage(b []byte) error {
 	if err == nil {
 		err = d.judgeAgain(m.Past) // the next message waits for it
 	}
+
 	if err != nil {
 		return err
 	}
+
 	d.holds.mu.Lock()
 	defer d.holds.mu.Unlock()
+
 	if d.detached {
 		return session.ErrClosed
 	}
+
 	for _, id := range m.Release {
 		d.relist(id) // a change, or the key's name, may have passed the release
 		d.release(id)
 	}
+
 	for _, f := range m.Follows {
 		if err := d.follow(f); err != nil {
 			return err
 		}
 	}
+
 	if f := m.Fetch; f != nil {
-		if d.fetches++; d.fetches > device.MaxFetches {
+		d.fetches++
+		if d.fetches > device.MaxFetches {
 			return errOverLimit
 		}
+
 		release, err := d.guest.Session.Hold(len(b))
 		if err != nil {
 			return err
 		}
+
 		for i := range f.Wants {
 			f.Wants[i].Variable = d.want(f.Wants[i].Variable, f.Number)
 		}
-		go d.guarded(func() { defer release(); d.serve(f) })
+
+		go d.guarded(func() {
+			defer release()
+			d.serve(f)
+		})
 	}
+
 	if d.timer == nil && (m.Fetch != nil || len(d.follows) > 0) {
 		d.timer = time.AfterFunc(d.guest.Every, d.askAgain)
 	}
+
 	if m.AskTime {
 		d.backlog.Now = time.Now().UnixNano()
 		d.flushSoon()
 	}
+
 	if h := m.HandIn; h != nil {
 		if d.handing {
 			return errOverLimit
 		}
+
 		release, err := d.guest.Session.Hold(len(b))
 		if err != nil {
 			return err
 		}
+
 		d.handing = true
-		go d.guarded(func() { defer release(); d.handIn(h, m.AskTombstone) })
+		go d.guarded(func() {
+			defer release()
+			d.handIn(h, m.AskTombstone)
+		})
 	}
+
 	return nil
 }
 
@@ -236,18 +267,24 @@ func (d *holder) want(id wire.ID, fetch uint64) wire.ID {
 		if d.held.Len() >= maxHeld || variables.CheckID(id) != nil {
 			return id
 		}
-		if d.over = d.guest.sessionQuota.take(quota.Held); d.over != nil {
+
+		d.over = d.guest.sessionQuota.take(quota.Held)
+		if d.over != nil {
 			return id
 		}
+
 		if other := d.holds.of.first.Get(id); other != nil {
 			id = other.id
 		} else if k := d.holds.config.Kinds[id.Kind()]; k.Name() == id.Kind() {
 			id = wire.NewID(k.Name(), id.Key())
 		}
+
 		one = &hold{id: id, holder: d}
 		d.held.Put(one)
 	}
-	one.fetch, one.stale = fetch, false
+
+	one.fetch = fetch
+	one.stale = false
 	return one.id
 }
 
@@ -264,6 +301,7 @@ func (d *holder) guarded(f func()) {
 			d.guest.Session.Close(errors.New(d.guest.errors.Text(fmt.Sprint("the silo has panicked while it served this device: ", p))))
 		}
 	}()
+
 	f()
 }
 
@@ -276,6 +314,7 @@ func (d *holder) release(id wire.ID) {
 	if d.held.Get(id) != nil {
 		d.guest.sessionQuota.give(quota.Held)
 	}
+
 	d.held.Delete(id)
 	delete(d.records, id)
 	h.dropUnheld(id)
@@ -297,10 +336,12 @@ func (d *holder) send(class session.Class, m *device.Message) {
 		s.Close(errors.New(d.guest.errors.Text(err.Error())))
 		return
 	}
+
 	d.conceal(m)
 	b := encodings.Get().(*[]byte)
 	*b = m.Append((*b)[:0])
 	_ = s.Notify(s.Context(), session.ServiceSync, class, *b) // it fails only when the session has ended
+
 	if cap(*b) <= maxBacklog {
 		encodings.Put(b)
 	}
@@ -308,40 +349,56 @@ func (d *holder) send(class session.Class, m *device.Message) {
 
 // serve answers a fetch. Small deltas share a message.
 func (d *holder) serve(f *device.Fetch) {
-	answer, bytes := &device.Message{}, 0
+	answer := &device.Message{}
+	bytes := 0
 	done := &device.Fetched{Number: f.Number}
-	ids, verdicts := make([]wire.ID, len(f.Wants)), make([]error, len(f.Wants))
+	ids := make([]wire.ID, len(f.Wants))
+	verdicts := make([]error, len(f.Wants))
 	for i, w := range f.Wants {
 		ids[i], verdicts[i] = w.Variable, errNotAsked
 	}
+
 	asked := make([]time.Time, len(ids))
-	d.askEach(ids, func(i int, err error) { verdicts[i], asked[i] = err, time.Now() })
+	d.askEach(ids, func(i int, err error) {
+		verdicts[i] = err
+		asked[i] = time.Now()
+	})
+
 	var sent []wire.ID
 	for i, w := range f.Wants {
 		if verdicts[i] == nil && time.Since(asked[i]) > hookTime { // slow hooks or large variables have come in between
 			verdicts[i] = d.mayHold(d.guest.Session.Context(), w.Variable)
 		}
+
 		var summary variables.Summary
 		err := d.serveOne(f, w, verdicts[i], &summary, func(piece []byte) {
 			answer.Deltas = append(answer.Deltas, commit.Delta{Variable: w.Variable, Bytes: piece})
-			if bytes += len(piece); bytes >= session.MaxFrame {
+			bytes += len(piece)
+			if bytes >= session.MaxFrame {
 				d.send(session.Bulk, answer)
-				answer.Deltas, bytes = nil, 0
+				answer.Deltas = nil
+				bytes = 0
 			}
 		})
 		if err != nil {
 			done.Problems = append(done.Problems, device.Problem{Variable: w.Variable, Denied: refuses(err), Reason: reasonOf(err)})
-		} else if sent = append(sent, w.Variable); summary.Checksum != 0 {
-			done.Summaries = append(done.Summaries, device.Summary{Variable: w.Variable, Hash: summary.Hash, Checksum: summary.Checksum})
+		} else {
+			sent = append(sent, w.Variable)
+			if summary.Checksum != 0 {
+				done.Summaries = append(done.Summaries, device.Summary{Variable: w.Variable, Hash: summary.Hash, Checksum: summary.Checksum})
+			}
 		}
 	}
+
 	failed, err := d.completeGroups(sent...)
 	for _, id := range failed {
 		done.Problems = append(done.Problems, device.Problem{Variable: id, Reason: err.Error()})
 	}
+
 	d.holds.mu.Lock()
 	d.fetches--
 	d.holds.mu.Unlock()
+
 	answer.Fetched = done
 	d.send(session.Bulk, answer)
 }
@@ -349,38 +406,47 @@ func (d *holder) serve(f *device.Fetch) {
 // serveOne calls send with the pieces that the device lacks of one variable. Verdict is what the hook has said of the
 // variable.
 func (d *holder) serveOne(f *device.Fetch, w device.Want, verdict error, summary *variables.Summary, send func(piece []byte)) error {
-	ctx, h, id := d.guest.Session.Context(), d.holds, w.Variable
+	ctx := d.guest.Session.Context()
+	h := d.holds
+	id := w.Variable
 	err := d.allow(id, f.Number, verdict)
+
 	// A recheck has come since the hook was asked, so ask again.
 	for err == errDoubted {
 		err = d.allow(id, f.Number, d.mayHold(ctx, id))
 	}
+
 	if err != nil {
 		return err
 	}
+
 	defer func() { // it may have been released meanwhile
 		h.mu.Lock()
 		defer h.mu.Unlock()
 		h.dropUnheld(id)
 	}()
+
 	// The ledger's deltas up to fed may have passed before this hold began. So the replica must have applied them.
 	_, fed := h.cutNow()
 	c := variables.Comparison{Variable: id, Hash: w.Hash, Digest: w.Digest, After: max(f.After, fed)}
 	if w.Summarise {
 		c.Summary = summary
 	}
+
 	pieces, err := h.interests.Lacks(ctx, c)
 	// A large variable waits for its turn at the device, at the principal and at the silo. Then the replica is asked again.
 	if errors.Is(err, variables.ErrLarge) {
 		d.large.Lock()
 		defer d.large.Unlock()
 		defer d.guest.sessionQuota.large(ctx)()
+
 		select {
 		case h.large <- struct{}{}:
 			defer func() { <-h.large }()
 		case <-ctx.Done():
 			return ctx.Err()
 		}
+
 		c.Large = true
 		pieces, err = h.interests.Lacks(ctx, c)
 		defer d.demandProgress()()
@@ -389,21 +455,26 @@ func (d *holder) serveOne(f *device.Fetch, w device.Want, verdict error, summary
 		for _, piece := range pieces {
 			size += len(piece)
 		}
+
 		release, err := d.guest.Session.Hold(size)
 		if err != nil {
 			return err // The device asks again.
 		}
 		defer release()
 	}
+
 	if errors.Is(err, wire.ErrDeleted) {
 		return d.allow(id, f.Number, errDeleted)
 	}
+
 	for _, piece := range pieces {
-		if err = d.maySee(ctx, id, piece); err != nil {
+		err = d.maySee(ctx, id, piece)
+		if err != nil {
 			return d.allow(id, f.Number, err)
 		}
 		send(piece)
 	}
+
 	return err
 }
 
@@ -413,6 +484,7 @@ func (d *holder) allow(id wire.ID, fetch uint64, verdict error) error {
 	h := d.holds
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	switch one := d.held.Get(id); {
 	case one == nil && d.over != nil:
 		return d.over
@@ -428,6 +500,7 @@ func (d *holder) allow(id wire.ID, fetch uint64, verdict error) error {
 		one.allowed = true
 		h.of.add(one)
 	}
+
 	return verdict
 }
 
@@ -446,6 +519,7 @@ func (h *Holds) queue(id wire.ID, novelty []byte) {
 			d.backlog.Deltas = append(d.backlog.Deltas, commit.Delta{Variable: id, Bytes: novelty})
 			d.bytes += len(novelty) + len(id.Key()) + 64
 		}
+
 		d.flushSoon()
 	}
 }
@@ -462,27 +536,37 @@ func (d *holder) flushSoon() {
 func (d *holder) flush() {
 	for {
 		d.holds.mu.Lock()
-		m, unnamed, waiting := d.backlog, d.unnamed, d.awaitFlush
-		d.backlog, d.bytes, d.unnamed, d.awaitFlush = device.Message{}, 0, nil, nil
+		m := d.backlog
+		unnamed := d.unnamed
+		waiting := d.awaitFlush
+		d.backlog = device.Message{}
+		d.bytes = 0
+		d.unnamed = nil
+		d.awaitFlush = nil
 		d.flushing = len(m.Deltas)+len(m.Stale)+len(m.Revoked)+len(unnamed)+len(waiting) > 0 || m.Confirmed || m.Now != 0
 		if !d.flushing {
 			d.holds.mu.Unlock()
 			return
 		}
+
 		m.Cut = d.nextCut()
 		d.holds.mu.Unlock()
+
 		// The device must hear of the new keys of its ranges before it gets the cut that covers them.
 		for f, keys := range unnamed {
 			f.nameNew(keys)
 		}
+
 		m.Deltas = slices.DeleteFunc(m.Deltas, func(one commit.Delta) bool {
 			large := len(one.Bytes) > d.holds.config.MaxMessage // a fetch brings it in pieces
 			if large || d.maySee(d.guest.Session.Context(), one.Variable, one.Bytes) != nil {
 				m.Stale = append(m.Stale, one.Variable)
 				return true
 			}
+
 			return false
 		})
+
 		d.send(session.Changes, &m)
 		for _, sent := range waiting {
 			close(sent)

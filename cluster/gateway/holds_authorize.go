@@ -25,7 +25,8 @@ import (
 // refuses says whether an error of authorization is final. A hook that could not decide says so by wire.ErrNotExecuted, or by
 // the error of a context: nothing on a device is given up because of that.
 func refuses(err error) bool {
-	return errors.Is(err, wire.ErrDenied) && !errors.Is(err, wire.ErrNotExecuted) && !errors.Is(err, context.Canceled) && !errors.Is(err, context.DeadlineExceeded)
+	return errors.Is(err, wire.ErrDenied) && !errors.Is(err, wire.ErrNotExecuted) &&
+		!errors.Is(err, context.Canceled) && !errors.Is(err, context.DeadlineExceeded)
 }
 
 // reasonOf returns the text of an error without the suffix of wire.ErrDenied. The device adds that itself.
@@ -45,20 +46,24 @@ func (d *holder) askEach(ids []wire.ID, verdict func(i int, err error)) {
 	ctx := d.guest.Session.Context()
 	var asks sync.WaitGroup
 	defer asks.Wait()
+
 	for i, id := range ids {
 		if d.guest.AuthorizeRead == nil {
 			verdict(i, d.mayHold(ctx, id))
 			continue
 		}
+
 		done := make(chan struct{})
 		asks.Go(func() {
 			defer close(done)
 			d.guarded(func() { verdict(i, d.mayHold(ctx, id)) })
 		})
+
 		select {
 		case <-done:
 		case <-time.After(hookPause):
 		}
+
 		if ctx.Err() != nil {
 			return
 		}
@@ -70,8 +75,10 @@ func (d *holder) mayRead(ctx context.Context, id wire.ID) error {
 	if d.guest.AuthorizeRead == nil {
 		return nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, hookTime)
 	defer cancel()
+
 	return undecided(ctx, d.guest.MayRead(ctx, wire.Reading{Variable: id}))
 }
 
@@ -96,6 +103,7 @@ func (d *holder) mayHold(ctx context.Context, id wire.ID) error {
 	if id.Kind() != record.Name {
 		return d.mayRead(ctx, id)
 	}
+
 	// A record's key has the name of the process, and the key for which the process runs. Process.Of is the family of that
 	// key.
 	name, key, _ := record.Split(id.Key())
@@ -103,17 +111,21 @@ func (d *holder) mayHold(ctx context.Context, id wire.ID) error {
 	if process == nil {
 		return fmt.Errorf("process %s: %w", name, wire.ErrNoSuchKind)
 	}
+
 	d.holds.mu.Lock()
 	named := slices.Clone(d.records[id])
 	d.holds.mu.Unlock()
+
 	if process.Of != "" {
 		named = append(named, wire.NewID(process.Of, key))
 	}
+
 	for _, v := range named {
 		if err := d.mayRead(ctx, v); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -123,11 +135,14 @@ func (d *holder) maySee(ctx context.Context, id wire.ID, delta []byte) error {
 	if id.Kind() != record.Name || d.guest.AuthorizeRead == nil {
 		return nil
 	}
+
 	named, err := record.Variables(delta)
 	for _, v := range named {
-		if err = d.mayRead(ctx, v); err != nil {
+		err = d.mayRead(ctx, v)
+		if err != nil {
 			break
 		}
+
 		d.holds.mu.Lock()
 		if d.allowed(id) && !slices.Contains(d.records[id], v) {
 			if d.records == nil {
@@ -137,6 +152,7 @@ func (d *holder) maySee(ctx context.Context, id wire.ID, delta []byte) error {
 		}
 		d.holds.mu.Unlock()
 	}
+
 	return err
 }
 
@@ -152,13 +168,16 @@ func (d *holder) askAgain() {
 		}
 	}
 	h.mu.Unlock()
+
 	d.askEach(ids, func(i int, err error) {
 		if err != nil {
 			d.suspend(ids[i], err)
 		}
 	})
+
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	if !d.detached {
 		// The right to a prefix is checked when it is listed. Confirmed tells the device that it may keep all that was not
 		// revoked.
@@ -173,10 +192,13 @@ func (d *holder) askAgain() {
 func (d *holder) suspend(id wire.ID, why error) {
 	d.holds.mu.Lock()
 	defer d.holds.mu.Unlock()
-	if d.release(id); refuses(why) {
+
+	d.release(id)
+	if refuses(why) {
 		d.backlog.Revoked = append(d.backlog.Revoked, device.Problem{Variable: id, Denied: true, Reason: reasonOf(why)})
 	} else {
 		d.backlog.Stale = append(d.backlog.Stale, id)
 	}
+
 	d.flushSoon()
 }

@@ -67,7 +67,11 @@ type cuts struct {
 func (h *Holds) followLedger() {
 	life, cancel := context.WithCancel(context.Background())
 	unfollow := h.config.Cuts.Feed(h.ledgerApplied)
-	h.cuts.life, h.cuts.stop = life, func() { unfollow(); cancel() }
+	h.cuts.life = life
+	h.cuts.stop = func() {
+		unfollow()
+		cancel()
+	}
 }
 
 // ledgerApplied is called by the ledger for an entry that it has applied. It must not wait for Holds.mu, so a goroutine does
@@ -76,7 +80,9 @@ func (h *Holds) ledgerApplied(s commit.Fed) {
 	c := &h.cuts
 	c.entriesMu.Lock()
 	defer c.entriesMu.Unlock()
-	if c.entries = append(c.entries, s); len(c.entries) == 1 {
+
+	c.entries = append(c.entries, s)
+	if len(c.entries) == 1 {
 		go h.cutNow()
 	}
 }
@@ -96,10 +102,14 @@ func (h *Holds) feed() {
 	entries := c.entries
 	c.entries = nil
 	c.entriesMu.Unlock()
+
 	for _, s := range entries {
-		if c.at, c.pos = (device.Cut{Position: s.Group, Grouped: device.Kinds(s.Record)}), s.Pos; s.Gap {
+		c.at = (device.Cut{Position: s.Group, Grouped: device.Kinds(s.Record)})
+		c.pos = s.Pos
+		if s.Gap {
 			h.missedEntries()
 		}
+
 		for _, d := range s.Deltas {
 			h.feedOne(d)
 		}
@@ -109,10 +119,12 @@ func (h *Holds) feed() {
 // feedOne queues a delta of the ledger for the devices that hold its variable. Devices that hold only its prefix get the
 // key's name. The caller holds the lock.
 func (h *Holds) feedOne(delta commit.Delta) {
-	c, id := &h.cuts, delta.Variable
+	c := &h.cuts
+	id := delta.Variable
 	if len(delta.Bytes) == 0 { // it is deleted, which its replica tells
 		return
 	}
+
 	if h.of.first.Get(id) != nil {
 		if c.fed == nil || len(c.fed) >= maxFed {
 			c.fed = map[uint64]bool{}
@@ -120,6 +132,7 @@ func (h *Holds) feedOne(delta commit.Delta) {
 		c.fed[fingerprint(id, delta.Bytes)] = true
 		h.queue(id, delta.Bytes)
 	}
+
 	for heldPrefixes := range h.heldPrefixes.Of(id) {
 		for f := range heldPrefixes {
 			if !f.holder.allowed(id) {
@@ -146,6 +159,7 @@ func (h *Holds) missedEntries() {
 	for one := range h.of.first.Values() {
 		h.queue(one.id, nil)
 	}
+
 	for d := range h.holders {
 		for _, f := range d.follows {
 			f.newKeys().missed = true
@@ -157,7 +171,9 @@ func (h *Holds) missedEntries() {
 func (h *Holds) changed(id wire.ID, novelty []byte) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	h.feed()
+
 	// A novelty is dropped if the ledger has fed the same delta. It is queued at once unless its kind is grouped. Then it
 	// waits for check.
 	switch c := &h.cuts; {
@@ -168,7 +184,8 @@ func (h *Holds) changed(id wire.ID, novelty []byte) {
 		h.queue(id, nil)
 	default:
 		c.unchecked = append(c.unchecked, commit.Delta{Variable: id, Bytes: novelty})
-		if c.uncheckedBytes += len(novelty) + 64; !c.checking {
+		c.uncheckedBytes += len(novelty) + 64
+		if !c.checking {
 			c.checking = true
 			go h.check()
 		}
@@ -180,10 +197,13 @@ func (h *Holds) check() {
 	c := &h.cuts
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	for len(c.unchecked) > 0 {
 		batch := c.unchecked
-		c.unchecked, c.uncheckedBytes = nil, 0
+		c.unchecked = nil
+		c.uncheckedBytes = 0
 		h.mu.Unlock()
+
 		err := h.catchUp(c.life)
 		h.mu.Lock()
 		for _, d := range batch {
@@ -196,6 +216,7 @@ func (h *Holds) check() {
 			}
 		}
 	}
+
 	c.checking = false
 }
 
@@ -203,9 +224,11 @@ func (h *Holds) check() {
 func (h *Holds) catchUp(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, cutTime)
 	defer cancel()
+
 	if err := h.config.Cuts.CatchUp(ctx); err != nil {
 		return fmt.Errorf("groups change it, so sending it requires a majority of the silos: %s", wire.WithoutFate(err.Error()))
 	}
+
 	h.cutNow()
 	return nil
 }
@@ -214,6 +237,7 @@ func (h *Holds) catchUp(ctx context.Context) error {
 func (h *Holds) announce(ctx context.Context, group []commit.Change) error {
 	ctx, cancel := context.WithTimeout(ctx, handInTime)
 	defer cancel()
+
 	for _, c := range group {
 		kind := c.Variable.Kind()
 		if _, known := h.cuts.announced.Load(kind); known || !c.Grouped() {
@@ -222,8 +246,10 @@ func (h *Holds) announce(ctx context.Context, group []commit.Change) error {
 		if err := h.config.Cuts.Announce(ctx, kind); err != nil {
 			return fmt.Errorf("not all silos know yet that groups change %s: %s", kind, wire.WithoutFate(err.Error()))
 		}
+
 		h.cuts.announced.Store(kind, nil)
 	}
+
 	return nil
 }
 
@@ -235,6 +261,7 @@ func (d *holder) sendCut() {
 	d.awaitFlush = append(d.awaitFlush, sent)
 	d.flushSoon()
 	d.holds.mu.Unlock()
+
 	select {
 	case <-sent:
 	case <-d.guest.Session.Context().Done():
@@ -246,12 +273,14 @@ func (d *holder) sendCut() {
 // and why.
 func (d *holder) completeGroups(ids ...wire.ID) ([]wire.ID, error) {
 	grouped, _ := d.holds.cutNow()
-	if ids = slices.DeleteFunc(ids, func(id wire.ID) bool { return !grouped.Has(id) }); len(ids) == 0 {
+	ids = slices.DeleteFunc(ids, func(id wire.ID) bool { return !grouped.Has(id) })
+	if len(ids) == 0 {
 		return nil, nil
 	}
 	if err := d.holds.catchUp(d.guest.Session.Context()); err != nil {
 		return ids, err
 	}
+
 	d.sendCut()
 	return nil, nil
 }
@@ -262,11 +291,14 @@ func (d *holder) completeAnswer(handed *commit.Handed) error {
 	if !slices.ContainsFunc(handed.Deltas, func(one commit.Delta) bool { return grouped.Has(one.Variable) }) {
 		return nil
 	}
+
 	ctx, cancel := context.WithTimeout(d.guest.Session.Context(), handInTime)
 	defer cancel()
+
 	if err := d.holds.config.Cuts.Applied(ctx, handed.Pos); err != nil {
 		return fmt.Errorf("the silo's replica of the ledger lags: %w", err)
 	}
+
 	d.sendCut()
 	return nil
 }
@@ -275,6 +307,7 @@ func (d *holder) completeAnswer(handed *commit.Handed) error {
 // device knows them. The caller holds the lock.
 func (d *holder) nextCut() *device.Cut {
 	cut := d.holds.cuts.at
+
 	// No grouped kinds means no groups. In a cut that is sent, no kinds means "the same as before".
 	switch cut.Grouped {
 	case "":
@@ -284,6 +317,7 @@ func (d *holder) nextCut() *device.Cut {
 	default:
 		d.grouped = cut.Grouped
 	}
+
 	return &cut
 }
 
@@ -302,6 +336,7 @@ func (f *heldPrefix) newKeys() *newKeys {
 	if d.unnamed[f] == nil {
 		d.unnamed[f] = &newKeys{keys: map[string]struct{}{}}
 	}
+
 	d.flushSoon()
 	return d.unnamed[f]
 }

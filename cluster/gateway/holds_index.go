@@ -27,7 +27,8 @@ type holdsByVariable struct {
 }
 
 func (x *holdsByVariable) add(h *hold) {
-	if h.next = x.first.Get(h.id); h.next != nil {
+	h.next = x.first.Get(h.id)
+	if h.next != nil {
 		h.next.previous = h
 	}
 	x.first.Put(h)
@@ -37,6 +38,7 @@ func (x *holdsByVariable) remove(h *hold) {
 	if h.next != nil {
 		h.next.previous = h.previous
 	}
+
 	switch {
 	case h.previous != nil:
 		h.previous.next = h.next
@@ -45,5 +47,7 @@ func (x *holdsByVariable) remove(h *hold) {
 	default:
 		x.first.Delete(h.id)
 	}
-	h.previous, h.next = nil, nil
+
+	h.previous = nil
+	h.next = nil
 }

@@ -12,12 +12,14 @@ import (
 
 func TestEachVariableListsItsHolds(t *testing.T) {
 	t.Parallel()
+
 	r := rand.New(rand.NewPCG(1, 15))
 	ids := []wire.ID{wire.NewID("a", "1"), wire.NewID("a", "2"), wire.NewID("b", "1")}
 	var holds []*hold
 	for i := range 12 {
 		holds = append(holds, &hold{id: ids[i%len(ids)]})
 	}
+
 	var x holdsByVariable
 	want := map[wire.ID][]*hold{}
 	for step := range 2000 {
@@ -29,6 +31,7 @@ func TestEachVariableListsItsHolds(t *testing.T) {
 			x.remove(h)
 			want[h.id] = slices.Delete(want[h.id], at, at+1)
 		}
+
 		for _, id := range ids {
 			var got []*hold
 			for one := x.first.Get(id); one != nil && len(got) <= len(holds); one = one.next {

@@ -46,15 +46,18 @@ type heldPrefix struct {
 
 // follow begins to hold a prefix, or ends that if asked.Number is 0. The caller holds the lock.
 func (d *holder) follow(asked device.Follow) error {
-	if d.unfollow(asked.Prefix); asked.Number == 0 {
+	d.unfollow(asked.Prefix)
+	if asked.Number == 0 {
 		return nil
 	}
 	if len(d.follows) >= device.MaxPrefixes || len(asked.Prefix.Key()) > device.MaxPrefix {
 		return errOverLimit
 	}
+
 	if d.follows == nil {
 		d.follows = map[wire.ID]*heldPrefix{}
 	}
+
 	d.follows[asked.Prefix] = &heldPrefix{Follow: asked, holder: d}
 	d.follows[asked.Prefix].relist()
 	return nil
@@ -63,7 +66,8 @@ func (d *holder) follow(asked device.Follow) error {
 // unfollow ends the hold of a prefix. The caller holds the lock.
 func (d *holder) unfollow(prefix wire.ID) {
 	if f := d.follows[prefix]; f != nil {
-		if f.suspend(); f.retry != nil {
+		f.suspend()
+		if f.retry != nil {
 			f.retry.Stop()
 		}
 		delete(d.follows, prefix)
@@ -77,18 +81,22 @@ func (f *heldPrefix) resume() error {
 	h := f.holder.holds
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	switch {
 	case f.ended():
 		return session.ErrClosed
 	case f.allowed:
 		return nil
 	}
+
 	if err := f.holder.guest.sessionQuota.take(quota.Readers); err != nil {
 		return err
 	}
+
 	if h.heldPrefixes.Get(f.Prefix) == nil {
 		h.heldPrefixes.Put(f.Prefix, map[*heldPrefix]struct{}{})
 	}
+
 	f.allowed, h.heldPrefixes.Get(f.Prefix)[f] = true, struct{}{}
 	return nil
 }
@@ -99,8 +107,12 @@ func (f *heldPrefix) suspend() {
 	if f.allowed {
 		f.holder.guest.sessionQuota.give(quota.Readers)
 	}
-	f.allowed, f.named = false, nil
-	if delete(h.heldPrefixes.Get(f.Prefix), f); len(h.heldPrefixes.Get(f.Prefix)) == 0 {
+
+	f.allowed = false
+	f.named = nil
+	delete(h.heldPrefixes.Get(f.Prefix), f)
+
+	if len(h.heldPrefixes.Get(f.Prefix)) == 0 {
 		h.heldPrefixes.Delete(f.Prefix)
 		h.interests.DropPrefix(f.Prefix)
 	}
@@ -110,6 +122,7 @@ func (f *heldPrefix) suspend() {
 func (h *Holds) named(id wire.ID) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	for heldPrefixes := range h.heldPrefixes.Of(id) {
 		for f := range heldPrefixes {
 			switch {
@@ -139,7 +152,8 @@ func (h *Holds) missed() {
 // The callers of the next four hold the lock.
 
 func (f *heldPrefix) relist() {
-	f.stale, f.named = true, nil
+	f.stale = true
+	f.named = nil
 	f.holder.listSoon()
 }
 
@@ -172,31 +186,40 @@ func (d *holder) listRounds() {
 		d.holds.mu.Lock()
 		due := slices.DeleteFunc(slices.Collect(maps.Values(d.follows)), func(f *heldPrefix) bool { return !f.stale && len(f.named) == 0 })
 		d.listing = len(due) > 0
-		if d.holds.mu.Unlock(); len(due) == 0 {
+		d.holds.mu.Unlock()
+
+		if len(due) == 0 {
 			return
 		}
+
 		for _, f := range due {
 			f.serve(ctx)
 		}
+
 		backoff.Sleep(ctx, listPause)
 	}
 }
 
 // serve does one round for a prefix. It names all keys if the prefix is stale, and otherwise those that have changed.
 func (f *heldPrefix) serve(ctx context.Context) {
-	d, h := f.holder, f.holder.holds
+	d := f.holder
+	h := f.holder.holds
 	h.mu.Lock()
 	whole, keys := f.stale, slices.Sorted(maps.Keys(f.named))
-	f.stale, f.named = false, nil
+	f.stale = false
+	f.named = nil
 	h.mu.Unlock()
+
 	var err error
 	if whole {
 		keys, err = f.list(ctx)
 	}
+
 	unlisted := err != nil
 	if !unlisted {
 		err = f.name(ctx, keys)
 	}
+
 	// Only a whole list has an end, which tells the device that it knows all keys, or why not. A failed round of either sort
 	// leads to a new list, unless the prefix is denied.
 	end := &device.Listed{Prefix: f.Prefix, Number: f.Number, Ends: true}
@@ -204,14 +227,18 @@ func (f *heldPrefix) serve(ctx context.Context) {
 		end.Reason, end.Denied = reasonOf(err), refuses(err)
 		end.TooMany = unlisted && !end.Denied && errors.Is(err, wire.ErrTooLarge)
 	}
+
 	if whole {
 		d.send(session.Changes, &device.Message{Listed: end})
 	}
+
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	if unlisted || f.ended() { // the list may have begun an interest after the end
 		f.suspend()
 	}
+
 	if err == nil && whole {
 		f.pause = 0
 	} else if err != nil && !end.Denied && !f.ended() {
@@ -224,6 +251,7 @@ func (f *heldPrefix) retryLater() {
 	if f.retry != nil {
 		return
 	}
+
 	f.pause = max(leastRetry, backoff.Next(f.pause, mostRetry))
 	f.retry = time.AfterFunc(f.pause, func() {
 		f.holder.holds.mu.Lock()
@@ -244,14 +272,17 @@ func (f *heldPrefix) list(ctx context.Context) ([]string, error) {
 	case !k.Family || kind == record.Name:
 		return nil, wire.Denied(f.Prefix, errors.New("it is no family of the application"))
 	}
+
 	asking, cancel := context.WithTimeout(ctx, hookTime)
 	defer cancel()
+
 	if err := undecided(asking, d.guest.MayRead(asking, wire.Reading{Variable: f.Prefix, Keys: true})); err != nil {
 		return nil, err
 	}
 	if err := f.resume(); err != nil {
 		return nil, err
 	}
+
 	// The ledger's deltas up to fed may have passed before resume. So only silos that have applied them may answer. For a
 	// type that keeps its removals, the list has the emptied keys too.
 	_, fed := d.holds.cutNow()
@@ -259,10 +290,12 @@ func (f *heldPrefix) list(ctx context.Context) ([]string, error) {
 	if err == nil {
 		_, err = d.completeGroups(f.Prefix) // a group may have emptied a key
 	}
+
 	found := len(keys)
 	if errors.Is(err, wire.ErrTooLarge) {
 		found = maxHeld
 	}
+
 	d.guest.sessionQuota.worked(ctx, ticketWork+found*chunkWork)
 	return keys, err
 }
@@ -280,9 +313,11 @@ func (f *heldPrefix) name(ctx context.Context, keys []string) (unsure error) {
 			}
 		}
 		d.holds.mu.Unlock()
+
 		verdicts := slices.Repeat([]error{errNotAsked}, len(ids))
 		d.askEach(ids, func(i int, err error) { verdicts[i] = err })
 		d.guest.sessionQuota.worked(ctx, len(ids)*chunkWork)
+
 		listed := &device.Listed{Prefix: f.Prefix, Number: f.Number}
 		for i, err := range verdicts {
 			if err == nil {
@@ -291,10 +326,12 @@ func (f *heldPrefix) name(ctx context.Context, keys []string) (unsure error) {
 				unsure = errUndecidedKey
 			}
 		}
+
 		if len(listed.Keys) > 0 {
 			d.send(session.Changes, &device.Message{Listed: listed})
 		}
 	}
+
 	return unsure
 }
 

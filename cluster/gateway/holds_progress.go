@@ -16,24 +16,29 @@ var errSlow = errors.New("the device takes a large variable too slowly, and othe
 
 // demandProgress ends the session if it sends too little, until stop is called.
 func (d *holder) demandProgress() (stop func()) {
-	s, stopped := d.guest.Session, make(chan struct{})
+	s := d.guest.Session
+	stopped := make(chan struct{})
 	before, _ := s.Bytes()
 	go func() {
 		t := time.NewTicker(progressTime)
 		defer t.Stop()
+
 		for {
 			select {
 			case <-stopped:
 				return
 			case <-t.C:
 			}
+
 			sent, _ := s.Bytes()
 			if sent-before < leastProgress {
 				s.Close(errSlow)
 				return
 			}
+
 			before = sent
 		}
 	}()
+
 	return func() { close(stopped) }
 }

@@ -16,18 +16,22 @@ func TestLargeTransferMustMakeProgress(t *testing.T) {
 	for perMinute, want := range map[int]error{leastProgress / 2: errSlow, 2 * leastProgress: nil} {
 		synctest.Test(t, func(t *testing.T) {
 			ours, theirs := session.Pipe()
-			s, device := session.New(ours, session.Config{}), session.New(theirs, session.Config{})
+			s := session.New(ours, session.Config{})
+			device := session.New(theirs, session.Config{})
 			device.HandleNotify(session.ServiceSync, func([]byte) error { return nil })
 			s.Start()
 			device.Start()
 			stop := (&holder{guest: &Guest{Session: s}}).demandProgress()
+
 			for range 3 * 4 {
 				_ = s.Notify(t.Context(), session.ServiceSync, session.Bulk, make([]byte, perMinute/4))
 				time.Sleep(progressTime / 4)
 			}
+
 			stop()
 			time.Sleep(2 * progressTime)
 			require.Equal(t, want, context.Cause(s.Context()))
+
 			s.Close(nil)
 			device.Close(nil)
 			time.Sleep(time.Minute)

@@ -14,14 +14,19 @@ import (
 
 func TestEagerDeviceIsRejected(t *testing.T) {
 	t.Parallel()
+
 	id := wire.NewID("notes", "ada")
-	wants, changes := make([]device.Want, device.MaxWants+1), make([]commit.Change, device.MaxChanges+1)
+	wants := make([]device.Want, device.MaxWants+1)
+	changes := make([]commit.Change, device.MaxChanges+1)
+
 	for i := range wants {
 		wants[i].Variable = id
 	}
+
 	for i := range changes {
 		changes[i] = commit.Change{Opening: commit.Opening{Name: crdt.FirstOpening | 1, Device: 1, Born: 1}, Variable: id, Number: 1}
 	}
+
 	for name, c := range map[string]struct {
 		holder  *holder
 		message device.Message
@@ -39,11 +44,13 @@ func TestEagerDeviceIsRejected(t *testing.T) {
 
 func TestHoldsOfADeviceAreBounded(t *testing.T) {
 	t.Parallel()
+
 	d := &holder{holds: &Holds{}, guest: &Guest{}}
 	hold := func(i int) error { return d.allow(d.want(wire.NewID("notes", strconv.Itoa(i)), 1), 1, nil) }
 	for i := range maxHeld {
 		require.NoError(t, hold(i))
 	}
+
 	require.ErrorContains(t, hold(maxHeld), "Release some")
 	require.Equal(t, maxHeld, d.held.Len())
 	require.NoError(t, hold(0), "what is held may be fetched again")

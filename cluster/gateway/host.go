@@ -81,51 +81,67 @@ type checkedLogin struct {
 }
 
 func (h *Host) serve(ctx context.Context, c session.Conn, a checkedLogin) (_ *Guest, err error) {
-	principal, every := a.principal, a.config.Every
+	principal := a.principal
+	every := a.config.Every
 	if every <= 0 {
 		every = defaultEvery
 	}
+
 	limits := session.Config{MaxMessage: max(16<<20, 2*h.MaxMessage), Panicked: h.panicked, Shown: h.Errors.Error}
 	sessionQuota, over := h.Quotas.open(ctx, principal)
 	if over != nil {
 		session.RefuseOverQuota(ctx, c, over)
 		return nil, over
 	} else if sessionQuota != nil {
-		limits.Meter, limits.Budget = sessionQuota, sessionQuota
+		limits.Meter = sessionQuota
+		limits.Budget = sessionQuota
 	}
+
 	s := session.New(c, limits)
 	context.AfterFunc(s.Context(), sessionQuota.close)
+
 	defer func() {
 		if err != nil {
 			s.Close(err)
 		}
 	}()
+
 	g := &Guest{Principal: principal, Session: s, sessionQuota: sessionQuota, Every: every, Authorize: h.Authorize, AuthorizeRead: h.AuthorizeRead}
-	g.noBlocks, g.blockTime, g.errors, g.activity = a.config.NoBlocks, a.config.BlockTime, h.Errors, h.Activity
+	g.noBlocks = a.config.NoBlocks
+	g.blockTime = a.config.BlockTime
+	g.errors = h.Errors
+	g.activity = h.Activity
 	g.claims.Store(a.claims)
+
 	if full := a.sessionLimiter.take(g); full != nil { // After its quota, so that what is refused or paced evicts nobody.
 		session.Refuse(ctx, c, full)
 		return nil, full
 	}
+
 	welcome := session.Welcome{Cluster: h.Cluster, Principal: principal, MaxMessage: h.MaxMessage}
 	for _, p := range h.Parts {
 		if holds, ok := p.(*Holds); ok {
 			welcome.Past, err = holds.welcome(ctx, g, a.seen)
 		}
 	}
-	if welcome.Now = time.Now().UnixNano(); err != nil {
+
+	welcome.Now = time.Now().UnixNano()
+	if err != nil {
 		why := &session.Refused{Reason: session.Unavailable, Detail: h.Errors.Text(err.Error())}
 		session.Refuse(ctx, c, why)
 		return nil, why
 	}
+
 	if !h.add(g, a.revocations) { // Before the welcome, so that a silo that stops tells every welcomed node why.
 		session.Refuse(ctx, c, errUnavailable)
 		return nil, errUnavailable
 	}
+
 	if err := s.Admit(ctx, c, welcome); err != nil {
 		h.remove(g, nil)
 		return nil, err
 	}
+
 	var detaches []func()
 	started := false
 	defer func() {
@@ -134,11 +150,13 @@ func (h *Host) serve(ctx context.Context, c session.Conn, a checkedLogin) (_ *Gu
 		}
 		context.AfterFunc(s.Context(), func() { h.remove(g, detaches) })
 	}()
+
 	for _, p := range h.Parts {
 		if detach := p.Attach(g); detach != nil {
 			detaches = append(detaches, detach)
 		}
 	}
+
 	s.Start()
 	started = true
 	return g, nil
@@ -148,15 +166,19 @@ func (h *Host) serve(ctx context.Context, c session.Conn, a checkedLogin) (_ *Gu
 func (h *Host) add(g *Guest, revocations uint64) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	if h.closed || h.revoked.since(g.Principal, revocations) { // The node tries again.
 		return false
 	}
-	if g.rechecked = &h.rechecked; h.revoked.since(g.Principal, 0) { // Its hooks must see why it was revoked.
+
+	g.rechecked = &h.rechecked
+	if h.revoked.since(g.Principal, 0) { // Its hooks must see why it was revoked.
 		g.written.addAll(allVariables)
 	}
 	if h.guests == nil {
 		h.guests = map[*Guest]struct{}{}
 	}
+
 	h.guests[g] = struct{}{}
 	h.attached.Add(1)
 	return true
@@ -164,11 +186,14 @@ func (h *Host) add(g *Guest, revocations uint64) bool {
 
 func (h *Host) remove(g *Guest, detaches []func()) {
 	defer h.attached.Done()
+
 	for _, detach := range slices.Backward(detaches) {
 		detach()
 	}
+
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	delete(h.guests, g)
 }
 
@@ -198,9 +223,11 @@ const drainTime = 2 * time.Second
 func (h *Host) Drain(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, drainTime)
 	defer cancel()
+
 	var asked sync.WaitGroup
 	h.mu.Lock()
 	h.closed = true
+
 	for g := range h.guests {
 		asked.Go(func() {
 			if g.visitor != nil {
@@ -208,10 +235,12 @@ func (h *Host) Drain(ctx context.Context) {
 			} else {
 				_, _ = g.Session.Request(ctx, session.ServiceLeaving, session.Control, nil) // It ends whatever it says.
 			}
+
 			g.Session.Close(errUnavailable)
 		})
 	}
 	h.mu.Unlock()
+
 	asked.Wait()
 }
 
@@ -225,11 +254,13 @@ func (h *Host) close() {
 		g.Session.Close(errUnavailable)
 	}
 	h.mu.Unlock()
+
 	h.attached.Wait()
 	h.spareCalls.close()
 	if h.Keys != nil {
 		h.Keys.Close()
 	}
+
 	for _, p := range slices.Backward(h.Parts) {
 		switch p := p.(type) {
 		case interface{ Close() }:

@@ -35,7 +35,9 @@ func TestPlainPageIsNotOfASecureOrigin(t *testing.T) {
 
 func TestTheConnectionThatHasWaitedLongestGivesWay(t *testing.T) {
 	t.Parallel()
-	l, ended := pendingConns{capacity: 4}, ""
+
+	l := pendingConns{capacity: 4}
+	ended := ""
 	enter := func(name, addr string) *pendingConn { return l.enter(addr, func() { ended += name }) }
 	a := enter("a", "192.0.2.1:1")
 	enter("b", "192.0.2.2:1")
@@ -43,9 +45,11 @@ func TestTheConnectionThatHasWaitedLongestGivesWay(t *testing.T) {
 	e := enter("e", "192.0.2.3:1")
 	enter("d", "192.0.2.2:3")
 	require.Equal(t, "b", ended, "an address has half of the room")
+
 	l.greeted(a)
 	enter("f", "192.0.2.4:1")
 	require.Equal(t, "bc", ended)
+
 	l.leave(e)
 	enter("g", "192.0.2.5:1")
 	require.Equal(t, "bc", ended)
@@ -76,6 +80,7 @@ func TestLargeVariablesOfOnePrincipalLeaveTokens(t *testing.T) {
 				got.Add(1)
 			}()
 		}
+
 		synctest.Wait()
 		require.EqualValues(t, maxLarge*3/4+1, got.Load())
 	})
@@ -83,6 +88,7 @@ func TestLargeVariablesOfOnePrincipalLeaveTokens(t *testing.T) {
 
 func TestOperationsOfAnAttemptAreBounded(t *testing.T) {
 	t.Parallel()
+
 	c := &client{attempts: map[uint64]*attempt{1: {ctx: t.Context(), bytes: maxOperations - 1000}}}
 	r := &protocol.Request{Op: protocol.Mutate, Block: 1, Body: make([]byte, 500)}
 	_, exit, err := c.enter(t.Context(), r)

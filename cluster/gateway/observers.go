@@ -48,12 +48,15 @@ type proxySet struct {
 
 // observer is the handler of ServiceObservers.
 func (c *client) observer(_ context.Context, r *protocol.Request) (reply protocol.Reply) {
-	d, who := &c.observerProxies, resumeKey{c.guest.Principal, r.Key}
+	d := &c.observerProxies
+	who := resumeKey{c.guest.Principal, r.Key}
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	if d.closed || c.guest.Session.Context().Err() != nil { // It may have been detached already.
 		return protocol.Reply{Error: session.ErrOffline}
 	}
+
 	switch g := d.of[c.guest]; r.Op {
 	case protocol.Observe:
 		reply.Observer, reply.Error = d.observe(c.silo.Observers, c.guest, who, r.Observer)
@@ -72,6 +75,7 @@ func (c *client) observer(_ context.Context, r *protocol.Request) (reply protoco
 	default:
 		return unsupported(r)
 	}
+
 	return reply
 }
 
@@ -82,34 +86,43 @@ func (d *observerProxies) observe(host wire.ObserverHost, guest *Guest, who resu
 		if len(who.key) > maxKey || d.byKey[who] != nil {
 			return ref, fmt.Errorf("the key of the observers is too long, or taken: %w", wire.ErrNotExecuted)
 		}
+
 		if d.byKey == nil {
-			d.byKey, d.of = map[resumeKey]*proxySet{}, map[*Guest]*proxySet{}
+			d.byKey = map[resumeKey]*proxySet{}
+			d.of = map[*Guest]*proxySet{}
 		}
+
 		g = &proxySet{resumeKey: who, stops: map[uint64]func(){}, guest: guest, next: make(chan struct{})}
 		d.byKey[who], d.of[guest] = g, g
 	}
+
 	switch {
 	case g.stops[number] != nil:
 		return ref, fmt.Errorf("there is an observer %d already: %w", number, wire.ErrNotExecuted)
 	case len(g.stops) >= maxObservers:
 		return ref, fmt.Errorf("the client has %d observers. Stop some: %w", maxObservers, wire.ErrOverloaded)
 	}
+
 	if err := guest.sessionQuota.take(quota.Readers); err != nil {
 		return ref, err
 	}
+
 	ref, stop, err := host.Observe(func(ctx context.Context, t wire.Told) error {
 		d.forward(ctx, g, &protocol.Request{Observer: number, Body: t.Append(nil)})
 		return nil
 	})
+
 	sessionQuota := guest.sessionQuota
 	if err != nil {
 		sessionQuota.give(quota.Readers)
 		return ref, err
 	}
+
 	g.stops[number] = sync.OnceFunc(func() {
 		stop()
 		sessionQuota.give(quota.Readers)
 	})
+
 	return ref, nil
 }
 
@@ -118,11 +131,14 @@ func (d *observerProxies) observe(host wire.ObserverHost, guest *Guest, who resu
 func (d *observerProxies) forward(ctx context.Context, g *proxySet, r *protocol.Request) {
 	for {
 		d.mu.Lock()
-		guest, next := g.guest, g.next
+		guest := g.guest
+		next := g.next
 		d.mu.Unlock()
+
 		if guest.Session.Notify(ctx, session.ServiceObservers, session.Changes, r.Append(nil)) == nil {
 			return
 		}
+
 		select {
 		case <-next:
 		case <-ctx.Done():
@@ -136,23 +152,30 @@ func (d *observerProxies) give(g *proxySet, guest *Guest) {
 	if g.guest == guest {
 		return
 	}
+
 	if g.expiry != nil {
 		g.expiry.Stop()
 	}
+
 	g.guest.Session.Close(nil) // This silo may not have noticed yet that its link is cut.
 	delete(d.of, g.guest)
 	close(g.next)
-	g.guest, g.next, g.expiry, d.of[guest] = guest, make(chan struct{}), nil, g
+	g.guest = guest
+	g.next = make(chan struct{})
+	g.expiry = nil
+	d.of[guest] = g
 }
 
 // leave notes that a guest's session has ended. Its proxies end after absenceTime, unless another session takes them.
 func (d *observerProxies) leave(guest *Guest) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	g := d.of[guest]
 	if g == nil {
 		return
 	}
+
 	delete(d.of, guest)
 	g.expiry = time.AfterFunc(absenceTime, func() {
 		d.mu.Lock()
@@ -168,9 +191,11 @@ func (d *observerProxies) end(g *proxySet) {
 	if g.expiry != nil {
 		g.expiry.Stop()
 	}
+
 	for _, stop := range g.stops {
 		stop()
 	}
+
 	if d.byKey[g.resumeKey] == g {
 		delete(d.byKey, g.resumeKey)
 	}
@@ -180,6 +205,7 @@ func (d *observerProxies) end(g *proxySet) {
 func (d *observerProxies) revoke(is func(principal string) bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	for who, g := range d.byKey {
 		if is(who.principal) {
 			delete(d.of, g.guest)
@@ -191,6 +217,7 @@ func (d *observerProxies) revoke(is func(principal string) bool) {
 func (d *observerProxies) close() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	d.closed = true
 	for _, g := range d.byKey {
 		d.end(g)

@@ -34,13 +34,17 @@ func (h *Holds) welcome(ctx context.Context, g *Guest, hello string) (string, er
 	if hello == "" || h.config.Judge == nil {
 		return "", nil
 	}
+
 	past, err := device.DecodePast([]byte(hello))
 	if err != nil {
 		return "", err
 	}
+
 	verdict, err := h.judge(ctx, &past)
 	mark := h.config.Mark(0)
-	g.marked, g.era = true, mark.Era
+	g.marked = true
+	g.era = mark.Era
+
 	return string((&device.Past{Marks: []device.Mark{mark}, Verdict: verdict, Can: device.Can}).Append(nil)), err
 }
 
@@ -62,12 +66,15 @@ func (h *Holds) judge(ctx context.Context, past *device.Past) (device.Verdict, e
 	if past.Cluster == "" || len(past.Marks) == 0 || h.config.Judge == nil {
 		return 0, nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, judgeTime)
 	defer cancel()
+
 	verdict, err := h.config.Judge(ctx, past)
 	if err != nil {
 		return 0, fmt.Errorf("the silo cannot tell yet whether it has all that this device has seen: %w", err)
 	}
+
 	return verdict, nil
 }
 
@@ -77,32 +84,39 @@ func (d *holder) judgeAgain(past *device.Past) error {
 	if past == nil {
 		return nil
 	}
+
 	verdict, err := d.holds.judge(d.guest.Session.Context(), past)
 	if verdict > device.Same {
 		return errWentBack
 	}
+
 	return err
 }
 
 // mark gives a message that was made just now its marks, if it needs any: that of the ledger, and those of the stores that its
 // deltas are from.
 func (d *holder) mark(class session.Class, m *device.Message) error {
-	if m.Past = nil; !d.guest.marked || len(m.Deltas) == 0 && m.Handed == nil && m.Cut == nil {
+	m.Past = nil
+	if !d.guest.marked || len(m.Deltas) == 0 && m.Handed == nil && m.Cut == nil {
 		return nil
 	}
+
 	var pos uint64
 	if m.Handed != nil {
 		pos = m.Handed.Pos
 	}
+
 	mark := d.holds.config.Mark(pos)
 	// The device reads 0 as the era of its welcome.
 	if mark.Era == d.guest.era {
 		mark.Era = 0
 	}
+
 	m.Past = &device.Past{Marks: []device.Mark{mark}}
 	if len(m.Deltas) == 0 {
 		return nil
 	}
+
 	sources, err := d.holds.interests.Progress(d.guest.Session.Context(), func(yield func(wire.ID) bool) {
 		for _, one := range m.Deltas {
 			if !yield(one.Variable) {
@@ -110,14 +124,17 @@ func (d *holder) mark(class session.Class, m *device.Message) error {
 			}
 		}
 	})
+
 	// A flush leaves out the marks in d.flushed, which an earlier flush has sent.
 	for _, p := range sources {
 		if class != session.Changes || !slices.Contains(d.flushed, MarkOf(p)) { // flushes arrive in their order
 			m.Past.Marks = append(m.Past.Marks, MarkOf(p))
 		}
 	}
+
 	if class == session.Changes && len(m.Past.Marks) > 1 {
 		d.flushed = m.Past.Marks[1:]
 	}
+
 	return err
 }

@@ -53,17 +53,21 @@ func (p *Peers) Attach(g *Guest) (detach func()) {
 		if g.Principal == "" {
 			return nil, errAnonymous
 		}
+
 		// A request that is not empty says that the device understands the notification of renew.
 		p.addTicketHolder(g, len(listens) > 0) // Before the epoch is read, so that the guest hears of the next.
 		key, err := p.keyOf(ctx, g.Principal)
 		if err != nil {
 			return nil, fmt.Errorf("the cluster's key for peers: %w", err)
 		}
+
 		return issueTicket(key, p.Cluster, g.Principal, peering.DayOf(time.Now())).Encode(), nil
 	})
+
 	if g.Principal == "" {
 		return nil
 	}
+
 	s := &signalSession{guest: g}
 	g.Session.HandleNotify(session.ServiceSignal, func(b []byte) error { return p.signalled(s, b) })
 	return func() {
@@ -78,6 +82,7 @@ func (p *Peers) keyOf(ctx context.Context, principal string) ([]byte, error) {
 	if err != nil || p.Epoch == nil {
 		return key, err
 	}
+
 	epoch, err := p.Epoch(ctx, principal)
 	return slices.Concat(key, epoch), err
 }
@@ -85,15 +90,18 @@ func (p *Peers) keyOf(ctx context.Context, principal string) ([]byte, error) {
 func (p *Peers) addTicketHolder(g *Guest, listens bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if g.Session.Context().Err() != nil { // It may have been detached already.
 		return
 	}
+
 	if p.ticketHolders == nil {
 		p.ticketHolders = map[string]map[*Guest]bool{}
 	}
 	if p.ticketHolders[g.Principal] == nil {
 		p.ticketHolders[g.Principal] = map[*Guest]bool{}
 	}
+
 	p.ticketHolders[g.Principal][g] = listens
 }
 
@@ -101,17 +109,23 @@ func (p *Peers) addTicketHolder(g *Guest, listens bool) {
 func (p *Peers) dropTicketHolder(g *Guest) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	all := p.ticketHolders[g.Principal]
 	_, hasTicket := all[g]
-	if delete(all, g); len(all) == 0 {
+	delete(all, g)
+
+	if len(all) == 0 {
 		delete(p.ticketHolders, g.Principal)
 	}
+
 	if !hasTicket || !g.refused.Load() || p.Refused == nil {
 		return
 	}
+
 	if p.life == nil {
 		p.life, p.end = context.WithCancel(context.Background())
 	}
+
 	life := p.life
 	p.ending.TryGo(func() { p.Refused(life, g.Principal) })
 }
@@ -123,6 +137,7 @@ var errNewTicket = errors.New("the ticket for peers has ended, and the next sess
 func (p *Peers) renew(principal string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	for g, listens := range p.ticketHolders[principal] {
 		if s := g.Session; listens {
 			go func() { _ = s.Notify(s.Context(), session.ServiceTicket, session.Control, []byte{1}) }() // It ends with the session.
@@ -140,6 +155,7 @@ func (p *Peers) Close() {
 		p.end()
 	}
 	p.mu.Unlock()
+
 	p.ending.Wait()
 }
 
@@ -150,10 +166,12 @@ func issueTicket(key []byte, cluster, principal string, today peering.Day) *peer
 		mac.Write(binary.BigEndian.AppendUint32(appendSized(appendSized(appendSized(nil, purpose), cluster), principal), uint32(day)))
 		return [32]byte(mac.Sum(nil))
 	}
+
 	t := &peering.Ticket{Group: derive("group", 0), First: today}
 	for i := range t.Seeds {
 		t.Seeds[i] = derive("seed", today+peering.Day(i))
 	}
+
 	return t
 }
 

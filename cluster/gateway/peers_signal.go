@@ -39,11 +39,13 @@ func (p *Peers) signalled(from *signalSession, b []byte) error {
 	if err != nil {
 		return err
 	}
+
 	if from.within(time.Now()) && p.join(from, signal.From) {
 		p.deliver(from.guest.Principal, signal, b)
 		// Relay also if the receiver has a session here: it may have given that one up, and be at another silo.
 		p.Relay(append(appendSized(nil, from.guest.Principal), b...))
 	}
+
 	return nil
 }
 
@@ -52,9 +54,11 @@ func (s *signalSession) within(now time.Time) bool {
 	if s.spent.Before(now) {
 		s.spent = now
 	}
+
 	if s.spent.Sub(now) >= signalBurst*signalsEvery {
 		return false
 	}
+
 	s.spent = s.spent.Add(signalsEvery)
 	return true
 }
@@ -63,6 +67,7 @@ func (s *signalSession) within(now time.Time) bool {
 func (p *Peers) join(s *signalSession, id peering.NodeID) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	principal := s.guest.Principal
 	if s.id == (peering.NodeID{}) && !s.left && len(p.signalSessions[principal]) < maxSignalSessions {
 		if p.signalSessions == nil {
@@ -70,13 +75,16 @@ func (p *Peers) join(s *signalSession, id peering.NodeID) bool {
 		}
 		s.id, p.signalSessions[principal] = id, append(p.signalSessions[principal], s)
 	}
+
 	return s.id == id
 }
 
 func (p *Peers) leave(s *signalSession) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	s.left, s.waiting = true, nil
+
+	s.left = true
+	s.waiting = nil
 	principal := s.guest.Principal
 	if rest := slices.DeleteFunc(p.signalSessions[principal], func(o *signalSession) bool { return o == s }); len(rest) > 0 {
 		p.signalSessions[principal] = rest
@@ -91,6 +99,7 @@ func (p *Peers) Relayed(b []byte) {
 	if n <= 0 || size > uint64(len(b)-n) {
 		return
 	}
+
 	principal, b := b[n:][:size], b[n:][size:]
 	if signal, err := peering.DecodeSignal(b); err == nil {
 		p.deliver(string(principal), signal, b)
@@ -101,12 +110,15 @@ func (p *Peers) Relayed(b []byte) {
 func (p *Peers) deliver(principal string, signal peering.Signal, encoded []byte) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	for _, s := range p.signalSessions[principal] {
 		meant := signal.To == s.id || signal.To == peering.NodeID{} && signal.From != s.id
 		if !meant || len(s.waiting) == signalBurst {
 			continue
 		}
-		if s.waiting = append(s.waiting, encoded); !s.sending {
+
+		s.waiting = append(s.waiting, encoded)
+		if !s.sending {
 			s.sending = true
 			go p.forward(s) // ends when nothing waits
 		}
@@ -117,13 +129,15 @@ func (p *Peers) forward(s *signalSession) {
 	for to := s.guest.Session; ; {
 		p.mu.Lock()
 		if len(s.waiting) == 0 {
-			s.waiting, s.sending = nil, false
+			s.waiting = nil
+			s.sending = false
 			p.mu.Unlock()
 			return
 		}
 		b := s.waiting[0]
 		s.waiting = s.waiting[1:]
 		p.mu.Unlock()
+
 		_ = to.Notify(to.Context(), session.ServiceSignal, session.Calls, b) // it fails only when the session has ended
 	}
 }

@@ -15,7 +15,8 @@ import (
 )
 
 func TestPeerTicketsAreOfOnePrincipalClusterAndDay(t *testing.T) {
-	key, seen := []byte("key"), map[[32]byte]bool{}
+	key := []byte("key")
+	seen := map[[32]byte]bool{}
 	for _, ticket := range []*peering.Ticket{
 		issueTicket(key, "c", "alice", 0), issueTicket(key, "c", "bob", 0), issueTicket(key, "d", "alice", 0),
 		issueTicket(key, "ca", "lice", 0), issueTicket([]byte("other"), "c", "alice", 0),
@@ -25,7 +26,9 @@ func TestPeerTicketsAreOfOnePrincipalClusterAndDay(t *testing.T) {
 			seen[secret] = true
 		}
 	}
-	early, late := issueTicket(key, "c", "alice", 10), issueTicket(key, "c", "alice", 12)
+
+	early := issueTicket(key, "c", "alice", 10)
+	late := issueTicket(key, "c", "alice", 12)
 	require.Equal(t, early.Seeds[2:], late.Seeds[:5])
 	require.Equal(t, early.Group, late.Group)
 }
@@ -47,18 +50,25 @@ type peerGuest struct {
 
 func newPeerGuest(t *testing.T, p *Peers, principal string, id byte) *peerGuest {
 	here, there := session.Pipe()
-	g, silo := &peerGuest{Session: session.New(here, session.Config{}), t: t, id: peering.NodeID{id}}, session.New(there, session.Config{})
+	g := &peerGuest{Session: session.New(here, session.Config{}), t: t, id: peering.NodeID{id}}
+	silo := session.New(there, session.Config{})
 	if detach := p.Attach(&Guest{Principal: principal, Session: silo}); detach != nil {
 		context.AfterFunc(silo.Context(), detach)
 	}
+
 	g.HandleNotify(session.ServiceSignal, func(b []byte) error {
 		signal, err := peering.DecodeSignal(b)
 		g.heard = append(g.heard, signal.Body)
 		return err
 	})
+
 	silo.Start()
 	g.Start()
-	t.Cleanup(func() { g.Close(nil); synctest.Wait() })
+	t.Cleanup(func() {
+		g.Close(nil)
+		synctest.Wait()
+	})
+
 	return g
 }
 
@@ -72,12 +82,18 @@ func TestPeerSignalsStayWithTheirPrincipal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		one, two := twoSilos()
 		all := peering.NodeID{}
-		bob, farBob, quiet := newPeerGuest(t, one, "bob", 1), newPeerGuest(t, two, "bob", 2), newPeerGuest(t, one, "alice", 3)
-		a, near, far := newPeerGuest(t, one, "alice", 4), newPeerGuest(t, one, "alice", 5), newPeerGuest(t, two, "alice", 6)
-		nobody, nobodyElse := newPeerGuest(t, one, "", 7), newPeerGuest(t, one, "", 8)
+		bob := newPeerGuest(t, one, "bob", 1)
+		farBob := newPeerGuest(t, two, "bob", 2)
+		quiet := newPeerGuest(t, one, "alice", 3)
+		a := newPeerGuest(t, one, "alice", 4)
+		near := newPeerGuest(t, one, "alice", 5)
+		far := newPeerGuest(t, two, "alice", 6)
+		nobody := newPeerGuest(t, one, "", 7)
+		nobodyElse := newPeerGuest(t, one, "", 8)
 		for _, g := range []*peerGuest{bob, farBob, a, near, far, nobody, nobodyElse} {
 			g.say(peering.NodeID{99}, "joins")
 		}
+
 		a.say(all, "to all")
 		a.say(far.id, "to far")
 		a.say(near.id, "to near")
@@ -88,6 +104,7 @@ func TestPeerSignalsStayWithTheirPrincipal(t *testing.T) {
 		a.say(all, "under another id")
 		require.Equal(t, []string{"to all", "to near"}, near.heard)
 		require.Equal(t, []string{"to all", "to far"}, far.heard)
+
 		for _, g := range []*peerGuest{a, bob, farBob, quiet, nobodyElse} {
 			require.Empty(t, g.heard)
 		}
@@ -99,6 +116,7 @@ func TestPeerSignalsStayWithTheirPrincipal(t *testing.T) {
 		farBob.Close(nil)
 		synctest.Wait()
 		require.Empty(t, two.signalSessions)
+
 		for _, garbage := range []string{"", "\xff", "\x09alice", "\x05alice short"} {
 			one.Relayed([]byte(garbage))
 		}
@@ -108,7 +126,8 @@ func TestPeerSignalsStayWithTheirPrincipal(t *testing.T) {
 func TestPeerSignalsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		one, two := twoSilos()
-		a, b := newPeerGuest(t, one, "alice", 1), newPeerGuest(t, two, "alice", 2)
+		a := newPeerGuest(t, one, "alice", 1)
+		b := newPeerGuest(t, two, "alice", 2)
 		b.say(a.id, "joins")
 		for range 2 * signalBurst {
 			a.say(b.id, "fast")

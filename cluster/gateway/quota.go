@@ -112,12 +112,18 @@ func NewQuotas(c QuotasConfig) *Quotas {
 		quota.Readers: 1 << 10, quota.Held: 1 << 16, quota.Entries: 12_000,
 		quota.Devices: 1 << 10, quota.Stored: 32 << 20, quota.Written: 256 << 20,
 	}
+
 	processors := int64(runtime.GOMAXPROCS(0))
+
 	// While it is paced, a principal still gets Pace requests a second, and runs Places of them at a time.
-	q.book.Spare, q.book.Pace, q.book.Places = q.spare, 100*processors, 4*processors
+	q.book.Spare = q.spare
+	q.book.Pace = 100 * processors
+	q.book.Places = 4 * processors
+
 	if !c.Simulated {
 		q.book.Busy = new(scheduler).busy
 	}
+
 	return q
 }
 
@@ -142,6 +148,7 @@ func (q *Quotas) spare(r quota.Resource) int64 {
 			return 1
 		}
 	}
+
 	return 0
 }
 

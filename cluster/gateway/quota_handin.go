@@ -25,24 +25,32 @@ func (s *sessionQuota) handIn(h commit.HandIn) (fit []commit.Change, later []com
 	if s == nil {
 		return changes, nil
 	}
+
 	ledger, owner := s.quotas.config.Ledger, commit.OwnerOf(s.principal)
+
 	// All is the bytes of all principals. It decides whether this one may borrow beyond its share.
 	usage, all := ledger.Usage(owner)
 	devices, sequences := map[uint64]bool{}, map[commit.Sequence]bool{} // the new ones that usage counts already
+
 	// A principal at its limit must be able to make the hand-in that frees room. When a change of the device's newest opening
 	// gets a receipt, the ledger forgets receipts of older openings. frees returns that opening, and their bytes.
 	h.Owner, h.Now = owner, time.Now().UnixNano()
-	frees, before := sync.OnceValues(func() (commit.Opening, int64) { return ledger.Frees(h) }), usage.Bytes
-	most, oneDevice := usage.Bytes, true
+	frees := sync.OnceValues(func() (commit.Opening, int64) { return ledger.Frees(h) })
+	before := usage.Bytes
+	most := usage.Bytes
+	oneDevice := true
 	for _, c := range changes {
-		most, oneDevice = most+commit.ReceiptSize(c.Variable), oneDevice && c.Opening.Device == h.Device
+		most = most + commit.ReceiptSize(c.Variable)
+		oneDevice = oneDevice && c.Opening.Device == h.Device
 	}
+
 	// Receipts are on disk. Those of a known device need not be read if a new one for each change would fit.
 	allFit := oneDevice && ledger.HasDevice(owner, h.Device) && s.account.HasRoom(most, all)
 	admit := func(c *commit.Change) *wire.OverQuota {
 		if allFit || sequences[c.Sequence()] || ledger.Counted(owner, c.Sequence()) {
 			return nil
 		}
+
 		next := commit.Usage{Devices: usage.Devices, Bytes: usage.Bytes + commit.ReceiptSize(c.Variable)}
 		if !devices[c.Opening.Device] && !ledger.HasDevice(owner, c.Opening.Device) {
 			next.Devices, next.Bytes = next.Devices+1, next.Bytes+commit.DeviceSize
@@ -50,6 +58,7 @@ func (s *sessionQuota) handIn(h commit.HandIn) (fit []commit.Change, later []com
 				return over
 			}
 		}
+
 		// A change that frees room is judged by what is left afterwards. It always passes if that is no more than before the
 		// hand-in.
 		var over *wire.OverQuota
@@ -58,19 +67,27 @@ func (s *sessionQuota) handIn(h commit.HandIn) (fit []commit.Change, later []com
 		} else if left := next.Bytes - freed; left > before {
 			over = s.account.Fits(quota.Stored, left, left, all)
 		}
+
 		if over == nil {
 			usage, devices[c.Opening.Device], sequences[c.Sequence()] = next, true, true
 		}
+
 		return over
 	}
-	waits, bytes := map[wire.ID]error{}, map[wire.ID]int64{}
+
+	waits := map[wire.ID]error{}
+	bytes := map[wire.ID]int64{}
 	for i, c := range changes {
-		if bytes[c.Variable] += int64(c.Size()); waits[c.Variable] == nil {
+		bytes[c.Variable] += int64(c.Size())
+		if waits[c.Variable] == nil {
 			waits[c.Variable] = s.refusal(admit(&changes[i]))
 		}
 	}
-	now, total := time.Now(), int64(0)
+
+	now := time.Now()
+	total := int64(0)
 	s.account.Work(int64(len(changes)*changeWork), now) // The next hand-in waits for it.
+
 	fit = slices.DeleteFunc(changes, func(c commit.Change) bool {
 		// The first change of a variable asks for the bytes of all. Zero then marks the variable as checked.
 		if n := bytes[c.Variable]; n > 0 && waits[c.Variable] == nil {
@@ -79,12 +96,15 @@ func (s *sessionQuota) handIn(h commit.HandIn) (fit []commit.Change, later []com
 				total += n
 			}
 		}
+
 		why := waits[c.Variable]
 		if why != nil {
 			later = append(later, commit.Answered{Sequence: c.Sequence(), Stop: commit.CauseLater, Reason: why.Error()})
 		}
+
 		return why != nil
 	})
+
 	return fit, later
 }
 
@@ -103,9 +123,11 @@ func (s *sessionQuota) wrote(changes []commit.Change) {
 	if s == nil {
 		return
 	}
+
 	var bytes int64
 	for i := range changes {
 		bytes += int64(changes[i].Size())
 	}
+
 	s.account.Spent(quota.Written, bytes, time.Now())
 }

@@ -64,9 +64,11 @@ func (q *Quotas) open(ctx context.Context, principal string) (*sessionQuota, *wi
 	if q == nil {
 		return nil, nil
 	}
+
 	s, over := q.openUnpaced(principal)
 	ctx, cancel := context.WithTimeout(ctx, maxPause)
 	defer cancel()
+
 	s.worked(ctx, sessionWork)
 	return s, over
 }
@@ -77,11 +79,13 @@ func (q *Quotas) openUnpaced(principal string) (*sessionQuota, *wire.OverQuota) 
 	if q.config.Of != nil {
 		own = q.config.Of(principal)
 	}
+
 	account, over := q.book.Open(principal, own.or(q.config.Each), time.Now())
 	s := &sessionQuota{quotas: q, account: account, principal: principal}
 	if s.refusal(over) != nil {
 		return nil, over
 	}
+
 	return s, nil
 }
 
@@ -92,10 +96,12 @@ func (s *sessionQuota) refusal(over *wire.OverQuota) error {
 	if over == nil {
 		return nil
 	}
+
 	if s.account.Report(time.Now()) {
 		// The caller may hold a lock that all sessions need.
 		go s.quotas.config.Logger.Warn("a principal has used up a quota. If it needs more, set Config.QuotaOf", "principal", s.principal, "quota", over.Quota)
 	}
+
 	return over
 }
 
@@ -124,6 +130,7 @@ func (s *sessionQuota) large(ctx context.Context) (release func()) {
 		case <-ctx.Done():
 		}
 	}
+
 	return func() {}
 }
 
@@ -155,6 +162,7 @@ func (s *sessionQuota) until(turn quota.Turn) session.Pause {
 	if !turn.Waits() {
 		return nil
 	}
+
 	began := time.Now()
 	return func() time.Duration {
 		now := time.Now()
@@ -176,13 +184,15 @@ func (s *sessionQuota) await(ctx context.Context, turn quota.Turn) {
 }
 
 // Serve implements session.Meter.
-func (s *sessionQuota) Serve(ctx context.Context, service session.Service, b []byte, handle func(context.Context, []byte) ([]byte, error)) (answer []byte, err error) {
+func (s *sessionQuota) Serve(ctx context.Context, service session.Service, b []byte,
+	handle func(context.Context, []byte) ([]byte, error)) (answer []byte, err error) {
 	switch service {
 	case session.ServicePast: // An idle client asks that. It is cheap, and its frames are paced.
 		return handle(ctx, b)
 	case session.ServiceCalls:
 		actor.DeepStack()
 	}
+
 	kind, op := classify(service, b)
 	return s.serve(ctx, service, kind, op, b, handle)
 }
@@ -196,18 +206,21 @@ func (s *sessionQuota) serve(ctx context.Context, service session.Service, kind 
 		return nil, s.refusal(over)
 	}
 	defer s.account.End(kind, int64(len(b)))
+
 	if err := s.refusal(s.spend(op, len(b), now)); err != nil {
 		if permit != nil {
 			permit.Leave()
 		}
 		return nil, err
 	}
+
 	var ahead int64
 	if permit != nil {
 		// These are the reads of views and variables, without those that wait for a change.
 		if service == session.ServiceViews || kind == quota.Calls && service == session.ServiceVariables && op != protocol.Mutate {
 			permit.Time = readTime
 		}
+
 		var leave func()
 		ahead, leave, err = s.enter(ctx, permit, now)
 		if err != nil {
@@ -215,6 +228,7 @@ func (s *sessionQuota) serve(ctx context.Context, service session.Service, kind 
 		}
 		defer leave()
 	}
+
 	answer, err = handle(ctx, b)
 	work := int64(len(answer))
 	if op == protocol.Keys {
@@ -222,9 +236,11 @@ func (s *sessionQuota) serve(ctx context.Context, service session.Service, kind 
 	} else if service == session.ServiceTicket {
 		work += ticketWork
 	}
+
 	if work > chunkWork || ahead > 0 {
 		s.account.Answered(work, ahead, time.Now())
 	}
+
 	return answer, err
 }
 
@@ -237,16 +253,21 @@ func (s *sessionQuota) enter(ctx context.Context, permit *quota.Place, since tim
 		case <-ctx.Done():
 		}
 	}
+
 	var turn quota.Turn
 	if ctx.Err() == nil {
 		turn, ahead = s.account.Request(time.Now())
 	}
-	if s.await(ctx, turn); ctx.Err() != nil {
+
+	s.await(ctx, turn)
+	if ctx.Err() != nil {
 		permit.Leave()
 		s.account.Answered(0, ahead, time.Now())
 		return 0, nil, fmt.Errorf("%w while the silo served other principals: %w", ctx.Err(), wire.ErrOverloaded)
 	}
-	began, timer := time.Now(), time.AfterFunc(permit.Time, permit.Leave)
+
+	began := time.Now()
+	timer := time.AfterFunc(permit.Time, permit.Leave)
 	return ahead, func() {
 		timer.Stop()
 		now := time.Now()
@@ -263,13 +284,16 @@ func (s *sessionQuota) spend(op protocol.Op, bytes int, now time.Time) *wire.Ove
 		s.mu.Lock()
 		wait := s.numbers.Take(numberTime, numberBurst*numberTime, now)
 		s.mu.Unlock()
+
 		if wait > 0 {
 			return s.account.Refuse(quota.Entries, wait)
 		}
+
 		fallthrough
 	case protocol.Outcome, protocol.End:
 		return s.account.Spend(quota.Entries, 1, now)
 	}
+
 	return nil
 }
 
@@ -290,11 +314,14 @@ func classify(service session.Service, b []byte) (kind quota.Resource, op protoc
 			case tailField:
 				tail, err = f.Bool()
 			}
+
 			return err
 		})
 	}
+
 	if tail && op == protocol.Read {
 		return quota.Readers, op
 	}
+
 	return quota.Calls, op
 }

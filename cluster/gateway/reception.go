@@ -63,30 +63,38 @@ func (d *Reception) Visit(r *http.Request) (_ *Visitor, done func(), _ error) {
 	host := d.handler.host()
 	a := checkedLogin{config: d.handler.config, revocations: host.revocationCount()}
 	var why *session.Refused
-	if a.principal, a.claims, why = d.handler.identify(r); why != nil {
+	a.principal, a.claims, why = d.handler.identify(r)
+	if why != nil {
 		return nil, nil, why
 	}
 	if host == nil {
 		return nil, nil, errUnavailable
 	}
+
 	key := visitorKey{a.principal, claimsKey(a.claims)}
 	v, first := d.join(key)
 	if first {
 		d.open(key, v, host, a)
 	}
-	if <-v.ready; v.err != nil {
+
+	<-v.ready
+	if v.err != nil {
 		return nil, nil, v.err
 	}
+
 	done = func() {
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		v.users, v.used = v.users-1, true
+		v.users = v.users - 1
+		v.used = true
 	}
+
 	// A Revoke has come while the login was checked. The shared visitor may be newer than that, and so would still serve.
 	if host.revokedSince(a) {
 		done()
 		return nil, nil, errUnavailable
 	}
+
 	return v.visitor, done, nil
 }
 
@@ -99,10 +107,14 @@ func (h *Host) revokedSince(a checkedLogin) bool {
 func (d *Reception) join(key visitorKey) (v *sharedVisitor, first bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if v = d.sharedVisitors[key]; v == nil || v.isOver() {
-		v, first = &sharedVisitor{ready: make(chan struct{}), err: errUnavailable}, true
+
+	v = d.sharedVisitors[key]
+	if v == nil || v.isOver() {
+		v = &sharedVisitor{ready: make(chan struct{}), err: errUnavailable}
+		first = true
 		d.sharedVisitors[key] = v
 	}
+
 	v.users++
 	return v, first
 }
@@ -129,13 +141,16 @@ func (d *Reception) expire(key visitorKey, v *sharedVisitor) {
 	for over := false; !over; {
 		over = v.err != nil || !backoff.Sleep(v.visitor.Context(), visitorIdleTime)
 		d.mu.Lock()
+
 		// The visitor is idle if no request is under way, and none has ended during the last pause.
-		over, v.used = over || v.users == 0 && !v.used, false
+		over = over || v.users == 0 && !v.used
+		v.used = false
 		if over && d.sharedVisitors[key] == v {
 			delete(d.sharedVisitors, key)
 		}
 		d.mu.Unlock()
 	}
+
 	if v.err == nil {
 		v.visitor.Close()
 	}
@@ -146,22 +161,27 @@ func (d *Reception) Greet(r *http.Request, hello func(context.Context) (token st
 	h := d.handler
 	ctx, cancel := context.WithTimeout(context.Background(), greetingTime)
 	defer cancel()
+
 	waiting := h.pendingConns.enter(r.RemoteAddr, cancel)
 	defer h.pendingConns.leave(waiting)
+
 	token, err := hello(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	h.pendingConns.greeted(waiting)
 	host := h.host()
 	a := checkedLogin{config: h.config, revocations: host.revocationCount(), sessionLimiter: &h.sessionLimiter}
 	var why *session.Refused
-	if a.principal, a.claims, why = (&login{handler: h, request: r}).ask(ctx, token); why != nil {
+	a.principal, a.claims, why = (&login{handler: h, request: r}).ask(ctx, token)
+	if why != nil {
 		return nil, why
 	}
 	if host == nil {
 		return nil, errUnavailable
 	}
+
 	return host.newVisitor(ctx, a)
 }
 
@@ -174,21 +194,27 @@ func (d *Reception) Stay(r *http.Request, v *Visitor, token func(context.Context
 	confirm := func() (err error) {
 		asking, cancel := context.WithTimeout(l.request.Context(), greetingTime)
 		defer cancel()
+
 		present := ""
 		if token != nil {
-			if present, err = token(asking); err != nil {
+			present, err = token(asking)
+			if err != nil {
 				return err
 			}
 		}
+
 		return l.reconfirm(asking, v.guest, present)
 	}
+
 	go func() {
 		defer unlink()
+
 		for backoff.Sleep(ctx, v.guest.Every) {
 			if err := confirm(); err != nil {
 				end(err)
 			}
 		}
 	}()
+
 	return ctx, func() { end(nil) }
 }

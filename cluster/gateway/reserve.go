@@ -24,12 +24,15 @@ func (c *client) variableWithReservation(ctx context.Context, r *protocol.Reques
 	if r.Op == protocol.Mutate {
 		return c.variable(ctx, r)
 	}
+
 	reading, refuse := context.WithCancelCause(ctx)
 	defer refuse(nil)
+
 	reply := c.variable(context.WithValue(reading, refuseKey{}, refuse), r)
 	if reading.Err() != nil && ctx.Err() == nil {
 		return protocol.Reply{Error: context.Cause(reading)}
 	}
+
 	return reply
 }
 
@@ -39,16 +42,19 @@ func withReservation(ctx context.Context, payload []byte, most int, request func
 	if refuse == nil {
 		return request()
 	}
+
 	if !variables.Waits(payload) { // A thousand watchers must not wait for each other's room.
 		if err := session.Reserve(ctx, most); err != nil {
 			return nil, err
 		}
 	}
+
 	reply, err := request()
 	if full := session.Keep(ctx, len(reply)); full != nil {
 		refuse(full)
 		return nil, full
 	}
+
 	return reply, err
 }
 
@@ -76,10 +82,12 @@ func (c *client) callWithReservation(ctx context.Context, r *protocol.Request) p
 			return protocol.Reply{Error: err}
 		}
 	}
+
 	reply := c.call(ctx, r)
 	if size := int64(len(reply.Body)); reply.Error == nil && max(size, expected) > smallResult {
 		// The estimate rises at once, and falls by a sixteenth with each smaller result.
 		lately.Store(max(size, expected-expected/16))
 	}
+
 	return reply
 }

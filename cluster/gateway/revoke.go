@@ -31,8 +31,10 @@ func (h *Host) revocationCount() uint64 {
 	if h == nil {
 		return 0
 	}
+
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	return h.revoked.count
 }
 
@@ -58,6 +60,7 @@ func (h *Host) EndAllSessions() { h.EndHashed(map[uint64]bool{everybody: true}) 
 func (h *Host) EndHashed(hashes map[uint64]bool) {
 	is := func(principal string) bool { return hashes[everybody] || hashes[HashOf(principal)] }
 	h.endSessions(hashes, is)
+
 	for _, p := range h.Parts {
 		if c, ok := p.(*Clients); ok {
 			c.observerProxies.revoke(is)
@@ -68,24 +71,29 @@ func (h *Host) EndHashed(hashes map[uint64]bool) {
 func (h *Host) endSessions(hashes map[uint64]bool, is func(principal string) bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	r := &h.revoked
 	if r.last == nil {
 		r.last = map[uint64]uint64{}
 	}
+
 	r.count++
 	count := r.count
 	for hash := range hashes {
 		r.last[hash] = count
 	}
+
 	time.AfterFunc(2*greetingTime, func() { // A login that takes so long gets no welcome.
 		h.mu.Lock()
 		defer h.mu.Unlock()
+
 		for hash := range hashes {
 			if r.last[hash] == count {
 				delete(r.last, hash)
 			}
 		}
 	})
+
 	for g := range h.guests {
 		if is(g.Principal) {
 			g.Session.Close(errRevoked)
@@ -112,11 +120,13 @@ func (h *Host) Recheck(id wire.ID) {
 	// name of a group stands for its whole view too.
 	view, _ := wire.SplitGroup(id.Kind())
 	h.rechecked.addAll(wire.WrittenOf(id) | wire.WrittenOf(wire.NewID(view, "")))
+
 	for _, p := range h.Parts {
 		part, ok := p.(interface{ Recheck(wire.ID) })
 		if !ok {
 			continue
 		}
+
 		part.Recheck(id)
 		if views, ok := p.(*Views); ok {
 			for name, k := range views.kinds {
@@ -138,6 +148,7 @@ func (h *Host) RecheckHashed(kinds map[string]wire.Kind, ids map[HashedID]wire.W
 	for name := range kinds {
 		named[HashOf(name)] = name
 	}
+
 	found := map[wire.ID]bool{}
 	for id, written := range ids {
 		h.rechecked.addAll(written)
@@ -145,6 +156,7 @@ func (h *Host) RecheckHashed(kinds map[string]wire.Kind, ids map[HashedID]wire.W
 			found[wire.NewID(name, "")] = true
 		}
 	}
+
 	for _, p := range h.Parts {
 		if holds, ok := p.(*Holds); ok {
 			holds.eachHeld(func(id wire.ID) {
@@ -154,6 +166,7 @@ func (h *Host) RecheckHashed(kinds map[string]wire.Kind, ids map[HashedID]wire.W
 			})
 		}
 	}
+
 	for id := range found {
 		h.Recheck(id)
 	}
@@ -164,6 +177,7 @@ func (h *Host) RecheckHashed(kinds map[string]wire.Kind, ids map[HashedID]wire.W
 func (h *Holds) eachHeld(each func(wire.ID)) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	for d := range h.holders {
 		for one := range d.held.Values() {
 			id := one.id
@@ -192,25 +206,31 @@ func (h *Holds) Recheck(variable wire.ID) {
 			ids = append(ids, wire.NewID(record.Name, record.Key(name, variable.Key())))
 		}
 	}
+
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	for d := range h.holders {
 		d.relist(variable)
 	}
+
 	for _, id := range ids {
 		for d := range h.holders {
 			one := d.held.Get(id)
 			if one == nil {
 				continue
 			}
+
 			// A hold that is not allowed yet has a fetch under way. Doubted makes that fetch ask the hook again.
-			if one.doubted = true; one.allowed {
+			one.doubted = true
+			if one.allowed {
 				h.of.remove(one)
 				one.allowed = false
 				d.backlog.Stale = append(d.backlog.Stale, id)
 				d.flushSoon()
 			}
 		}
+
 		h.dropUnheld(id)
 	}
 }

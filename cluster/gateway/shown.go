@@ -23,6 +23,7 @@ import (
 // shown encodes the reply to a client.
 func (c *client) shown(ctx context.Context, service session.Service, r *protocol.Request, reply protocol.Reply) []byte {
 	f := c.guest.errors
+
 	// The body of a call's reply may have errors too: the method's own, those among an iterator's elements, or those of a
 	// saga's runs.
 	switch {
@@ -34,20 +35,25 @@ func (c *client) shown(ctx context.Context, service session.Service, r *protocol
 	case strings.HasPrefix(r.To.Kind(), txn.SagaPrefix):
 		reply.Body = f.Runs(reply.Body)
 	}
+
 	if reply.Error == nil {
 		return reply.Append(nil)
 	}
+
 	show := f.Error
+
 	// A crdt.NoRights says how much a bounded counter has. Only a guest that may read the counter learns that.
 	if c.mayCount(ctx, r, reply.Error) {
 		show = f.OfReadable
 	} else if lack, ok := errors.AsType[*crdt.NoRights](reply.Error); ok && c.guest.AuthorizeRead != nil {
 		reply.Error = replaced{reply.Error, &crdt.NoRights{Want: lack.Want}}
 	}
+
 	// Leave out the addresses of the silos that lack the variable.
 	if lacking, ok := errors.AsType[*wire.NotEverywhere](reply.Error); ok && f != nil {
 		reply.Error = replaced{reply.Error, &wire.NotEverywhere{Variable: lacking.Variable}}
 	}
+
 	// The number of the field Error of protocol.Reply.
 	const errorField = 2
 	return conceal.Field(reply.Append(nil), errorField, show)
@@ -90,13 +96,16 @@ func (d *holder) conceal(m *device.Message) {
 			all[i].Reason = f.Text(all[i].Reason)
 		}
 	}
+
 	each(m.Revoked)
-	if m.Failed = f.Text(m.Failed); m.Fetched != nil {
+	m.Failed = f.Text(m.Failed)
+	if m.Fetched != nil {
 		each(m.Fetched.Problems)
 	}
 	if m.Listed != nil {
 		m.Listed.Reason = f.Text(m.Listed.Reason)
 	}
+
 	for i := 0; m.Handed != nil && i < len(m.Handed.Sequences); i++ {
 		a := &m.Handed.Sequences[i]
 		a.Reason, a.Receipt.Refusals = f.Text(a.Reason), slices.Clone(a.Receipt.Refusals) // receipts share their slices

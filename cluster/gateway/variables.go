@@ -30,6 +30,7 @@ func (c *client) variable(ctx context.Context, r *protocol.Request) (reply proto
 			how.Session.Saw(r.To, nil, stamp)
 		}
 	}
+
 	switch r.Op {
 	case protocol.Mutate:
 		reply = c.mutate(ctx, r, how)
@@ -37,16 +38,19 @@ func (c *client) variable(ctx context.Context, r *protocol.Request) (reply proto
 		reply = c.read(ctx, r, how)
 	case protocol.Keys:
 		family := r.To.Kind()
-		if reply.Error = c.guest.MayRead(ctx, wire.Reading{Variable: wire.NewID(family, ""), Keys: true}); reply.Error == nil {
+		reply.Error = c.guest.MayRead(ctx, wire.Reading{Variable: wire.NewID(family, ""), Keys: true})
+		if reply.Error == nil {
 			reply.Texts, reply.Error = c.engine.Keys(requiring(ctx, how), family)
 		}
 	default:
 		return unsupported(r)
 	}
+
 	if r.Session {
 		stamps, _ := how.Session.Stamps(r.To) // It has one variable, so it is not full.
 		reply.Stamps = slices.DeleteFunc(stamps, func(s wire.Stamp) bool { return slices.Contains(r.Stamps, s) })
 	}
+
 	return reply
 }
 
@@ -64,11 +68,13 @@ func requiring(ctx context.Context, how wire.Consistency) context.Context {
 func (c *client) mutate(ctx context.Context, r *protocol.Request, how wire.Consistency) (reply protocol.Reply) {
 	w := &weight{guest: c.guest, body: len(r.Body)}
 	defer w.release()
+
 	weighing := &lazyWeighing{weigh: func() error { return weighOperation(c.silo.Kinds[r.To.Kind()], r.Body, w.scale(c.silo.MaxMessage)) }}
 	asked := &wire.Asked{Op: r.Body, Weigh: weighing.result}
 	if in := link.BranchOf(wire.BlockOf(ctx)); in != nil {
 		asked.Before = in.Changes
 	}
+
 	if err := c.guest.MayWrite(wire.Asking(ctx, asked), r.To); err != nil {
 		return protocol.Reply{Error: cmp.Or(weighing.refused(), err)}
 	}
@@ -76,18 +82,24 @@ func (c *client) mutate(ctx context.Context, r *protocol.Request, how wire.Consi
 		return protocol.Reply{Error: err}
 	}
 	defer c.guest.written.add(r.To)
+
 	if r.Once == "" || r.Block != 0 {
 		return protocol.Reply{Error: c.engine.Mutate(requiring(ctx, how), r.To, r.Body)}
 	}
+
 	how.Once = &wire.Once{ID: r.Once, Silo: r.Silo}
 	replicaChoice := &replicaChoice{only: view.SiloID(r.Only)}
 	if r.Silo == "" {
 		ctx = context.WithValue(ctx, choiceKey{}, replicaChoice)
 	}
+
 	reply.Error = c.engine.Mutate(requiring(ctx, how), r.To, r.Body)
-	if reply.Silo = how.Once.Silo; r.Only == "" && len(replicaChoice.others) > 0 {
-		reply.Status, reply.Texts = protocol.Choose, replicaChoice.others
+	reply.Silo = how.Once.Silo
+	if r.Only == "" && len(replicaChoice.others) > 0 {
+		reply.Status = protocol.Choose
+		reply.Texts = replicaChoice.others
 	}
+
 	return reply
 }
 
@@ -95,29 +107,38 @@ func (c *client) read(ctx context.Context, r *protocol.Request, how wire.Consist
 	if err := c.guest.MayRead(ctx, wire.Reading{Variable: r.To}); err != nil {
 		return protocol.Reply{Error: err}
 	}
+
 	if r.Tail {
 		how.Tail = &wire.Tail{Trail: r.Trail, Number: r.Number}
 	}
+
 	reading := requiring(ctx, how)
 	if len(r.Body) > 0 {
 		reading = wire.WithQuestion(reading, &wire.Question{
 			Encode: func() []byte { return r.Body },
 			Answered: func(answer []byte) error {
-				reply.Status, reply.Body = protocol.Answer, answer
+				reply.Status = protocol.Answer
+				reply.Body = answer
 				return nil
 			},
 		})
 	}
+
 	err := c.engine.Read(reading, r.To, func(o wire.Object) { reply.Status, reply.Body = c.answerOrState(r, o) })
 	if err == nil && c.guest.wasRechecked(r.To) { // perhaps while the read waited
 		err = c.guest.MayRead(ctx, wire.Reading{Variable: r.To})
 	}
+
 	if err != nil {
 		return protocol.Reply{Error: err}
 	}
+
 	if r.Tail {
-		reply.Trail, reply.Number, reply.Novelties = how.Tail.Trail, how.Tail.Number, how.Tail.Novelties
+		reply.Trail = how.Tail.Trail
+		reply.Number = how.Tail.Number
+		reply.Novelties = how.Tail.Novelties
 	}
+
 	return reply
 }
 
@@ -129,6 +150,7 @@ func (c *client) answerOrState(r *protocol.Request, state wire.Object) (protocol
 			return protocol.Answer, answer
 		}
 	}
+
 	return protocol.State, state.State()
 }
 
@@ -153,6 +175,7 @@ func (t replicas) Request(ctx context.Context, to view.SiloID, payload []byte) (
 		c.others = append(c.others, string(to))
 		return nil, errNotChosen
 	}
+
 	return withReservation(ctx, payload, t.silo.MaxMessage, func() ([]byte, error) {
 		if to == t.silo.Self {
 			return t.silo.ServeVariables(ctx, payload)

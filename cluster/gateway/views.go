@@ -75,11 +75,13 @@ func NewViews(engine wire.Engine, kinds map[string]wire.Kind) *Views {
 		engine: engine, kinds: kinds, builds: map[string]wire.Build{}, seed: exchange.Seed(rand.Uint64()),
 		shared: map[viewKey]*sharedView{},
 	}
+
 	for name, k := range kinds {
 		if k.Node() != nil {
 			p.builds[name] = follow.BuildOf(kinds, name)
 		}
 	}
+
 	p.life, p.end = context.WithCancel(context.Background())
 	return p
 }
@@ -103,9 +105,11 @@ func (p *Views) Copies() int {
 func (p *Views) acquire(ctx context.Context, key viewKey) (*sharedView, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if p.life.Err() != nil {
 		return nil, fmt.Errorf("the silo stops: %w", wire.ErrNotExecuted)
 	}
+
 	v := p.shared[key]
 	if v == nil {
 		life, drop := context.WithCancel(p.life)
@@ -113,8 +117,10 @@ func (p *Views) acquire(ctx context.Context, key viewKey) (*sharedView, error) {
 		if key.foreign {
 			kind = follow.OpaqueKind(key.name)
 		}
+
 		v = newSharedView(key, kind, p.seed, drop)
 		p.shared[key] = v
+
 		p.work.Go(func() {
 			err := p.run(life, v)
 			p.mu.Lock()
@@ -123,9 +129,12 @@ func (p *Views) acquire(ctx context.Context, key viewKey) (*sharedView, error) {
 			v.end(err)
 		})
 	}
-	if v.users++; v.linger != nil {
+
+	v.users++
+	if v.linger != nil {
 		v.linger.Stop()
 	}
+
 	context.AfterFunc(ctx, func() { p.release(v) })
 	return v, nil
 }
@@ -136,10 +145,12 @@ func (p *Views) run(ctx context.Context, v *sharedView) error {
 	if group == nil {
 		return v.run(ctx, p.engine)
 	}
+
 	whole, err := p.acquire(ctx, viewKey{view, v.foreign, v.build})
 	if err != nil {
 		return err
 	}
+
 	return v.runGroup(ctx, whole, string(group))
 }
 
@@ -149,6 +160,7 @@ func (p *Views) Recheck(id wire.ID) {
 	p.rechecks.Add(1)
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	for _, v := range p.shared {
 		if view, _ := wire.SplitGroup(v.name); view == id.Kind() || v.name == id.Kind() {
 			close(v.recheck)
@@ -167,9 +179,12 @@ func (p *Views) rechecked(v *sharedView) <-chan struct{} {
 func (p *Views) release(v *sharedView) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if v.users--; v.users > 0 || p.shared[v.viewKey] != v {
+
+	v.users--
+	if v.users > 0 || p.shared[v.viewKey] != v {
 		return
 	}
+
 	v.linger = time.AfterFunc(viewLinger, func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
@@ -181,7 +196,8 @@ func (p *Views) release(v *sharedView) {
 
 // remove drops a copy. The caller holds mu.
 func (p *Views) remove(v *sharedView) {
-	if v.drop(); v.linger != nil {
+	v.drop()
+	if v.linger != nil {
 		v.linger.Stop()
 	}
 	if p.shared[v.viewKey] == v {
@@ -212,11 +228,14 @@ func (p *Views) Attach(g *Guest) (detach func()) {
 		if err == nil {
 			m, err = guest.serve(ctx, m)
 		}
+
 		if err != nil {
 			return nil, err
 		}
+
 		return guest.shown(m), nil
 	})
+
 	return end
 }
 
@@ -227,12 +246,15 @@ func (g *viewGuest) serve(ctx context.Context, m *exchange.Message) (*exchange.M
 	case exchange.Page:
 		return g.page(ctx, m)
 	}
+
 	g.mu.Lock()
 	s := g.subscriptions[m.View]
 	g.mu.Unlock()
+
 	if s == nil || s.id != m.Subscription || s.life.Err() != nil {
 		return &exchange.Message{Behind: true}, nil
 	}
+
 	switch m.Type {
 	case exchange.Compare:
 		return s.compare(m.Cells)
@@ -248,6 +270,7 @@ func (g *viewGuest) serve(ctx context.Context, m *exchange.Message) (*exchange.M
 	default:
 		return nil, fmt.Errorf("request %d about a view: %w: upgrade the silos", m.Type, wire.ErrUnsupported)
 	}
+
 	return &exchange.Message{}, nil
 }
 
@@ -267,18 +290,22 @@ func (g *viewGuest) admit(ctx context.Context, m *exchange.Message) (viewKey, er
 	if view == "" || group != nil && (m.Type == exchange.Page || m.View != wire.GroupName(view, group)) {
 		return viewKey{}, fmt.Errorf("the request names no view: %w", wire.ErrDecode)
 	}
+
 	if m.Type == exchange.Page {
 		group = wire.KeyOfEntry(m.Batch)
 	}
+
 	if err := g.mayFollow(ctx, view, group); err != nil {
 		return viewKey{}, err
 	}
+
 	// The guest says by which code it expects the view to be computed. If this silo's code differs, silos of that build
 	// serve it.
 	theirs := wire.Build{Fingerprint: m.Fingerprint, Code: m.Code}
 	if ours, known := g.part.builds[view]; known && ours.Serves(theirs) {
 		return viewKey{name: m.View}, nil
 	}
+
 	return viewKey{m.View, true, theirs}, nil
 }
 
@@ -297,24 +324,29 @@ func (g *viewGuest) open(ctx context.Context, m *exchange.Message) (*exchange.Me
 	if err != nil {
 		return nil, err
 	}
+
 	s, err := g.subscribe(key, m.Subscription)
 	if s == nil {
 		return &exchange.Message{Behind: true}, err
 	}
+
 	if g.part.rechecks.Load() != rechecks { // the hook may have answered before that recheck
 		g.leave(s)
 		return &exchange.Message{Behind: true}, nil
 	}
+
 	answer, err := s.view.opened(ctx)
 	if err != nil {
 		g.leave(s)
 	} else if s.life.Err() != nil {
 		answer = &exchange.Message{Behind: true}
 	}
+
 	// No silo has the guest's build of the view. A guest without Builds is of a release that ignores this error.
 	if gone, ok := errors.AsType[*wire.BuildError](err); ok && !m.Builds && m.Fingerprint != 0 {
 		return &exchange.Message{Failure: gone.Operator()}, nil // after an error, an older release would go on showing its copy
 	}
+
 	return answer, g.part.unserved(m.View, err)
 }
 
@@ -322,6 +354,7 @@ func (g *viewGuest) open(ctx context.Context, m *exchange.Message) (*exchange.Me
 func (g *viewGuest) subscribe(view viewKey, id uint64) (_ *viewSubscription, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	if old := g.subscriptions[view.name]; old != nil && old.id >= id {
 		return nil, nil
 	} else if old != nil {
@@ -329,19 +362,24 @@ func (g *viewGuest) subscribe(view viewKey, id uint64) (_ *viewSubscription, err
 	} else if len(g.subscriptions) >= maxFollowed {
 		return nil, fmt.Errorf("a session follows %d views and groups at most. Release some: %w", maxFollowed, wire.ErrTooLarge)
 	}
+
 	if err := g.sessionQuota.take(quota.Readers); err != nil {
 		return nil, err
 	}
+
 	s := &viewSubscription{guest: g, id: id, allowed: make(chan struct{}, 1)}
 	s.life, s.end = context.WithCancel(g.life)
 	context.AfterFunc(s.life, func() { g.sessionQuota.give(quota.Readers) })
-	if s.view, err = g.part.acquire(s.life, view); err != nil {
+	s.view, err = g.part.acquire(s.life, view)
+	if err != nil {
 		s.end()
 		return nil, err
 	}
+
 	g.subscriptions[view.name] = s
 	go s.guard()
 	go s.endAt(g.part.rechecked(s.view))
+
 	return s, nil
 }
 
@@ -349,6 +387,7 @@ func (g *viewGuest) leave(s *viewSubscription) {
 	s.end()
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	if g.subscriptions[s.view.name] == s {
 		delete(g.subscriptions, s.view.name)
 	}
@@ -359,10 +398,12 @@ func (g *viewGuest) page(ctx context.Context, m *exchange.Message) (*exchange.Me
 	if err != nil {
 		return nil, err
 	}
+
 	q := &wire.Query{From: m.Batch, After: m.More, Size: int(min(m.Want, dataflow.MaxPage))}
 	_, err = g.part.engine.Follow(wire.WithQuery(key.in(ctx), q), m.View)
 	if failure, ok := errors.AsType[*wire.OperatorError](err); ok {
 		return &exchange.Message{Failure: failure}, nil
 	}
+
 	return &exchange.Message{Entries: q.Entries, Want: uint64(q.Total), More: q.More}, g.part.unserved(m.View, err)
 }

@@ -31,22 +31,26 @@ func (g *viewGroups) put(elem string, weight int64) (key string) {
 	case weight > 0:
 		members[elem] = struct{}{}
 	default:
-		if delete(members, elem); len(members) == 0 {
+		delete(members, elem)
+		if len(members) == 0 {
 			delete(g.members, key)
 		}
 	}
+
 	return key
 }
 
 // runGroup has v follow one group of a view. It returns why it has stopped.
 func (v *sharedView) runGroup(ctx context.Context, whole *sharedView, key string) error {
 	defer whole.release(key, v)
+
 	for {
 		// Once the group is registered, news is nil. The loop then waits only for the end, and the next feed returns why.
 		news, err := whole.feed(key, v)
 		if err != nil {
 			return err
 		}
+
 		select {
 		case <-news:
 		case <-whole.over:
@@ -61,9 +65,11 @@ func (v *sharedView) runGroup(ctx context.Context, whole *sharedView, key string
 func (v *sharedView) feed(key string, group *sharedView) (again <-chan struct{}, err error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
+
 	if v.ended != nil {
 		return nil, v.ended
 	}
+
 	if !v.ready {
 		group.mu.Lock()
 		defer group.mu.Unlock()
@@ -71,18 +77,22 @@ func (v *sharedView) feed(key string, group *sharedView) (again <-chan struct{},
 		group.announce()
 		return v.news, nil
 	}
+
 	if v.groups == nil {
 		v.groups = &viewGroups{members: map[string]map[string]struct{}{}, followed: map[string]*sharedView{}}
 		for elem := range v.all {
 			v.groups.put(elem, +1)
 		}
 	}
+
 	v.groups.followed[key] = group
 	group.mu.Lock()
 	defer group.mu.Unlock()
+
 	for elem := range v.groups.members[key] {
 		group.put(elem, +1)
 	}
+
 	// An empty change makes the group ready.
 	group.apply(nil, nil, false, v.state.Frontier, v.failure)
 	return nil, nil
@@ -105,11 +115,13 @@ func (v *sharedView) applyToGroups(items []flow.Weighted[string], reset, toAll b
 			touched[key] = nil
 		}
 	}
+
 	for _, it := range items {
 		if key := v.groups.put(it.Elem, it.Weight); v.groups.followed[key] != nil {
 			touched[key] = append(touched[key], it)
 		}
 	}
+
 	for key, items := range touched {
 		group := v.groups.followed[key]
 		group.mu.Lock()

@@ -98,15 +98,19 @@ func (v *sharedView) run(ctx context.Context, engine wire.Engine) error {
 	if err != nil {
 		return err
 	}
+
 	all, w := source.Tap()
 	defer w.Stop()
+
 	v.mu.Lock()
 	for elem := range v.kind.Encode(all) {
 		v.put(string(elem), +1)
 	}
 	v.mu.Unlock()
+
 	look := time.NewTicker(viewLook)
 	defer look.Stop()
+
 	for {
 		if err := v.take(source.Drain(w)); err != nil {
 			return err
@@ -114,6 +118,7 @@ func (v *sharedView) run(ctx context.Context, engine wire.Engine) error {
 		if !backoff.Sleep(ctx, viewCombine) {
 			return ctx.Err()
 		}
+
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
@@ -135,10 +140,12 @@ func (v *sharedView) source(ctx context.Context, engine wire.Engine) (follow.Tap
 		} else if !panicked {
 			return nil, err
 		}
+
 		v.mu.Lock()
 		v.failure = failure
 		v.announce()
 		v.mu.Unlock()
+
 		if !backoff.Sleep(ctx, viewLook) {
 			return nil, ctx.Err()
 		}
@@ -164,19 +171,25 @@ func (v *sharedView) take(changes []follow.Change, at wire.Frontier, err error) 
 	if err != nil && !panicked {
 		return err
 	}
+
 	var items []flow.Weighted[string]
 	reset := false
 	for _, c := range changes {
-		items, reset = follow.Weigh(follow.Weigh(items, v.kind, c.Died, -1), v.kind, c.Born, +1), reset || c.Reset
+		items = follow.Weigh(follow.Weigh(items, v.kind, c.Died, -1), v.kind, c.Born, +1)
+		reset = reset || c.Reset
 	}
+
 	batch := flow.AppendBatch(nil, items, follow.Opaque)
 
 	v.mu.Lock()
 	defer v.mu.Unlock()
+
 	failed := failure != v.failure
-	if v.apply(items, batch, reset, at, failure); v.groups != nil {
+	v.apply(items, batch, reset, at, failure)
+	if v.groups != nil {
 		v.applyToGroups(items, reset, failed)
 	}
+
 	return nil
 }
 
@@ -186,14 +199,20 @@ func (v *sharedView) apply(items []flow.Weighted[string], batch []byte, reset bo
 	for _, it := range items {
 		v.put(it.Elem, it.Weight)
 	}
+
 	if v.ready && len(batch) == 0 && at == v.state.Frontier && failure == v.failure {
 		return
 	}
-	v.ready, v.state.Frontier, v.failure = true, at, failure
+
+	v.ready = true
+	v.state.Frontier = at
+	v.failure = failure
+
 	if len(batch) > 0 {
 		v.state.Version++
 		v.remember(viewChange{batch, reset, v.state})
 	}
+
 	v.announce()
 }
 
@@ -210,6 +229,7 @@ func (v *sharedView) put(elem string, weight int64) {
 	default:
 		delete(v.collisions, elem)
 	}
+
 	v.state.Whole.Add(part, weight)
 	v.bytes += int(weight) * (len(elem) + exchange.ItemOverhead)
 	v.table.Flip(name)
@@ -218,10 +238,13 @@ func (v *sharedView) put(elem string, weight int64) {
 // remember adds a change to the log, and drops the oldest beyond its bounds. A change that fits no message empties the log.
 func (v *sharedView) remember(c viewChange) {
 	if len(c.batch) > viewBatch {
-		v.log, v.logBytes = nil, 0
+		v.log = nil
+		v.logBytes = 0
 		return
 	}
-	v.log, v.logBytes = append(v.log, c), v.logBytes+len(c.batch)
+
+	v.log = append(v.log, c)
+	v.logBytes = v.logBytes + len(c.batch)
 	for v.logBytes > viewLogBytes || len(v.log) > viewLogChanges {
 		v.logBytes -= len(v.log[0].batch)
 		v.log[0] = viewChange{}
@@ -247,14 +270,18 @@ func (v *sharedView) opened(ctx context.Context) (*exchange.Message, error) {
 	for {
 		v.mu.RLock()
 		answer := &exchange.Message{Seed: v.seed, State: v.state, Want: v.mostCells(), Failure: v.failure}
-		ready, ended, news := v.ready, v.ended, v.news
+		ready := v.ready
+		ended := v.ended
+		news := v.news
 		v.mu.RUnlock()
+
 		if ended != nil {
 			return nil, fmt.Errorf("the silo cannot follow the view: %w", ended)
 		}
 		if ready || answer.Failure != nil {
 			return answer, nil
 		}
+
 		select {
 		case <-news:
 		case <-ctx.Done():
@@ -268,21 +295,28 @@ func (v *sharedView) since(version uint64) (m *exchange.Message, news <-chan str
 	v.mu.RLock()
 	changes, ok := v.logged(version)
 	m = &exchange.Message{State: v.state, Failure: v.failure}
-	ok, news = ok && v.ready && v.ended == nil, v.news
+	ok = ok && v.ready && v.ended == nil
+	news = v.news
 	var batches [][]byte
 	size := 0
 	for i, c := range changes {
-		if size += len(c.batch); size > viewBatch {
+		size += len(c.batch)
+		if size > viewBatch {
 			m.State = changes[i-1].after
 			break
 		}
-		batches, m.Reset = append(batches, c.batch), m.Reset || c.reset
+
+		batches = append(batches, c.batch)
+		m.Reset = m.Reset || c.reset
 	}
 	v.mu.RUnlock()
+
 	var err error
-	if m.Batch, err = follow.Sum(batches); err != nil || !ok {
+	m.Batch, err = follow.Sum(batches)
+	if err != nil || !ok {
 		return &exchange.Message{Behind: true}, news
 	}
+
 	return m, news
 }
 
@@ -291,9 +325,11 @@ func (v *sharedView) compare(cells exchange.Table) *exchange.Message {
 	v.extendTable(len(cells))
 	v.mu.RLock()
 	defer v.mu.RUnlock()
+
 	if !v.ready {
 		return &exchange.Message{Behind: true}
 	}
+
 	names, ok := cells.Differing(v.table)
 	if !ok {
 		if uint64(len(cells)) >= v.mostCells() {
@@ -301,20 +337,25 @@ func (v *sharedView) compare(cells exchange.Table) *exchange.Message {
 		}
 		return &exchange.Message{Want: uint64(min(2*len(cells), exchange.MaxCells))}
 	}
+
 	// Only one side has each of the names. The guest gets the elements that are here, and drops the others.
 	answer := &exchange.Message{State: v.state, Failure: v.failure}
 	var born []flow.Weighted[string]
 	size := 0
 	for _, name := range names {
 		if elem, ours := v.elements[name]; ours {
-			born, size = append(born, flow.Weighted[string]{Elem: elem, Weight: 1}), size+len(elem)+exchange.ItemOverhead
+			born = append(born, flow.Weighted[string]{Elem: elem, Weight: 1})
+			size = size + len(elem) + exchange.ItemOverhead
 		} else {
-			answer.Drop, size = append(answer.Drop, name), size+8
+			answer.Drop = append(answer.Drop, name)
+			size = size + 8
 		}
 	}
+
 	if size > viewBatch {
 		return &exchange.Message{Behind: true}
 	}
+
 	answer.Batch = flow.AppendBatch(nil, born, follow.Opaque)
 	return answer
 }
@@ -323,13 +364,16 @@ func (v *sharedView) compare(cells exchange.Table) *exchange.Message {
 func (v *sharedView) extendTable(n int) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
+
 	if len(v.table) >= n {
 		return
 	}
+
 	v.table = make(exchange.Table, min(max(8*n, 2048), exchange.MaxCells))
 	for name := range v.elements {
 		v.table.Flip(name)
 	}
+
 	for elem := range v.collisions {
 		name, _ := v.seed.Hash(elem)
 		v.table.Flip(name)
@@ -340,15 +384,18 @@ func (v *sharedView) extendTable(n int) {
 func (v *sharedView) piece(version, part uint64) *exchange.Message {
 	v.mu.Lock()
 	defer v.mu.Unlock()
+
 	if part == 0 && v.ready {
 		version = v.snapshot().state.Version
 	}
+
 	for _, s := range v.snapshots {
 		if n := uint64(len(s.pieces)); s.state.Version == version && part < n {
 			s.used = time.Now()
 			return &exchange.Message{State: s.state, Batch: s.pieces[part], More: part+1 < n, Failure: v.failure}
 		}
 	}
+
 	return &exchange.Message{Behind: true}
 }
 
@@ -361,14 +408,17 @@ func (v *sharedView) snapshot() *viewSnapshot {
 		for _, c := range changes {
 			size += len(c.batch)
 		}
+
 		if ok && size <= min(v.bytes, viewLogBytes)/2 {
 			return v.snapshots[n-1]
 		}
 	}
+
 	s := &viewSnapshot{state: v.state, used: time.Now(), pieces: exchange.Pieces(v.all, viewPiece)}
 	if len(v.snapshots) == viewSnapshots {
 		v.snapshots = slices.Delete(v.snapshots, 0, 1)
 	}
+
 	v.snapshots = append(v.snapshots, s)
 	return s
 }
@@ -379,6 +429,7 @@ func (v *sharedView) all(yield func(string) bool) {
 			return
 		}
 	}
+
 	for elem := range v.collisions {
 		if !yield(elem) {
 			return

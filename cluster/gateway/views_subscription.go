@@ -48,17 +48,23 @@ type viewSubscription struct {
 func (s *viewSubscription) compare(more []exchange.Cell) (*exchange.Message, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	n := len(s.cells) + len(more)
 	if s.compared || n < min(max(2*len(s.cells), exchange.FirstCells), exchange.MaxCells) || n > exchange.MaxCells {
-		s.cells, s.compared = nil, true
+		s.cells = nil
+		s.compared = true
 		return nil, fmt.Errorf("%d cells that the silo has not asked for. Open the view again: %w", len(more), wire.ErrDecode)
 	}
+
 	s.cells = append(s.cells, more...)
 	answer := s.view.compare(s.cells)
+
 	// Want asks for more cells. Without it the answer is final: the difference, or Behind.
 	if answer.Want == 0 {
-		s.cells, s.compared = nil, true
+		s.cells = nil
+		s.compared = true
 	}
+
 	return answer, nil
 }
 
@@ -68,11 +74,13 @@ func (s *viewSubscription) guard() {
 	if every <= 0 {
 		every = viewAskEvery
 	}
+
 	view, group := wire.SplitGroup(s.view.name)
 	for pause := every; backoff.Sleep(s.life, pause); {
 		ctx, cancel := context.WithTimeout(s.life, every)
 		err := s.guest.mayFollow(ctx, view, group)
 		cancel()
+
 		switch {
 		case errors.Is(err, wire.ErrDenied):
 			s.guest.leave(s)
@@ -101,7 +109,8 @@ func (s *viewSubscription) endAt(recheck <-chan struct{}) {
 }
 
 func (s *viewSubscription) notify(ctx context.Context, m *exchange.Message) error {
-	m.View, m.Subscription = s.view.name, s.id
+	m.View = s.view.name
+	m.Subscription = s.id
 	return s.guest.Session.Notify(ctx, session.ServiceViewChanges, session.Changes, s.guest.shown(m))
 }
 
@@ -109,8 +118,11 @@ func (s *viewSubscription) notify(ctx context.Context, m *exchange.Message) erro
 func (s *viewSubscription) listen(version uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if !s.listening {
-		s.listening, s.compared, s.cells = true, true, nil
+		s.listening = true
+		s.compared = true
+		s.cells = nil
 		go s.send(version)
 	}
 }
@@ -125,10 +137,14 @@ func (s *viewSubscription) send(version uint64) {
 			if s.notify(s.life, m) != nil || m.Behind {
 				return
 			}
+
 			m.Batch = nil
-			told, version, confirm = m, m.Version, false
+			told = m
+			version = m.Version
+			confirm = false
 			continue
 		}
+
 		select {
 		case <-s.life.Done():
 		case <-news:

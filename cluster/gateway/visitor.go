@@ -49,6 +49,7 @@ func (h *Host) newVisitor(ctx context.Context, a checkedLogin) (*Visitor, error)
 	if over != nil {
 		return nil, over
 	}
+
 	unused, _ := session.Pipe()
 	s := session.New(unused, session.Config{Budget: sessionQuota}) // Never started: it only has the lifetime, and counts memory.
 	context.AfterFunc(s.Context(), sessionQuota.close)
@@ -57,6 +58,7 @@ func (h *Host) newVisitor(ctx context.Context, a checkedLogin) (*Visitor, error)
 		Principal: a.principal, Session: s, Every: a.config.Every, Authorize: h.Authorize, AuthorizeRead: h.AuthorizeRead,
 		sessionQuota: sessionQuota, visitor: v,
 	}
+
 	v.guest.claims.Store(a.claims)
 	for _, p := range h.Parts {
 		switch p := p.(type) {
@@ -66,15 +68,18 @@ func (h *Host) newVisitor(ctx context.Context, a checkedLogin) (*Visitor, error)
 			v.views = p
 		}
 	}
+
 	v.localServers = newLocalServers(v)
 	why := a.sessionLimiter.take(v.guest)
 	if why == nil && !h.add(v.guest, a.revocations) {
 		why = errUnavailable
 	}
+
 	if why != nil {
 		s.Close(why)
 		return nil, why
 	}
+
 	context.AfterFunc(s.Context(), func() { h.remove(v.guest, nil) })
 	h.Keys.Start()
 	return v, nil
@@ -131,12 +136,15 @@ type handlerFunc = func(context.Context, *protocol.Request) protocol.Reply
 // ask serves a request within the limits and quotas of a session.
 func (v *Visitor) ask(ctx context.Context, service session.Service, r *protocol.Request, handle handlerFunc) (reply protocol.Reply) {
 	defer v.recoverPanic(service, &reply.Error)
+
 	changes := r.Op == protocol.Mutate || service == session.ServiceCalls && !r.Method.ReadOnly && !r.Method.Stream
 	if changes {
 		v.changing.Add(1)
 		defer v.changing.Add(-1)
 	}
+
 	err := grains.CheckKey(r.To, v.silo.MaxKey)
+
 	// A visitor that has ended may still close its iterators, so that the grain need not keep them.
 	closesIterator := r.Method.Stream && r.Method.OneWay
 	switch most := v.silo.MaxMessage; {
@@ -146,15 +154,18 @@ func (v *Visitor) ask(ctx context.Context, service session.Service, r *protocol.
 		err = fmt.Errorf("%d bytes, of %d at most: %w: %w", len(r.Body), most, wire.ErrTooLarge, wire.ErrNotExecuted)
 	case err == nil:
 		kind := quota.Calls
+
 		// A read that waits for a change counts as a reader.
 		if r.Tail {
 			kind = quota.Readers
 		}
+
 		_, err = v.guest.sessionQuota.serve(ctx, service, kind, r.Op, r.Body, func(ctx context.Context, _ []byte) ([]byte, error) {
 			reply = handle(ctx, r)
 			return reply.Body, reply.Error
 		})
 	}
+
 	reply.Error = err
 	return reply
 }
@@ -173,6 +184,7 @@ func (v *Visitor) Register(ctx context.Context) (wire.BlockID, error) {
 	if err := s.refusal(s.spend(protocol.Register, 0, time.Now())); err != nil {
 		return wire.BlockID{}, err
 	}
+
 	reply := v.ledger(ctx, &protocol.Request{Op: protocol.Register})
 	return wire.BlockID{Client: reply.Number, Seq: reply.Trail}, reply.Error
 }
@@ -185,16 +197,19 @@ func (v *Visitor) Call(ctx context.Context, to wire.ID, inv wire.Invocation) err
 	for r.Method.Stream && waitIfRateLimited(ctx, reply.Error) { // A refused pull would end the iterator.
 		reply = v.ask(ctx, session.ServiceCalls, r, v.callWithID)
 	}
+
 	err := reply.Error
 	if reply.Status == protocol.MethodError {
 		err = inv.DecodeError(reply.Body)
 	}
+
 	switch {
 	case err == nil && !r.Method.OneWay:
 		return inv.DecodeResult(reply.Body)
 	case err != nil && hasRun(reply):
 		return front.Ran{Err: err}
 	}
+
 	return err
 }
 
@@ -226,15 +241,18 @@ func (v *Visitor) callWithID(ctx context.Context, r *protocol.Request) protocol.
 		once.Refusal = v.mayCallNow(ctx, r)
 		return v.once(front.WithOnce(ctx, once), r, hasID, v.tryCall)
 	}
+
 	if hasID && !v.ids.HasNumber() { // Getting a number writes to the ledger, so ask the rules first.
 		if err := v.mayCall(ctx, r, true); err != nil { // early: about the sender alone
 			return protocol.Reply{Error: err}
 		}
 	}
+
 	if hasID {
 		r.ID = v.ids.OfCall(ctx, v)
 		r.Answered = v.ids.Answered(r.ID)
 	}
+
 	reply := v.guardedCall(ctx, r)
 	calling.None.Settle(v.ids, r.ID, errorOf(reply))
 	return reply
@@ -245,11 +263,13 @@ func (v *Visitor) callWithID(ctx context.Context, r *protocol.Request) protocol.
 func (v *Visitor) mayCallNow(ctx context.Context, r *protocol.Request) error {
 	w := &weight{guest: v.guest, body: len(r.Body)}
 	defer w.release()
+
 	if kind := v.silo.Kinds[r.To.Kind()]; kind.Grain() != nil && v.guest.Authorize != nil {
 		if err := w.weighCall(kind, r, v.silo.MaxMessage); err != nil {
 			return err
 		}
 	}
+
 	return v.mayCall(ctx, r, false)
 }
 
@@ -257,12 +277,15 @@ func (v *Visitor) mayCallNow(ctx context.Context, r *protocol.Request) error {
 func (v *Visitor) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 	ctx, cancel := calling.Bounded(ctx)
 	defer cancel()
+
 	handle := v.variable
 	if front.OnceOf(ctx).Key != "" {
 		handle = v.mutateOnce
 	}
+
 	r := &protocol.Request{Op: protocol.Mutate, To: id, Body: op}
 	err := v.ask(ctx, session.ServiceVariables, r, handle).Error
+
 	// A bounded counter has too little, and the visitor may read it. So the problem may say how much it has: Shown keeps
 	// package api from hiding that.
 	if v.mayCount(ctx, r, err) {
@@ -271,6 +294,7 @@ func (v *Visitor) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 		p.Detail = wire.DecodeError(v.host.Errors.OfReadable(wire.AppendError(nil, err, nil)), nil).Error()
 		return p
 	}
+
 	return err
 }
 
@@ -278,15 +302,21 @@ func (v *Visitor) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 func (v *Visitor) Read(ctx context.Context, id wire.ID, use func(wire.Object)) error {
 	ctx, cancel := calling.Bounded(ctx)
 	defer cancel()
-	r, tail := &protocol.Request{Op: protocol.Read, To: id}, wire.ConsistencyOf(ctx).Tail
+
+	r := &protocol.Request{Op: protocol.Read, To: id}
+	tail := wire.ConsistencyOf(ctx).Tail
 	if tail != nil {
-		r.Tail, r.Trail, r.Number = true, tail.Trail, tail.Number
+		r.Tail = true
+		r.Trail = tail.Trail
+		r.Number = tail.Number
 		ctx = requiring(ctx, wire.Consistency{}) // Rules read under it.
 	}
+
 	question := wire.QuestionOf(ctx)
 	if question != nil {
 		r.Body, ctx = question.Encode(), wire.WithQuestion(ctx, nil) // The rules must not ask it of the variables that they read.
 	}
+
 	reply := v.ask(ctx, session.ServiceVariables, r, v.variable)
 	switch {
 	case reply.Error != nil:
@@ -302,9 +332,11 @@ func (v *Visitor) Read(ctx context.Context, id wire.ID, use func(wire.Object)) e
 	case reply.Status == protocol.State:
 		use(encodedState{state: reply.Body})
 	}
+
 	if tail != nil {
 		*tail = wire.Tail{Trail: reply.Trail, Number: reply.Number, Novelties: reply.Novelties}
 	}
+
 	return nil
 }
 
@@ -322,6 +354,7 @@ func (v *Visitor) Keys(ctx context.Context, family string) ([]string, error) {
 	for _, key := range reply.Texts {
 		size += len(key)
 	}
+
 	v.Pace(ctx, keyWeight*size)
 	return reply.Texts, reply.Error
 }
@@ -347,11 +380,13 @@ func (v *Visitor) Observe(hear wire.Hear) (wire.ObserverRef, func(), error) {
 	if err := sessionQuota.take(quota.Readers); err != nil {
 		return wire.ObserverRef{}, nil, err
 	}
+
 	ref, stop, err := v.silo.Observers.Observe(hear)
 	if err != nil {
 		sessionQuota.give(quota.Readers)
 		return ref, nil, err
 	}
+
 	return ref, sync.OnceFunc(func() {
 		stop()
 		sessionQuota.give(quota.Readers)

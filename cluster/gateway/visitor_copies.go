@@ -22,14 +22,17 @@ func (v *Visitor) SharedCopies() (_ *copies.Set, payer string) { return v.copies
 func (v *Visitor) BeginRead(ctx context.Context, id wire.ID, read func(context.Context) (fetched int, err error)) error {
 	ctx, cancel := calling.Bounded(ctx)
 	defer cancel()
+
 	return v.ask(ctx, session.ServiceVariables, &protocol.Request{Op: protocol.Read, To: id}, func(ctx context.Context, _ *protocol.Request) protocol.Reply {
 		if err := v.guest.MayRead(ctx, wire.Reading{Variable: id}); err != nil {
 			return protocol.Reply{Error: err}
 		}
+
 		fetched, err := read(requiring(ctx, wire.Consistency{})) // As in Read, what the handler's context requires does not count.
 		if fetched > chunkWork {
 			v.guest.sessionQuota.account.Answered(int64(fetched), 0, time.Now())
 		}
+
 		return protocol.Reply{Error: err}
 	}).Error
 }
@@ -43,8 +46,10 @@ func (v *Visitor) MayRead(ctx context.Context, id wire.ID) (err error) {
 		return nil
 	}
 	defer v.recoverPanic(session.ServiceVariables, &err)
+
 	ctx, cancel := calling.Bounded(ctx)
 	defer cancel()
+
 	return v.guest.MayRead(ctx, wire.Reading{Variable: id})
 }
 

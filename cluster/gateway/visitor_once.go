@@ -63,6 +63,7 @@ func (v *Visitor) once(caller context.Context, r *protocol.Request, hasID bool, 
 	deadline, _ := caller.Deadline()
 	ctx, cancel := context.WithDeadline(v.host.Keys.Context(), deadline)
 	defer cancel()
+
 	claim, err := v.claim(ctx, caller, r, hasID)
 	switch {
 	case err != nil:
@@ -72,6 +73,7 @@ func (v *Visitor) once(caller context.Context, r *protocol.Request, hasID bool, 
 	case claim.Answer != nil:
 		return protocol.Reply{Body: claim.Answer.Body}
 	}
+
 	reply, ended := try(ctx, r, claim)
 	failure := errorOf(reply)
 	switch {
@@ -85,6 +87,7 @@ func (v *Visitor) once(caller context.Context, r *protocol.Request, hasID bool, 
 	default:
 		err = claim.Settle(idempotency.Answer{Failed: failure != nil, Body: reply.Body})
 	}
+
 	switch {
 	case err != nil && failure != nil: // Another try may yet succeed.
 		return protocol.Reply{Error: inDoubt(err)}
@@ -97,9 +100,11 @@ func (v *Visitor) once(caller context.Context, r *protocol.Request, hasID bool, 
 	default:
 		calling.None.Settle(v.ids, claim.ID, failure)
 	}
+
 	if ended == endedUndone && reply.Error != nil {
 		reply.Error = front.KeyUnused{Err: reply.Error}
 	}
+
 	return reply
 }
 
@@ -114,10 +119,14 @@ func inDoubt(err error) error {
 
 // claim claims the request's key, or finds the earlier claim. Ctx bounds the work, and caller is the request's own context.
 func (v *Visitor) claim(ctx, caller context.Context, r *protocol.Request, hasID bool) (_ *idempotency.Claim, err error) {
-	once, keeping, sessionQuota := front.OnceOf(caller), caller.Value(keepingKey{}).(Keeping), v.guest.sessionQuota
+	once := front.OnceOf(caller)
+	keeping := caller.Value(keepingKey{}).(Keeping)
+	sessionQuota := v.guest.sessionQuota
+
 	if len(once.Key) > maxOnceKey {
 		return nil, front.Wrong("Idempotency-Key", "a key has at most %d bytes", maxOnceKey)
 	}
+
 	request := idempotency.Request{
 		Principal: v.guest.Principal, Key: once.Key, To: r.To, Keep: keeping.Time, Gone: caller.Done(),
 		Content: []string{r.To.Kind(), r.To.Key(), strconv.FormatUint(uint64(r.Method.Number), 10), string(once.Content)},
@@ -128,21 +137,26 @@ func (v *Visitor) claim(ctx, caller context.Context, r *protocol.Request, hasID 
 			return sessionQuota.refusal(sessionQuota.account.Fits(quota.Stored, own, own, all))
 		},
 	}
+
 	if hasID && once.Refusal == nil { // Only a new key needs an id.
-		if request.ID, err = v.ids.Next(ctx, v); errors.Is(err, wire.ErrOverloaded) {
+		request.ID, err = v.ids.Next(ctx, v)
+		if errors.Is(err, wire.ErrOverloaded) {
 			return nil, err
 		} else if err != nil {
 			return nil, inDoubt(err)
 		}
 	}
+
 	claim, refusal, err := v.host.Keys.Claim(ctx, request)
 	if err != nil { // The entry may have the id.
 		return nil, inDoubt(err)
 	}
+
 	// The new id is not used: the key was refused, or has the id of an earlier try.
 	if refusal != nil || claim.ID != request.ID {
 		v.ids.Answer(request.ID)
 	}
+
 	switch {
 	case errors.Is(refusal, idempotency.ErrReused):
 		return nil, refusal
@@ -151,6 +165,7 @@ func (v *Visitor) claim(ctx, caller context.Context, r *protocol.Request, hasID 
 	case claim.Answer != nil:
 		keeping.Replayed()
 	}
+
 	return claim, nil
 }
 
@@ -158,6 +173,7 @@ func (v *Visitor) tryCall(ctx context.Context, r *protocol.Request, c *idempoten
 	r.ID, r.Retry, r.Answered = c.ID, c.Again && !c.ID.IsZero(), v.ids.Answered(c.ID)
 	reply := v.guardedCall(ctx, r)
 	err := errorOf(reply)
+
 	// A method that faults or the deadline have stopped may succeed the next time, so its error is no answer.
 	stopped := errors.Is(err, wire.ErrAborted) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled)
 	switch {
@@ -170,15 +186,18 @@ func (v *Visitor) tryCall(ctx context.Context, r *protocol.Request, c *idempoten
 	case hasRun(reply) && !stopped:
 		return reply, endedAnswered
 	}
+
 	return reply, endedInDoubt
 }
 
 func (v *Visitor) mutateOnce(ctx context.Context, r *protocol.Request) protocol.Reply {
 	once := front.OnceOf(ctx)
 	once.Refusal = cmp.Or(once.Refusal, v.mayMutateNow(ctx, r))
-	if ctx = front.WithOnce(ctx, once); once.Effect == front.Counts {
+	ctx = front.WithOnce(ctx, once)
+	if once.Effect == front.Counts {
 		return v.once(ctx, r, true, v.tryInBlock)
 	}
+
 	return v.once(ctx, r, false, func(ctx context.Context, r *protocol.Request, c *idempotency.Claim) (protocol.Reply, tryOutcome) {
 		// This is a repetition whose operation cannot be made from the present state.
 		if once.Refusal != nil && r.Body == nil {
@@ -187,6 +206,7 @@ func (v *Visitor) mutateOnce(ctx context.Context, r *protocol.Request) protocol.
 		if c.Again && once.Effect == front.Spends {
 			return protocol.Reply{Error: errors.New("an earlier try may have changed the counter, and no other will")}, endedInDoubt
 		}
+
 		reply := v.variable(ctx, r)
 		return reply, endOfWrite(reply.Error, c)
 	})
@@ -198,11 +218,14 @@ func (v *Visitor) mayMutateNow(ctx context.Context, r *protocol.Request) error {
 	if r.Body == nil || v.guest.Authorize == nil {
 		return nil
 	}
+
 	w := &weight{guest: v.guest, body: len(r.Body)}
 	defer w.release()
+
 	if err := weighOperation(v.silo.Kinds[r.To.Kind()], r.Body, w.scale(v.silo.MaxMessage)); err != nil {
 		return err
 	}
+
 	return v.guest.MayWrite(wire.Asking(ctx, &wire.Asked{Op: r.Body}), r.To)
 }
 
@@ -213,6 +236,7 @@ func endOfWrite(err error, c *idempotency.Claim) tryOutcome {
 	case c.Again || front.Explain(err).Fate != front.NotRun:
 		return endedInDoubt
 	}
+
 	return endedUndone
 }
 
@@ -227,8 +251,10 @@ func (v *Visitor) tryInBlock(ctx context.Context, r *protocol.Request, c *idempo
 		case outcome == wire.Aborted:
 			return protocol.Reply{Error: wire.ErrAborted}, endedEarlier
 		}
+
 		return protocol.Reply{Error: errors.New("the ledger has forgotten the outcome of an earlier try")}, endedInDoubt
 	}
+
 	err := v.guest.MayWrite(wire.Asking(ctx, &wire.Asked{Op: r.Body}), r.To)
 	if err == nil {
 		err = v.silo.Blocks.AtomicFor(ctx, blocks.Guest{
@@ -237,5 +263,6 @@ func (v *Visitor) tryInBlock(ctx context.Context, r *protocol.Request, c *idempo
 			Check: func(context.Context, commit.Decision) error { return nil }, // Its only write is allowed.
 		})
 	}
+
 	return protocol.Reply{Error: err}, endOfWrite(err, c)
 }

@@ -19,9 +19,11 @@ func (v *Visitor) Seal(view string, row []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	mac := hmac.New(sha256.New, nonceKey)
 	mac.Write(append(wire.AppendText(nil, view), row...))
 	nonce := mac.Sum(nil)[:aead.NonceSize()]
+
 	return aead.Seal(nonce, nonce, row, []byte(view)), nil
 }
 
@@ -31,6 +33,7 @@ func (v *Visitor) Unseal(view string, sealed []byte) (row []byte, ok bool, err e
 	if err != nil || len(sealed) < aead.NonceSize() {
 		return nil, false, err
 	}
+
 	row, err = aead.Open(nil, sealed[:aead.NonceSize()], sealed[aead.NonceSize():], []byte(view))
 	return row, err == nil, nil
 }
@@ -40,10 +43,12 @@ func (v *Visitor) sealing() (_ cipher.AEAD, nonceKey []byte, _ error) {
 	if err != nil {
 		return nil, nil, fmt.Errorf("the silo has no key for pages yet: %s: %w", wire.WithoutFate(err.Error()), wire.ErrNotExecuted)
 	}
+
 	block, err := aes.NewCipher(secret[:32])
 	if err != nil {
 		return nil, nil, err
 	}
+
 	aead, err := cipher.NewGCM(block)
 	return aead, secret[32:], err
 }

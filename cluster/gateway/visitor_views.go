@@ -25,6 +25,7 @@ import (
 func (v *Visitor) askView(ctx context.Context, name string, do func(context.Context) error) error {
 	ctx, cancel := calling.Bounded(ctx)
 	defer cancel()
+
 	return v.ask(ctx, session.ServiceViews, new(protocol.Request), func(ctx context.Context, _ *protocol.Request) protocol.Reply {
 		err := v.mayFollow(ctx, name)
 		if err == nil {
@@ -48,6 +49,7 @@ func (v *Visitor) Follow(ctx context.Context, view string) (wire.Followed, error
 	if q == nil {
 		return nil, wire.ErrUnsupported
 	}
+
 	plain := wire.WithQuery(ctx, nil) // The reads of rules must not see the query.
 	return nil, v.askView(plain, wire.GroupName(view, wire.KeyOfEntry(q.From)), func(ctx context.Context) error {
 		_, err := v.views.engine.Follow(wire.WithQuery(ctx, q), view)
@@ -61,14 +63,18 @@ func (v *Visitor) FollowView(ctx context.Context, name string, changed func(fron
 		return err
 	}
 	defer v.guest.sessionQuota.give(quota.Readers)
+
 	ctx, release := context.WithCancel(ctx)
 	defer release()
+
 	var r viewReader
+
 	// A recheck between the hook's answer and the loop would close no channel that the loop knows. This count shows it
 	// (doubted).
 	rechecks := v.views.rechecks.Load()
 	err := v.askView(ctx, name, func(asking context.Context) (err error) {
-		if r.view, err = v.views.acquire(ctx, viewKey{name: name}); err == nil {
+		r.view, err = v.views.acquire(ctx, viewKey{name: name})
+		if err == nil {
 			_, err = r.view.opened(asking)
 		}
 		return err
@@ -76,16 +82,23 @@ func (v *Visitor) FollowView(ctx context.Context, name string, changed func(fron
 	if err != nil {
 		return err
 	}
-	recheck, due := v.views.rechecked(r.view), time.Now().Add(v.guest.Every)
+
+	recheck := v.views.rechecked(r.view)
+	due := time.Now().Add(v.guest.Every)
 	for doubted := v.views.rechecks.Load() != rechecks; ctx.Err() == nil; doubted = false {
 		change, news, err := r.next()
+
 		// After the change is taken, so that none from after a recheck passes.
 		if now := v.views.rechecked(r.view); doubted || now != recheck || !time.Now().Before(due) {
-			recheck, due, err = now, time.Now().Add(v.guest.Every), errors.Join(err, v.mayFollow(ctx, name))
+			recheck = now
+			due = time.Now().Add(v.guest.Every)
+			err = errors.Join(err, v.mayFollow(ctx, name))
 		}
+
 		if err != nil {
 			return err
 		}
+
 		// There is a change.
 		if news == nil {
 			if !changed(change) {
@@ -93,6 +106,7 @@ func (v *Visitor) FollowView(ctx context.Context, name string, changed func(fron
 			}
 			continue
 		}
+
 		select {
 		case <-news:
 		case <-recheck:
@@ -100,6 +114,7 @@ func (v *Visitor) FollowView(ctx context.Context, name string, changed func(fron
 		case <-ctx.Done():
 		}
 	}
+
 	return ctx.Err()
 }
 
@@ -117,6 +132,7 @@ func (r *viewReader) next() (c front.Change, news <-chan struct{}, err error) {
 		c, err = r.whole()
 		return c, nil, err
 	}
+
 	m, news := r.view.since(r.version)
 	switch {
 	case m.Behind || m.Failure != nil:
@@ -125,6 +141,7 @@ func (r *viewReader) next() (c front.Change, news <-chan struct{}, err error) {
 	case m.Version == r.version:
 		return c, news, nil
 	}
+
 	r.version = m.Version
 	items, err := flow.DecodeBatch(m.Batch, follow.Opaque)
 	for _, item := range items {
@@ -134,6 +151,7 @@ func (r *viewReader) next() (c front.Change, news <-chan struct{}, err error) {
 			c.Died = append(c.Died, item.Elem)
 		}
 	}
+
 	return c, nil, err
 }
 
@@ -141,12 +159,15 @@ func (r *viewReader) whole() (front.Change, error) {
 	v := r.view
 	v.mu.RLock()
 	defer v.mu.RUnlock()
+
 	switch {
 	case v.ended != nil:
 		return front.Change{}, fmt.Errorf("the silo has stopped following the view: %v: %w", v.ended, wire.ErrNotExecuted)
 	case v.failure != nil:
 		return front.Change{}, front.Refuse(front.Internal, "%v", v.failure)
 	}
-	r.begun, r.version = true, v.state.Version
+
+	r.begun = true
+	r.version = v.state.Version
 	return front.Change{Born: slices.Collect(v.all), Whole: true}, nil
 }

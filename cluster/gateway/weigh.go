@@ -37,19 +37,23 @@ func (w *weight) reserve(total int) error {
 	if total <= w.bytes {
 		return nil
 	}
+
 	want := total + total/8
 	if s := w.guest.sessionQuota; s != nil {
 		if limit := s.account.Limit(quota.Memory); limit > 0 {
 			// The request's bytes count already. Leave meter.Free, the size up to which weighing reserves nothing, besides.
-			if want = int(min(int64(want), limit-int64(w.body+meter.Free))); want < total {
+			want = int(min(int64(want), limit-int64(w.body+meter.Free)))
+			if want < total {
 				return errHeavy
 			}
 		}
 	}
+
 	release, err := w.guest.Session.Hold(want - w.bytes)
 	if err == nil {
 		w.bytes, w.held = want, append(w.held, release)
 	}
+
 	return err
 }
 
@@ -66,6 +70,7 @@ func (w *weight) weighCall(k wire.Kind, r *protocol.Request, maxMessage int) err
 		}
 		v.host.light.Add(-1)
 	}
+
 	return wire.WeighCall(k, r.Method.Number, r.Body, w.scale(maxMessage))
 }
 
@@ -73,6 +78,7 @@ func (w *weight) release() {
 	if w.light {
 		w.guest.visitor.host.light.Add(-1)
 	}
+
 	for _, release := range w.held {
 		release()
 	}

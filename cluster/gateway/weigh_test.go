@@ -18,6 +18,7 @@ func (spentBudget) Give(int)       {}
 
 func TestOnlySoManyLightCallsPassTheBudget(t *testing.T) {
 	t.Parallel()
+
 	type page [1 << 10]byte // Each byte of a body decodes to one.
 	method := &wire.Method[[]page, struct{}]{Number: 1, Args: wire.Codec[[]page]{
 		Decode: func(b []byte) ([]page, error) { return meter.Grow(b, []page(nil), len(b)), nil },
@@ -26,17 +27,20 @@ func TestOnlySoManyLightCallsPassTheBudget(t *testing.T) {
 	unused, _ := session.Pipe()
 	guest := &Guest{Session: session.New(unused, session.Config{Budget: spentBudget{}}), visitor: &Visitor{host: &Host{}}}
 	defer guest.Session.Close(nil)
+
 	weigh := func(pages int, want error) *weight {
 		w := &weight{guest: guest, body: pages}
 		require.ErrorIs(t, w.weighCall(kind, &protocol.Request{Method: method.Info(), Body: make([]byte, pages)}, 1<<20), want)
 		return w
 	}
+
 	const light, heavy = 32, 512
 	weigh(heavy, wire.ErrOverloaded).release()
 	var last *weight
 	for range lightCalls {
 		last = weigh(light, nil)
 	}
+
 	weigh(light, wire.ErrOverloaded).release()
 	last.release()
 	weigh(light, nil)

@@ -28,7 +28,9 @@ type recentVariables struct {
 func (w *recentVariables) age() {
 	switch age := time.Since(w.since); {
 	case age > 2*writtenTime:
-		w.now, w.before, w.since = 0, 0, time.Now()
+		w.now = 0
+		w.before = 0
+		w.since = time.Now()
 	case age > writtenTime:
 		w.now, w.before, w.since = 0, w.now, time.Now()
 	}
@@ -46,9 +48,11 @@ func (w *recentVariables) addAll(some wire.Written) {
 func (w *recentVariables) all() wire.Written {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	if w.now|w.before != 0 {
 		w.age()
 	}
+
 	return w.now | w.before
 }
 
@@ -67,11 +71,13 @@ func (g *Guest) asking(ctx context.Context, about wire.ID) context.Context {
 		a = new(wire.Asked)
 		ctx = wire.Asking(ctx, a)
 	}
+
 	a.Origin = wire.Origin{Principal: g.Principal, Client: true, Session: true, Direct: true}
 	a.Claims, a.Written, a.InBlock = g.claims.Load(), g.written.all(), wire.BlockOf(ctx) != nil
 	if g.wasRechecked(about) {
 		a.Written = allVariables
 	}
+
 	return ctx
 }
 

@@ -57,15 +57,18 @@ func (a *answer) passHeaders() {
 			header[name] = append(header[name], values...)
 		}
 	}
+
 	if a.header.Get("Access-Control-Allow-Origin") != "" {
 		header.Add("Access-Control-Expose-Headers", "Grpc-Status, Grpc-Message, Grpc-Status-Details-Bin")
 	}
+
 	clear(a.header)
 }
 
 func (a *answer) Write(b []byte) (int, error) {
 	a.WriteHeader(http.StatusOK)
 	a.body = append(a.body, b...)
+
 	// For an iterator, pass on each event that is whole. An empty line ends one.
 	for a.yield != nil && a.status == http.StatusOK && a.err == nil {
 		event, rest, whole := bytes.Cut(a.body, []byte("\n\n"))
@@ -74,6 +77,7 @@ func (a *answer) Write(b []byte) (int, error) {
 		}
 		a.body, a.err = rest, a.event(event)
 	}
+
 	return len(b), a.err
 }
 
@@ -91,12 +95,14 @@ func (a *answer) event(event []byte) error {
 		}
 		return a.yield(update.Value)
 	}
+
 	return nil
 }
 
 // result returns the body or the error of the call. Call it after the API has returned.
 func (a *answer) result(ctx context.Context) ([]byte, error) {
-	failed, cut := a.status >= http.StatusMultipleChoices, a.yield != nil && !a.ended
+	failed := a.status >= http.StatusMultipleChoices
+	cut := a.yield != nil && !a.ended
 	switch {
 	case (failed || cut) && ctx.Err() != nil:
 		return nil, ctx.Err()
@@ -105,6 +111,7 @@ func (a *answer) result(ctx context.Context) ([]byte, error) {
 	case cut:
 		return nil, cmp.Or(a.err, errors.New("the iterator was lost before its end"))
 	}
+
 	return a.body, nil
 }
 
@@ -160,6 +167,7 @@ func (p problem) asError() error {
 	if p.Status == http.StatusServiceUnavailable && p.Retry { // Clients and proxies repeat a call after this code.
 		code = connect.CodeUnavailable
 	}
+
 	metadata := map[string]string{"fate": p.Fate, "id": p.ID, "field": p.Field, "reason": p.Reason, "data": string(p.Data)}
 	maps.DeleteFunc(metadata, func(_, value string) bool { return value == "" })
 	failure := connect.NewError(code, errors.New(p.Detail))
@@ -168,9 +176,11 @@ func (p problem) asError() error {
 			failure.AddDetail(detail)
 		}
 	}
+
 	add(newDetail("ErrorInfo", map[string]any{"domain": "martinelli", "reason": p.Name, "metadata": metadata}))
 	if p.Retry {
 		add(newDetail("RetryInfo", map[string]any{"retryDelay": strconv.Itoa(p.RetryAfter) + "s"}))
 	}
+
 	return failure
 }

@@ -53,10 +53,12 @@ func (c codec) Marshal(v any) ([]byte, error) {
 	case !c.isJSON():
 		return r.encoded, nil
 	}
+
 	message := dynamicpb.NewMessage(c.rpc.Output())
 	if err := proto.Unmarshal(r.encoded, message); err != nil {
 		return nil, err
 	}
+
 	return protojson.Marshal(message)
 }
 
@@ -86,7 +88,8 @@ type conversion struct {
 }
 
 func (c *conversion) take(bytes int) error {
-	if c.total += bytes; c.total <= meter.Free {
+	c.total += bytes
+	if c.total <= meter.Free {
 		return nil
 	}
 	return c.inner.Reserve(c.total)
@@ -95,7 +98,8 @@ func (c *conversion) take(bytes int) error {
 // convert returns the body for the API.
 func (x *exchange) convert(in *request) (_ []byte, err error) {
 	// The total begins with what metered (exchange.go) has counted while Connect received the message.
-	c, message := &conversion{x, copies * len(in.bytes)}, in.bytes
+	c := &conversion{x, copies * len(in.bytes)}
+	message := in.bytes
 	if bytes.HasPrefix(message, []byte("\x1f\x8b")) { // Neither protobuf nor JSON begins so.
 		message, err = c.inflate(message)
 	}
@@ -105,15 +109,18 @@ func (x *exchange) convert(in *request) (_ []byte, err error) {
 	if err == nil && x.own != nil {
 		message, err = c.arguments(message)
 	}
+
 	if err != nil {
 		return nil, err
 	}
+
 	// The size of the JSON is not known in advance. So count some room, try, and take eight times as much if it does not fit.
 	most := min(x.MaxMessage, x.inner.MaxBody)
 	for room := min(most, 4*len(message)+smallMessage); ; room = min(most, 8*room) { // Two bytes may stand for a large struct.
 		if err := c.take(2 * room); err != nil {
 			return nil, err
 		}
+
 		json, err := x.Args.ToJSONUpTo(nil, message, room)
 		if !errors.Is(err, wire.ErrTooLarge) {
 			return json, err
@@ -124,7 +131,8 @@ func (x *exchange) convert(in *request) (_ []byte, err error) {
 }
 
 func tooLarge(most int) error {
-	return front.Refuse(front.TooLarge, "a request has at most %d bytes, also unpacked and as JSON. Send less at a time, or raise Config.MaxMessage and APIConfig.MaxBody", most)
+	return front.Refuse(front.TooLarge,
+		"a request has at most %d bytes, also unpacked and as JSON. Send less at a time, or raise Config.MaxMessage and APIConfig.MaxBody", most)
 }
 
 // inflate unpacks a message twice: first to learn its size, and no further than the limit.
@@ -133,16 +141,20 @@ func (c *conversion) inflate(packed []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	size, err := io.Copy(io.Discard, io.LimitReader(z, int64(c.MaxMessage)+1))
 	if size > int64(c.MaxMessage) {
 		return nil, tooLarge(c.MaxMessage)
 	}
+
 	if err == nil {
 		err = cmp.Or(c.take(int(size)), z.Reset(bytes.NewReader(packed)))
 	}
+
 	if err != nil {
 		return nil, err
 	}
+
 	message := make([]byte, size)
 	_, err = io.ReadFull(z, message)
 	return message, err
@@ -151,6 +163,7 @@ func (c *conversion) inflate(packed []byte) ([]byte, error) {
 func (c *conversion) fromJSON(json []byte) ([]byte, error) {
 	objects, values := front.Count(json)
 	weight := 2*len(json) + objects*objectBytes + values*valueBytes
+
 	// This is the silo's limit for what any request may decode to.
 	if weight > meter.PerByte*len(json)+meter.For(c.MaxMessage).Spare {
 		return nil, front.Refuse(front.TooLarge, "the message takes too much memory for its size. Send fewer elements at a time, or protobuf in place of JSON")
@@ -158,9 +171,11 @@ func (c *conversion) fromJSON(json []byte) ([]byte, error) {
 	if err := c.take(weight); err != nil {
 		return nil, err
 	}
+
 	message := dynamicpb.NewMessage(c.rpc.Input())
 	if err := (protojson.UnmarshalOptions{RecursionLimit: maxDepth}).Unmarshal(bytes.TrimPrefix(json, []byte("\ufeff")), message); err != nil {
 		return nil, err
 	}
+
 	return proto.Marshal(message)
 }

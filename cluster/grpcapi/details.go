@@ -84,13 +84,16 @@ func newDetail(name protoreflect.Name, fields map[string]any) (*connect.ErrorDet
 	if err != nil {
 		return nil, err
 	}
+
 	text, err := json.Marshal(fields)
 	if err != nil {
 		return nil, err
 	}
+
 	message := dynamicpb.NewMessage(file.Messages().ByName(name))
 	if err := protojson.Unmarshal(text, message); err != nil {
 		return nil, err
 	}
+
 	return connect.NewErrorDetail(message)
 }

@@ -15,10 +15,12 @@ func ExampleNew() {
 		kinds []grains.Kind // what the generated function Grains returns
 		proto string        // the embedded file that "grainc -proto" has written
 	)
+
 	rpc, err := grpcapi.New(api, grpcapi.Config{Grains: kinds, Protos: []string{proto}})
 	if err != nil {
 		log.Fatal(err)
 	}
+
 	mux := http.NewServeMux()
 	mux.Handle("/api/", http.StripPrefix("/api", api))
 	mux.Handle("/", rpc)

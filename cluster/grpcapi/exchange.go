@@ -44,24 +44,31 @@ func (m *method) serve(handler http.Handler, w http.ResponseWriter, r *http.Requ
 		method: m, answer: answer{outer: w, header: http.Header{}}, inner: front.Inner{MaxBody: m.MaxMessage, Reserve: func(int) error { return nil }},
 		wanted: make(chan struct{}), message: make(chan *request, 1), done: make(chan struct{}),
 	}
+
 	x.answer.passesStatus = m.own != nil
 	ctx, cancel := context.WithCancel(r.Context())
 	inner := m.request(ctx, r, &x.inner)
 	x.cancel, inner.Body = cancel, io.NopCloser(x)
+
 	go func() {
 		defer close(x.done)
 		defer func() { x.panic = recover() }()
 		m.api.ServeHTTP(&x.answer, inner)
 	}()
+
 	defer func() {
 		cancel()
+
 		// This wakes the API if Connect has refused the request, and so has given it no message.
 		close(x.message)
+
 		// The API's panic goes on here, where the HTTP server handles it.
-		if <-x.done; x.panic != nil {
+		<-x.done
+		if x.panic != nil {
 			panic(x.panic)
 		}
 	}()
+
 	select {
 	case <-x.wanted:
 	case <-x.done:
@@ -70,6 +77,7 @@ func (m *method) serve(handler http.Handler, w http.ResponseWriter, r *http.Requ
 			return
 		}
 	}
+
 	outer := r.WithContext(context.WithValue(r.Context(), exchangeKey{}, x))
 	outer.Body = &metered{ReadCloser: r.Body, reserve: x.inner.Reserve}
 	handler.ServeHTTP(w, outer)
@@ -87,28 +95,35 @@ func (x *exchange) Read(b []byte) (int, error) {
 			json, x.err = x.convert(in)
 			in.bytes = nil // No quota counts it from now on.
 		}
+
 		x.json = bytes.NewReader(json)
 	}
+
 	if x.err != nil {
 		return 0, x.err
 	}
+
 	n, err := x.json.Read(b)
 	if x.json.Len() == 0 {
 		x.json.Reset(nil) // The API has its own copy.
 	}
+
 	return n, err
 }
 
 // call gives the API its body, and returns the result in JSON. An iterator's elements go to yield.
 func (x *exchange) call(ctx context.Context, in *request, yield func([]byte) error) ([]byte, error) {
 	defer context.AfterFunc(ctx, x.cancel)()
+
 	x.inner.Deadline, _ = ctx.Deadline()
 	x.answer.yield = yield
 	x.message <- in
 	<-x.done
+
 	if end := x.inner.Deadline; !end.IsZero() && !time.Now().Before(end) { // The API may have noticed first.
 		<-ctx.Done()
 	}
+
 	return x.result(ctx)
 }
 
@@ -131,11 +146,13 @@ const copies = 3
 
 func (m *metered) Read(b []byte) (int, error) {
 	n, err := m.ReadCloser.Read(b)
-	if m.bytes += n; m.bytes > smallMessage {
+	m.bytes += n
+	if m.bytes > smallMessage {
 		if refusal := m.reserve(copies * m.bytes); refusal != nil {
 			p := front.Explain(refusal)
 			return 0, errorOf(p.Status, p.Append(nil))
 		}
 	}
+
 	return n, err
 }

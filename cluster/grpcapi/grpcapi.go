@@ -45,6 +45,7 @@ func NewWithServices(api http.Handler, c Config, services ...Service) (http.Hand
 	if api == nil || len(c.Protos)+len(services) == 0 || c.MaxMessage < 0 {
 		return nil, errors.New("grpcapi: give the handler of Silo.API, Config.Protos or a Service, and a MaxMessage that is not negative")
 	}
+
 	c.MaxMessage = cmp.Or(c.MaxMessage, 4<<20)
 	s := &server{Config: c, api: api, table: transcode.Base64Of(c.Grains)}
 	for n, text := range c.Protos {
@@ -52,21 +53,25 @@ func NewWithServices(api http.Handler, c Config, services ...Service) (http.Hand
 			return nil, fmt.Errorf("grpcapi: Protos[%d]: %w", n, err)
 		}
 	}
+
 	for _, service := range services {
 		if err := s.addOwnService(service); err != nil {
 			return nil, fmt.Errorf("grpcapi: service %s: %w", service.Name, err)
 		}
 	}
+
 	s.mux.Handle(grpchealth.NewHandler(health{s}, smallRequests))
 	if c.Reflection {
 		if err := s.registerDetails(); err != nil {
 			return nil, fmt.Errorf("grpcapi: %w", err)
 		}
+
 		services := grpcreflect.NamerFunc(func() []string { return s.services })
 		reflector := grpcreflect.NewReflector(services, grpcreflect.WithDescriptorResolver(&s.files))
 		s.mux.Handle(grpcreflect.NewHandlerV1(reflector, smallRequests))
 		s.mux.Handle(grpcreflect.NewHandlerV1Alpha(reflector, smallRequests))
 	}
+
 	return &s.mux, nil
 }
 
@@ -99,6 +104,7 @@ func compile(name, text string) (protoreflect.FileDescriptor, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	return files[0], nil
 }
 
@@ -107,6 +113,7 @@ func (s *server) addFile(text string) error {
 	if pkg == nil {
 		return errForeignFile
 	}
+
 	name := pkg[1] + ".proto"
 	file, err := compile(name, text)
 	if err != nil {
@@ -115,15 +122,18 @@ func (s *server) addFile(text string) error {
 	if err := s.register(file); err != nil {
 		return err
 	}
+
 	before, services := len(s.services), file.Services()
 	for n := range services.Len() {
 		if err := s.addService(services.Get(n)); err != nil {
 			return err
 		}
 	}
+
 	if len(s.services) == before {
 		return fmt.Errorf("no grain of %s is in Config.Grains. Add the Grains() of its package", name)
 	}
+
 	return nil
 }
 
@@ -134,6 +144,7 @@ func (s *server) register(file protoreflect.FileDescriptor) error {
 			return err
 		}
 	}
+
 	return s.files.RegisterFile(file)
 }
 
@@ -150,14 +161,18 @@ func (s *server) addService(service protoreflect.ServiceDescriptor) error {
 	if about == nil {
 		return errForeignFile
 	}
+
 	at := slices.IndexFunc(s.Grains, func(k grains.Kind) bool { return k.Name() == about[1] && k.Grain() != nil })
 	if at < 0 || service.Methods().Len() == 0 {
 		return nil
 	}
-	kind, built := s.table.Kind(about[1]), s.Grains[at].Grain().Of
+
+	kind := s.table.Kind(about[1])
+	built := s.Grains[at].Grain().Of
 	if fingerprint, _ := strconv.ParseUint(about[2], 0, 64); kind == nil || built == nil || built.Fingerprint != fingerprint {
 		return fmt.Errorf("the file and the generated code describe different versions of %s. Run go generate", about[1])
 	}
+
 	s.services = append(s.services, string(service.FullName()))
 	handlers := map[*transcode.Method]http.Handler{}
 	for n := range service.Methods().Len() {
@@ -167,10 +182,12 @@ func (s *server) addService(service protoreflect.ServiceDescriptor) error {
 		if at < 0 {
 			return errForeignFile
 		}
+
 		path, handler := s.method(kind.Name, kind.Methods[at], rpc).handler()
 		s.mux.Handle(path, handler)
 		handlers[kind.Methods[at]] = handler
 	}
+
 	// A client that was made from an older file knows a renamed method by its earlier name.
 	s.mux.HandleFunc(fmt.Sprintf("/%s/{method}", service.FullName()), func(w http.ResponseWriter, r *http.Request) {
 		if handler := handlers[kind.Method(r.PathValue("method"))]; handler != nil {
@@ -179,5 +196,6 @@ func (s *server) addService(service protoreflect.ServiceDescriptor) error {
 			http.NotFound(w, r)
 		}
 	})
+
 	return nil
 }

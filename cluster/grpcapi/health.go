@@ -23,14 +23,18 @@ func (h health) Check(ctx context.Context, asked *grpchealth.CheckRequest) (*grp
 	if asked.Service != "" && !slices.Contains(h.services, asked.Service) {
 		return nil, connect.NewError(connect.CodeNotFound, fmt.Errorf("there is no service %.100q", asked.Service))
 	}
+
 	r, err := http.NewRequestWithContext((&front.Inner{Probe: true}).In(ctx), http.MethodGet, "/", http.NoBody)
 	if err != nil {
 		return nil, err
 	}
+
 	var a status
-	if h.api.ServeHTTP(&a, r); a >= http.StatusInternalServerError { // Middleware may refuse a request without a login.
+	h.api.ServeHTTP(&a, r)
+	if a >= http.StatusInternalServerError { // Middleware may refuse a request without a login.
 		return &grpchealth.CheckResponse{Status: grpchealth.StatusNotServing}, nil
 	}
+
 	return &grpchealth.CheckResponse{Status: grpchealth.StatusServing}, nil
 }
 

@@ -22,7 +22,8 @@ const defaultKeyMetadata, binarySuffix = "grain-key", "-bin"
 func keyOf(header http.Header, name string) (string, error) {
 	name = strings.TrimSuffix(name, binarySuffix)
 
-	plain, binary := header.Values(name), header.Values(name+binarySuffix)
+	plain := header.Values(name)
+	binary := header.Values(name + binarySuffix)
 	switch {
 	case len(plain)+len(binary) != 1:
 		return "", fmt.Errorf("name one grain: put its key into the metadata %s, or into %[1]s-bin if it is not plain ASCII", name)

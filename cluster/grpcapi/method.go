@@ -41,9 +41,11 @@ func hidesFields(t *transcode.Type, seen map[*transcode.Type]bool) bool {
 	if t == nil || seen[t] {
 		return false
 	}
+
 	seen[t] = true
 	inPart := func(part *transcode.Type) bool { return hidesFields(part, seen) }
 	inField := func(f transcode.Field) bool { return f.Name == transcode.Hidden || inPart(f.Type) }
+
 	return slices.ContainsFunc(t.Fields, inField) || slices.ContainsFunc(t.Of, inPart)
 }
 
@@ -63,10 +65,12 @@ func (m *method) handler() (path string, _ http.Handler) {
 	for _, name := range []string{"proto", "json", "json; charset=utf-8"} {
 		options = append(options, connect.WithCodec(codec{name, m.rpc}))
 	}
+
 	handler := connect.NewUnaryHandlerSimple(path, m.unary, options...)
 	if m.Stream {
 		handler = connect.NewServerStreamHandlerSimple(path, m.stream, options...)
 	}
+
 	return path, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
 		case r.Method == http.MethodOptions: // The API knows which origins may call.
@@ -91,6 +95,7 @@ func (m *method) unary(ctx context.Context, in *request) (*response, error) {
 	if m.Result.Class == transcode.Nothing {
 		return &response{}, nil
 	}
+
 	return m.response(result)
 }
 
@@ -102,6 +107,7 @@ func (m *method) stream(ctx context.Context, in *request, out *connect.ServerStr
 		}
 		return out.Send(r)
 	})
+
 	return err
 }
 
@@ -110,9 +116,11 @@ func (m *method) response(json []byte) (*response, error) {
 	if err == nil && m.own != nil {
 		encoded, err = unwrapped(encoded)
 	}
+
 	if err != nil {
 		return nil, connect.NewError(connect.CodeInternal, fmt.Errorf("the method has run, but its result cannot be sent: %w", err))
 	}
+
 	return &response{encoded}, nil
 }
 
@@ -128,15 +136,20 @@ func (m *method) request(ctx context.Context, outer *http.Request, inner *front.
 	default:
 		inner.KeyInBody = true
 	}
+
 	if err != nil {
 		inner.Refusal = front.Refuse(front.BadRequest, "%v", err)
 	}
+
 	// The length -1 makes the API ask the rules before it reads the body. The deleted headers describe the caller's
 	// protocol, and not the JSON.
 	r := outer.Clone(inner.In(ctx))
-	r.URL, r.ContentLength = &url.URL{Path: "/grains/" + m.kind + "/-/" + m.Name, RawQuery: "key=" + url.QueryEscape(key)}, -1
+	r.URL = &url.URL{Path: "/grains/" + m.kind + "/-/" + m.Name, RawQuery: "key=" + url.QueryEscape(key)}
+	r.ContentLength = -1
+
 	for _, name := range []string{"Accept", "Accept-Encoding", "Content-Encoding", "Content-Length", "Content-Type", "Last-Event-Id"} {
 		r.Header.Del(name)
 	}
+
 	return r
 }

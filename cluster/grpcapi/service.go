@@ -53,7 +53,8 @@ func (s *server) addOwnService(service Service) error {
 	at := slices.IndexFunc(s.Grains, func(k grains.Kind) bool { return k.Name() == service.Kind && k.Grain() != nil })
 	kind := s.table.Kind(service.Kind)
 	if at < 0 || kind == nil {
-		return fmt.Errorf("there is no kind %q in Config.Grains. Copy it from a line \"kind\" of grain_gen.lock, and add the Grains() of its package", service.Kind)
+		return fmt.Errorf("there is no kind %q in Config.Grains. Copy it from a line \"kind\" of grain_gen.lock, and add the Grains() of its package",
+			service.Kind)
 	}
 
 	methods, err := s.addOwnMethods(service, descriptor, kind, s.Grains[at].Grain())
@@ -120,7 +121,8 @@ func newOwnMethod(service Service, rpc protoreflect.MethodDescriptor, target *tr
 	if target.Stream {
 		resultCodec = "Element"
 	}
-	request, response := messageOf(handler, "Args"), messageOf(handler, resultCodec)
+	request := messageOf(handler, "Args")
+	response := messageOf(handler, resultCodec)
 
 	if request == nil || request.Descriptor().FullName() != rpc.Input().FullName() {
 		return nil, fmt.Errorf("the grain's method must take one argument, a %s", rpc.Input().FullName())

@@ -39,14 +39,17 @@ func (m *Map[K, V]) Get(key K) V {
 // Put adds a value, or replaces the one with its key.
 func (m *Map[K, V]) Put(v V) {
 	if m.byHash == nil {
-		m.byHash, m.collided = map[uint64]V{}, map[K]V{}
+		m.byHash = map[uint64]V{}
+		m.collided = map[K]V{}
 	}
+
 	key := v.Key()
 	hash := m.hash(key)
 	if other, taken := m.byHash[hash]; taken && other.Key() != key {
 		m.collided[key] = v
 		return
 	}
+
 	m.byHash[hash] = v
 	m.most = max(m.most, len(m.byHash))
 	delete(m.collided, key)
@@ -58,11 +61,13 @@ func (m *Map[K, V]) Delete(key K) {
 	if v, ok := m.byHash[hash]; ok && v.Key() == key {
 		delete(m.byHash, hash)
 	}
+
 	delete(m.collided, key)
 	if n := len(m.byHash); m.most > 1024 && n < m.most/8 { // a Go map never shrinks
 		smaller := make(map[uint64]V, n)
 		maps.Copy(smaller, m.byHash)
-		m.byHash, m.most = smaller, n
+		m.byHash = smaller
+		m.most = n
 	}
 }
 
@@ -77,6 +82,7 @@ func (m *Map[K, V]) Values() iter.Seq[V] {
 				return
 			}
 		}
+
 		for _, v := range m.collided {
 			if !yield(v) {
 				return

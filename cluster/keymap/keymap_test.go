@@ -24,7 +24,9 @@ func TestItBehavesLikeAGoMap(t *testing.T) {
 	for name, ignored := range map[string]uint64{"no collisions": 0, "four hashes": math.MaxUint64 - 3, "one hash": math.MaxUint64} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			m, want := Map[string, value]{ignored: ignored}, map[string]value{}
+
+			m := Map[string, value]{ignored: ignored}
+			want := map[string]value{}
 			r := rand.New(rand.NewPCG(1, 2))
 			for step := range 1000 {
 				key := strconv.Itoa(r.IntN(10))
@@ -36,6 +38,7 @@ func TestItBehavesLikeAGoMap(t *testing.T) {
 					m.Put(value{key, step})
 					want[key] = value{key, step}
 				}
+
 				require.Equal(t, len(want), m.Len(), "step %d", step)
 				require.ElementsMatch(t, slices.Collect(maps.Values(want)), slices.Collect(m.Values()), "step %d", step)
 			}
@@ -50,18 +53,23 @@ func TestItShrinksAndKeepsWhatIsLeft(t *testing.T) {
 		runtime.ReadMemStats(&s)
 		return int64(s.HeapAlloc)
 	}
+
 	const n, left = 50_000, 100
 	var m Map[string, value]
 	empty := heap()
+
 	for i := range n {
 		m.Put(value{strconv.Itoa(i), i})
 	}
+
 	full := heap()
 	for i := left; i < n; i++ {
 		m.Delete(strconv.Itoa(i))
 	}
+
 	require.Less(t, heap()-empty, (full-empty)/10)
 	require.Equal(t, left, m.Len())
+
 	for i := range left {
 		require.Equal(t, value{strconv.Itoa(i), i}, m.Get(strconv.Itoa(i)))
 	}

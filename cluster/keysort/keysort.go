@@ -22,18 +22,21 @@ func Order(n int, key func(i int) string, compare func(i, j int) int) iter.Seq[i
 		if n == 0 {
 			return
 		}
+
 		same := key(0)
 		for i := 1; i < n && same != ""; i++ {
 			for k := key(i); !strings.HasPrefix(k, same); {
 				same = same[:len(same)-1]
 			}
 		}
+
 		ranks := make([]ranked, n)
 		for i := range ranks {
 			var first [8]byte
 			copy(first[:], key(i)[len(same):])
 			ranks[i] = ranked{binary.BigEndian.Uint64(first[:]), i}
 		}
+
 		sortRanked(ranks, 56, compare)
 		for _, r := range ranks {
 			if !yield(r.index) {
@@ -60,16 +63,20 @@ func sortRanked(all []ranked, shift int, compare func(i, j int) int) {
 			}
 			return compare(a.index, b.index)
 		})
+
 		return
 	}
+
 	var next, end [256]int // of each bucket
 	for _, r := range all {
 		end[byte(r.rank>>shift)]++
 	}
+
 	for b := 1; b < len(end); b++ {
 		next[b] = end[b-1]
 		end[b] += end[b-1]
 	}
+
 	begin := 0
 	for b := range end {
 		for next[b] < end[b] {
@@ -77,9 +84,11 @@ func sortRanked(all []ranked, shift int, compare func(i, j int) int) {
 			all[next[b]], all[next[to]] = all[next[to]], all[next[b]]
 			next[to]++
 		}
+
 		if end[b]-begin > 1 {
 			sortRanked(all[begin:end[b]], shift-8, compare)
 		}
+
 		begin = end[b]
 	}
 }

@@ -25,13 +25,16 @@ func TestAdminTravels(t *testing.T) {
 			Op: AdminOp(rapid.IntRange(1, 4).Draw(t, "op")), Silo: view.SiloID(text.Draw(t, "silo")), Force: rapid.Bool().Draw(t, "force"),
 			Passed: rapid.Bool().Draw(t, "passed"), Addrs: rapid.SliceOfN(text, 1, 5).Draw(t, "addrs"),
 		}
+
 		got, err := DecodeAdminRequest(req.Append(nil))
 		require.NoError(t, err)
 		require.Equal(t, req, got)
+
 		reply := &AdminReply{
 			Status: AdminStatus(rapid.IntRange(1, 9).Draw(t, "status")), Detail: text.Draw(t, "detail"), Silo: view.SiloID(text.Draw(t, "silo")),
 			Addr: text.Draw(t, "addr"), Cluster: text.Draw(t, "cluster"), Waiting: rapid.Bool().Draw(t, "waiting"),
 		}
+
 		back, err := DecodeAdminReply(reply.Append(nil))
 		require.NoError(t, err)
 		require.Equal(t, reply, back)
@@ -40,6 +43,7 @@ func TestAdminTravels(t *testing.T) {
 
 func TestAdminIsDecodedStrictly(t *testing.T) {
 	t.Parallel()
+
 	long := strings.Repeat("x", maxAdminText+1)
 	for what, b := range map[string][]byte{
 		"nothing":            nil,
@@ -55,6 +59,7 @@ func TestAdminIsDecodedStrictly(t *testing.T) {
 		_, err := DecodeAdminRequest(b)
 		require.Error(t, err, what)
 	}
+
 	for what, b := range map[string][]byte{
 		"nothing":          nil,
 		"another status":   (&AdminReply{Status: AdminList + 1}).Append(nil),
@@ -69,6 +74,7 @@ func TestAdminIsDecodedStrictly(t *testing.T) {
 func FuzzAdmin(f *testing.F) {
 	f.Add(adminRequest.Append(nil))
 	f.Add(adminReply.Append(nil))
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if r, err := DecodeAdminRequest(b); err == nil {
 			require.True(t, bytes.Equal(b, r.Append(nil)))

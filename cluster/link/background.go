@@ -56,10 +56,12 @@ type amount struct{ calls, bytes int }
 func (t *tries) enter(of tryOf, size, room int) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	has, all := t.used[of], t.used[tryOf{addr: of.addr}]
 	if has.calls >= room-all.calls || has.bytes >= tryBytes-all.bytes {
 		return false
 	}
+
 	t.add(of, 1, size)
 	return true
 }
@@ -75,6 +77,7 @@ func (t *tries) add(of tryOf, calls, bytes int) {
 	if t.used == nil {
 		t.used = map[tryOf]amount{}
 	}
+
 	for _, key := range [...]tryOf{of, {addr: of.addr}} {
 		if was := t.used[key]; was.calls+calls == 0 {
 			delete(t.used, key)
@@ -91,9 +94,12 @@ func (j *routedCall) follow(ctx context.Context, addr string) ([]byte, error) {
 		return nil, errManyTries
 	}
 	defer j.tries.leave(of, len(j.payload))
+
 	ctx, lose := context.WithCancelCause(ctx)
 	defer lose(nil)
+
 	peer := actor.Peer{Addr: addr, Silo: true}
+
 	// The questions begin after askEvery, so a short try costs none. They end with ctx.
 	defer time.AfterFunc(askEvery, func() {
 		for unanswered := 0; ctx.Err() == nil; {
@@ -106,16 +112,20 @@ func (j *routedCall) follow(ctx context.Context, addr string) ([]byte, error) {
 			default:
 				unanswered = 0
 			}
+
 			if unanswered >= mostUnanswered {
 				lose(errTryLost)
 			}
+
 			<-asking.Done()
 			cancel()
 		}
 	}).Stop()
+
 	b, err := j.Peers.Node.RequestPeer(ctx, peer, j.Peers.Service, j.payload)
 	if err != nil && context.Cause(ctx) == errTryLost {
 		err = fmt.Errorf("%w: %w", errTryLost, actor.ErrUnknown)
 	}
+
 	return b, err
 }

@@ -17,13 +17,16 @@ func TestTriesLeaveRoomInTheConnection(t *testing.T) {
 				}
 				return n
 			}
+
 			for method, want := range []int{16, 8, 4, 2, 1, 1, 0} {
 				require.Equal(t, want, fill("a", uint32(method)))
 			}
+
 			require.Equal(t, 16, fill("b", 0))
 			for _, of := range taken {
 				all.leave(of, test.size)
 			}
+
 			require.Empty(t, all.used)
 		})
 	}

@@ -12,12 +12,14 @@ import (
 func BenchmarkMessages(b *testing.B) {
 	req := CallRequest{To: wire.NewID("shop.Counter", "counter-17"), Method: 3, Args: make([]byte, 104), Root: wire.BlockID{Client: 1 << 40, Seq: 1 << 20}}
 	reply := CallReply{Status: StatusOK, Result: make([]byte, 104)}
+
 	b.Run("request/append", func(b *testing.B) {
 		b.ReportAllocs()
 		for b.Loop() {
 			req.Append(nil)
 		}
 	})
+
 	b.Run("request/decode", func(b *testing.B) {
 		b.ReportAllocs()
 		bytes := req.Append(nil)
@@ -26,12 +28,14 @@ func BenchmarkMessages(b *testing.B) {
 			require.NoError(b, err)
 		}
 	})
+
 	b.Run("reply/append", func(b *testing.B) {
 		b.ReportAllocs()
 		for b.Loop() {
 			reply.Append(nil)
 		}
 	})
+
 	b.Run("reply/decode", func(b *testing.B) {
 		b.ReportAllocs()
 		bytes := reply.Append(nil)

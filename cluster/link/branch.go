@@ -61,6 +61,7 @@ func NewBranch(h commit.Holder, coordinator string) *Branch {
 		Branch
 		room [1]commit.Record // most calls have one
 	})
+
 	b := &both.Branch
 	b.Holder, b.Coordinator, b.mu, b.records.All = h, coordinator, &b.own, both.room[:0]
 	return b
@@ -74,7 +75,10 @@ func RootBranch(b *commit.Block, coordinator string, mu *sync.Mutex) *Branch {
 
 // InitRoot is [RootBranch] in the memory of an unused branch. It returns b.
 func (b *Branch) InitRoot(block *commit.Block, coordinator string, mu *sync.Mutex) *Branch {
-	b.Holder, b.Coordinator, b.mu, b.block = block.Holder(), coordinator, mu, block
+	b.Holder = block.Holder()
+	b.Coordinator = coordinator
+	b.mu = mu
+	b.block = block
 	return b
 }
 
@@ -206,10 +210,12 @@ func (b *Branch) IsClosed() bool { return b.pending.IsClosed() }
 func (b *Branch) Join(p commit.Participant) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	if b.current() {
 		b.block.Join(p)
 		return
 	}
+
 	if b.block == nil && b.records.Of(p.Grain) == nil {
 		b.records.Add(commit.Record{Participant: p})
 	}
@@ -222,37 +228,46 @@ func (b *Branch) Merge(records ...commit.Record) {
 		// The attempt can read its changes of variables from now on (changes.go).
 		b.Learn(r.Ops, 0)
 	}
+
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	for _, r := range records {
 		if b.current() {
 			_ = b.block.Merge(r) // a contradiction dooms the attempt, which its submission finds
 			continue
 		}
+
 		if b.block != nil {
 			continue // of an attempt that is over
 		}
+
 		had := b.records.Of(r.Participant.Grain)
 		if had == nil {
 			b.records.Add(r)
 			continue
 		}
+
 		known := had.Participant.Activation
 		if known != 0 && r.Participant.Activation == 0 && r.Revision == 0 {
 			continue // The record is that of Join: its call was refused, or not answered.
 		}
+
 		if known != 0 && known != r.Participant.Activation {
 			// What the attempt did at the earlier activation is lost.
 			b.doomed(fmt.Errorf("%v was activated anew in the block's course: %w", r.Participant.Grain, wire.ErrAborted))
 			continue
 		}
+
 		// A late record is dropped. Any other must begin with the reads of the one that it replaces (Follows).
 		if known != 0 && r.Revision < had.Revision {
 			continue
 		}
+
 		if known != 0 && !r.Follows(had) {
 			b.doomed(fmt.Errorf("%v has seen another version of what it had read: %w", r.Participant.Grain, wire.ErrAborted))
 		}
+
 		*had = r
 	}
 }
@@ -261,9 +276,11 @@ func (b *Branch) Merge(records ...commit.Record) {
 func (b *Branch) Passed(grain wire.ID) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	if b.current() {
 		b.block.Passed(grain)
 	}
+
 	b.records.Pass(grain)
 }
 
@@ -272,12 +289,14 @@ func (b *Branch) Passed(grain wire.ID) {
 func (b *Branch) Operate(o commit.Operation) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	switch {
 	case b.block == nil:
 		return fmt.Errorf("variable %s, changed in a block that was not begun at this place: %w", o.Variable, wire.ErrOutsideBlock)
 	case !b.current():
 		return fmt.Errorf("variable %s: the block's attempt is over: %w", o.Variable, wire.ErrAborted)
 	}
+
 	b.block.Operate(o)
 	return nil
 }
@@ -297,6 +316,7 @@ func (b *Branch) doomed(err error) {
 	if b.doom == nil {
 		b.doom = err
 	}
+
 	b.lost = b.lost || errors.Is(err, wire.ErrUnknown)
 }
 
@@ -311,9 +331,11 @@ func (b *Branch) Lost() bool {
 func (b *Branch) Err() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	if b.current() {
 		return b.block.Err()
 	}
+
 	return b.doom
 }
 

@@ -74,11 +74,13 @@ func (b *Branch) Changes(variable wire.ID) (ops [][]byte) {
 	c := &b.changes
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	for _, o := range c.ops {
 		if o.Variable == variable {
 			ops = append(ops, o.Op)
 		}
 	}
+
 	return ops
 }
 
@@ -87,9 +89,11 @@ func (b *Branch) Read(variable wire.ID, at uint64) {
 	c := &b.changes
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.read == nil {
 		c.read = map[wire.ID]uint64{}
 	}
+
 	c.read[variable] = at
 }
 
@@ -181,9 +185,11 @@ func (b *Branch) Learn(ops []commit.Operation, last uint64) {
 	if len(ops) == 0 && last == 0 {
 		return
 	}
+
 	c := &b.changes
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	var fresh []commit.Operation
 	for _, o := range ops {
 		if !c.has(o) {
@@ -191,10 +197,12 @@ func (b *Branch) Learn(ops []commit.Operation, last uint64) {
 		}
 		c.last = max(c.last, o.Order)
 	}
+
 	if len(fresh) > 0 {
 		c.ops = slices.Concat(c.ops, fresh) // a new slice: callers of known may still read the old one
 		slices.SortStableFunc(c.ops, byOrder)
 	}
+
 	c.last = max(c.last, last)
 }
 
@@ -207,5 +215,6 @@ func (c *changes) has(o commit.Operation) bool {
 			return true
 		}
 	}
+
 	return false
 }

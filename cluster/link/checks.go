@@ -63,7 +63,8 @@ func (b *Branch) Validates() bool {
 
 // passedMode is the mode that goes along with a call under ctx.
 func (b *Branch) passedMode(ctx context.Context) Mode {
-	if b.Calls(ctx); b.Validates() {
+	b.Calls(ctx)
+	if b.Validates() {
 		return b.Mode | ModeValidated
 	}
 	return b.Mode
@@ -81,8 +82,10 @@ func (b *Branch) Refused() bool {
 	if b.Mode&ModeCut == 0 {
 		return false
 	}
+
 	b.changes.mu.Lock()
 	defer b.changes.mu.Unlock()
+
 	return b.changes.refused
 }
 
@@ -124,10 +127,12 @@ func (b *Branch) check(settled bool, checks ...commit.Check) {
 	c := &b.changes
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	c.unsettled = c.unsettled || !settled
 	if c.checks == nil {
 		c.checks = map[wire.ID]uint64{}
 	}
+
 	for _, one := range checks {
 		if at, had := c.checks[one.Variable]; !had || one.At < at {
 			c.checks[one.Variable] = one.At
@@ -148,12 +153,15 @@ func (b *Branch) Checks() (all []commit.Check) {
 	c := &b.changes
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	for variable, at := range c.checks {
 		all = append(all, commit.Check{Variable: variable, At: at})
 	}
+
 	slices.SortFunc(all, func(x, y commit.Check) int {
 		return cmp.Or(cmp.Compare(x.Variable.Kind(), y.Variable.Kind()), cmp.Compare(x.Variable.Key(), y.Variable.Key()))
 	})
+
 	return all
 }
 
@@ -178,10 +186,12 @@ func (b *Branch) ReadCopy(variable wire.ID, use func(wire.Object)) bool {
 	c := b.Copies
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	one := c.all[variable]
 	if one == nil {
 		return false
 	}
+
 	use(one.state)
 	b.check(one.settled, commit.Check{Variable: variable, At: one.at})
 	return true
@@ -191,6 +201,7 @@ func (b *Branch) ReadCopy(variable wire.ID, use func(wire.Object)) bool {
 func (c *Copies) Keep(variable wire.ID, state wire.Object, at uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.all == nil {
 		c.all = map[wire.ID]*copied{}
 	}
@@ -203,9 +214,11 @@ func (c *Copies) Keep(variable wire.ID, state wire.Object, at uint64) {
 func (c *Copies) Positions() (all []commit.Check) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	for variable, one := range c.all {
 		all = append(all, commit.Check{Variable: variable, At: one.at})
 	}
+
 	return all
 }
 
@@ -214,6 +227,7 @@ func (c *Copies) Positions() (all []commit.Check) {
 func (c *Copies) Advance(asked []commit.Check, s commit.Since) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	for _, d := range s.Deltas {
 		if one := c.all[d.Variable]; one != nil {
 			if _, err := one.state.Join(d.Bytes); err != nil {
@@ -221,9 +235,12 @@ func (c *Copies) Advance(asked []commit.Check, s commit.Since) error {
 			}
 		}
 	}
+
 	for _, check := range asked {
 		one := c.all[check.Variable]
-		one.at, one.settled = s.Pos, true
+		one.at = s.Pos
+		one.settled = true
 	}
+
 	return nil
 }

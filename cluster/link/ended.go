@@ -21,15 +21,18 @@ func (e *Ended[V]) Put(a commit.Attempt, v V) {
 		e.newer, e.older, e.turned = e.older, e.newer, true
 		clear(e.newer)
 	}
+
 	if e.newer == nil {
 		e.newer = map[commit.Attempt]V{}
 	}
+
 	e.newer[a] = v
 }
 
 // Get returns what was put last of an attempt, if that is remembered.
 func (e *Ended[V]) Get(a commit.Attempt) (v V, ok bool) {
-	if v, ok = e.newer[a]; !ok {
+	v, ok = e.newer[a]
+	if !ok {
 		v, ok = e.older[a]
 	}
 	return v, ok

@@ -15,14 +15,17 @@ func TestEnded(t *testing.T) { // not in parallel: it counts allocations
 		seq++
 		return commit.Attempt{ID: commit.ID{Client: 1, Seq: seq}, N: 1}
 	}
+
 	some := func() {
 		for range 1 << 17 {
 			e.Put(next(), seq)
 		}
 	}
+
 	some()
 	require.Zero(t, testing.AllocsPerRun(10, some), "it grows") // on average: other goroutines allocate, too
 	require.LessOrEqual(t, len(e.newer)+len(e.older), 2*keptEnded)
+
 	for i := range seq {
 		a := commit.Attempt{ID: commit.ID{Client: 1, Seq: seq - i}, N: 1}
 		v, ok := e.Get(a)
@@ -33,6 +36,7 @@ func TestEnded(t *testing.T) { // not in parallel: it counts allocations
 			require.Equal(t, seq-i, v)
 		}
 	}
+
 	_, ok := e.Get(next())
 	require.False(t, ok)
 }
@@ -45,9 +49,11 @@ func TestEndedAges(t *testing.T) {
 		for seq := range n {
 			e.Put(attempt(seq), 7)
 		}
+
 		e.Age()
 		v, _ := e.Get(attempt(n - 2))
 		require.Equal(t, 7, v)
+
 		e.Age()
 		e.Age()
 		require.Zero(t, e)

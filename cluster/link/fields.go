@@ -80,10 +80,12 @@ func nameOf(f wire.Field) (string, error) {
 	if err != nil || len(b) > maxName {
 		return string(b), err
 	}
+
 	cell := &names[maphash.Bytes(nameSeed, b)%uint64(len(names))]
 	if known := cell.Load(); known != nil && *known == string(b) {
 		return *known, nil
 	}
+
 	name := string(b)
 	cell.Store(&name)
 	return name, nil

@@ -17,9 +17,14 @@ func TestGoldenBytes(t *testing.T) {
 	decodetest.Golden(t, "ChangesRequest", putChangesRequest, takeChangesRequest)
 	decodetest.Golden(t, "ChangesReply", putChangesReply, takeChangesReply)
 	decodetest.Golden(t, "Grant", AppendGrant, DecodeGrant)
+
 	for op := OpPropose; op <= OpForgo; op++ {
-		decodetest.Golden(t, "LeaderRequest", func(r LeaderRequest) []byte { r.Op = op; return r.Append(nil) }, DecodeLeaderRequest)
+		decodetest.Golden(t, "LeaderRequest", func(r LeaderRequest) []byte {
+			r.Op = op
+			return r.Append(nil)
+		}, DecodeLeaderRequest)
 	}
+
 	decodetest.Golden(t, "LeaderReply", (*LeaderReply).Append, DecodeLeaderReply)
 	decodetest.Golden(t, "Notice", Notice.Append, DecodeNotice)
 	decodetest.Golden(t, "ObserverCalls", putObserverCalls, takeObserverCalls)
@@ -29,5 +34,8 @@ func TestGoldenBytes(t *testing.T) {
 	decodetest.Golden(t, "ReadReply", (*ReadReply).Append, DecodeReadReply)
 	decodetest.Golden(t, "Revocation", Revocation.Append, DecodeRevocation)
 	decodetest.Golden(t, "ReportRequest", ReportRequest.Append, DecodeReportRequest)
-	decodetest.Golden(t, "Report", func(r Report) []byte { r.Ledgers.Count %= view.MaxLedgers; return r.Append(nil) }, DecodeReport)
+	decodetest.Golden(t, "Report", func(r Report) []byte {
+		r.Ledgers.Count %= view.MaxLedgers
+		return r.Append(nil)
+	}, DecodeReport)
 }

@@ -72,6 +72,7 @@ func (l *Leader) Do(ctx context.Context, r *LeaderRequest) (*LeaderReply, error)
 	if r.Ledger < 0 || r.Ledger > l.Ledgers.Count {
 		return nil, fmt.Errorf("there is no ledger %d in a cluster with %v: %w", r.Ledger, l.Ledgers, wire.ErrDenied)
 	}
+
 	reply, by, err := l.do(ctx, r, time.Time{})
 	if r.Op == OpLoad && errors.Is(err, wire.ErrTooLarge) {
 		reply, err = l.loadInParts(ctx, r)
@@ -79,21 +80,26 @@ func (l *Leader) Do(ctx context.Context, r *LeaderRequest) (*LeaderReply, error)
 	if by != nil && reply.TakesAll && l.Ledgers.Count > 0 {
 		l.proposalQueues[r.Ledger].to.CompareAndSwap(nil, by) // for Submit
 	}
+
 	return reply, wire.MarkEnded(ctx, err)
 }
 
 // do is Do, and says who has answered; nil if another silo has passed the request on. If until is set, no try begins after
 // that, and this silo has no more time to answer than others.
 func (l *Leader) do(ctx context.Context, r *LeaderRequest, until time.Time) (_ *LeaderReply, by *LeaderAt, _ error) {
-	refusal, last, ask := "no silo is known", &l.last[r.Ledger], l.ask
+	refusal := "no silo is known"
+	last := &l.last[r.Ledger]
+	ask := l.ask
 	if !until.IsZero() {
 		ask = l.askWithin
 	}
+
 	for try, turn := 0, 0; ; try++ {
 		if to, ok := l.guessOf(r.Ledger, try, &turn); ok {
 			to, passed := l.detour(to, try)
 			reply, err := ask(ctx, to, r, passed)
 			l.shun(to.ID, passed, err)
+
 			switch {
 			case errors.Is(err, wire.ErrUnknown) && r.Op == OpPropose, errors.Is(err, wire.ErrTooLarge):
 				if !passed && errors.Is(err, wire.ErrUnknown) {
@@ -114,6 +120,7 @@ func (l *Leader) do(ctx context.Context, r *LeaderRequest, until time.Time) (_ *
 				if err := finalError(to.ID, reply.Status, reply.Detail); err != nil {
 					return nil, nil, err
 				}
+
 				refusal = reply.Detail
 				last.Store(nil)
 				if reply.Leader != "" && reply.Leader != to.ID {
@@ -121,13 +128,16 @@ func (l *Leader) do(ctx context.Context, r *LeaderRequest, until time.Time) (_ *
 				}
 			}
 		}
+
 		// The first two repetitions follow at once. Then the pause grows.
 		pause := min(time.Duration(try/2)*tuning.Get().AskPause, 50*time.Millisecond)
 		if !backoff.Sleep(ctx, pause) {
-			return nil, nil, fmt.Errorf("no leader of %s took the request before the context ended (%v; the last refusal: %s): %w", l.name(r.Ledger), context.Cause(ctx), refusal, wire.ErrNotExecuted)
+			return nil, nil, fmt.Errorf("no leader of %s took the request before the context ended (%v; the last refusal: %s): %w",
+				l.name(r.Ledger), context.Cause(ctx), refusal, wire.ErrNotExecuted)
 		}
 		if !until.IsZero() && time.Now().After(until) {
-			return nil, nil, fmt.Errorf("no leader of %s took the request within %v (the last refusal: %s): %w", l.name(r.Ledger), l.answerTime(), refusal, wire.ErrNotExecuted)
+			return nil, nil, fmt.Errorf("no leader of %s took the request within %v (the last refusal: %s): %w",
+				l.name(r.Ledger), l.answerTime(), refusal, wire.ErrNotExecuted)
 		}
 	}
 }
@@ -145,6 +155,7 @@ func finalError(leader view.SiloID, status LeaderStatus, detail string) error {
 	default:
 		return nil
 	}
+
 	return fmt.Errorf("the ledger's leader %s: %s: %w", leader, detail, fate)
 }
 
@@ -204,24 +215,29 @@ func (l *Leader) guessOf(ledger, try int, turn *int) (LeaderAt, bool) {
 	if last := l.last[ledger].Load(); last != nil {
 		return *last, true
 	}
+
 	if l.HintOf != nil && try%3 != 2 {
 		if to, ok := l.HintOf(ledger); ok {
 			return to, true
 		}
 	}
+
 	v := l.Peers.Views.Current()
 	if v == nil || len(v.Members) == 0 {
 		return LeaderAt{}, false
 	}
+
 	silos := slices.Clone(l.Placed(v)[ledger-1])
 	for _, m := range v.Members {
 		if (m.Alive() || m.Voter) && !slices.Contains(silos, m.ID) {
 			silos = append(silos, m.ID)
 		}
 	}
+
 	if len(silos) == 0 {
 		return LeaderAt{}, false
 	}
+
 	*turn++
 	return LeaderAt{ID: silos[(*turn-1)%len(silos)]}, true
 }
@@ -240,12 +256,14 @@ func (l *Leader) Placed(v *view.Table) [][]view.SiloID {
 	if p != nil && p.view == v {
 		return p.placed
 	}
+
 	next := &placement{view: v}
 	if p != nil && p.view.SameStaying(v) {
 		next.placed = p.placed
 	} else {
 		next.placed = l.Ledgers.PlaceIn(v)
 	}
+
 	l.placement.Store(next)
 	return next.placed
 }
@@ -257,10 +275,12 @@ func (l *Leader) detour(to LeaderAt, try int) (_ LeaderAt, passed bool) {
 	if s == nil || s.id != to.ID || time.Now().After(s.until) || l.Peers.Views.Current() == nil {
 		return to, false
 	}
+
 	others := slices.DeleteFunc(l.Peers.Views.Current().Living(), func(m view.Member) bool { return m.ID == to.ID || m.ID == l.Self })
 	if len(others) == 0 {
 		return to, false
 	}
+
 	return LeaderAt{ID: others[try%len(others)].ID}, true
 }
 
@@ -286,9 +306,11 @@ func (l *Leader) ask(ctx context.Context, to LeaderAt, r *LeaderRequest, pass bo
 func (l *Leader) askWithin(ctx context.Context, to LeaderAt, r *LeaderRequest, pass bool) (*LeaderReply, error) {
 	bounded, cancel := context.WithTimeout(ctx, l.answerTime())
 	defer cancel()
+
 	if to.ID == l.Self && l.Local != nil {
 		return l.Local(bounded, r), nil
 	}
+
 	request := *r
 	request.Pass = pass
 	return l.Peers.askLeader(bounded, to, &request)
@@ -311,9 +333,11 @@ func (p Peers) askLeader(ctx context.Context, to LeaderAt, r *LeaderRequest) (*L
 			at = m.Addr // newer than what the log has, where the silo has moved
 		}
 	}
+
 	if at == "" {
 		return nil, fmt.Errorf("silo %s is not in the membership: %w", to.ID, wire.ErrNotExecuted)
 	}
+
 	BranchOf(wire.BlockOf(ctx)).Waits()
 	b, err := p.Node.RequestPeer(ctx, actor.Peer{Addr: at, Silo: true, Store: string(to.ID)}, p.Service, r.Append(nil))
 	if err != nil {
@@ -323,10 +347,12 @@ func (p Peers) askLeader(ctx context.Context, to LeaderAt, r *LeaderRequest) (*L
 		}
 		return nil, fmt.Errorf("%w: %w", fate, err)
 	}
+
 	reply, err := DecodeLeaderReply(b)
 	if err != nil {
 		return nil, fmt.Errorf("the reply of %s: %w: %w", to.ID, wire.ErrUnknown, err)
 	}
+
 	return reply, nil
 }
 
@@ -336,6 +362,7 @@ func (p Peers) PassOn(ctx context.Context, r *LeaderRequest, own *LeaderReply) *
 	if !r.Pass || own.Status != LeaderElsewhere || own.Leader == "" {
 		return own
 	}
+
 	straight := *r
 	straight.Pass = false
 	reply, err := p.askLeader(ctx, LeaderAt{own.Leader, own.Addr}, &straight)
@@ -347,6 +374,7 @@ func (p Peers) PassOn(ctx context.Context, r *LeaderRequest, own *LeaderReply) *
 	case errors.Is(err, wire.ErrUnknown) && r.Op == OpPropose:
 		return &LeaderReply{Status: LeaderInDoubt, Detail: err.Error()}
 	}
+
 	own.Detail += ": " + err.Error()
 	return own
 }

@@ -172,15 +172,19 @@ const (
 
 // appendProposals appends their count, their slack, and then the entries in order.
 func (r *LeaderRequest) appendProposals(b []byte, n protowire.Number) []byte {
-	size, slack := 24, MaxSlack
+	size := 24
+	slack := MaxSlack
 	for _, p := range r.Proposals {
-		size, slack = size+len(p.Entry)+5, min(slack, p.Slack)
+		size = size + len(p.Entry) + 5
+		slack = min(slack, p.Slack)
 	}
+
 	// Field 11 is Slack. An entry is field 9, or field 10 if it is Locked. addProposal reads those.
 	b = wire.AppendUint(wire.AppendUint(slices.Grow(b, size), n, uint64(len(r.Proposals))), 11, uint64(slack))
 	for _, p := range r.Proposals {
 		b = appendBytes(b, 9+protowire.Number(protowire.EncodeBool(p.Locked)), p.Entry)
 	}
+
 	return b
 }
 
@@ -194,6 +198,7 @@ func (r *LeaderRequest) addProposal(f wire.Field) error {
 	if len(r.Proposals) == MaxProposals {
 		return errProposals
 	}
+
 	entry, err := f.Bytes()
 	r.Proposals = append(r.Proposals, Proposed{Entry: entry, Locked: f.Number == 10, Slack: r.Slack})
 	return err

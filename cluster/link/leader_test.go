@@ -22,8 +22,10 @@ func TestEachSiloIsAskedWhoLeads(t *testing.T) {
 		for i := range n + 1 {
 			members = append(members, view.Member{Run: view.Run{ID: view.SiloID(rune('a' + i)), Incarnation: 1}, Kinds: []string{"k"}})
 		}
+
 		views := &view.Holder{}
 		views.Set(view.Frozen(1, []string{"k"}, members...))
+
 		for _, hint := range []func() (LeaderAt, bool){nil, func() (LeaderAt, bool) { return LeaderAt{}, false }} {
 			l := &Leader{Peers: Peers{Views: views}, Hint: hint}
 			asked := map[view.SiloID]bool{}
@@ -32,6 +34,7 @@ func TestEachSiloIsAskedWhoLeads(t *testing.T) {
 					asked[to.ID] = true
 				}
 			}
+
 			require.Len(t, asked, n+1)
 		}
 	}
@@ -56,6 +59,7 @@ func taken(context.Context, *LeaderRequest) *LeaderReply {
 // told of it.
 func TestALeaderInNoView(t *testing.T) {
 	t.Parallel()
+
 	network := &actor.Network{}
 	leads(t, network, "b:1", taken)
 	leads(t, network, "c:1", func(context.Context, *LeaderRequest) *LeaderReply {
@@ -63,6 +67,7 @@ func TestALeaderInNoView(t *testing.T) {
 	})
 	views := &view.Holder{}
 	views.Set(view.Frozen(1, []string{"k"}, view.Member{Run: view.Run{ID: "c", Incarnation: 1}, Addr: "c:1", Kinds: []string{"k"}}))
+
 	for addr, hint := range map[string]func() (LeaderAt, bool){
 		"a:1": nil, "d:1": func() (LeaderAt, bool) { return LeaderAt{"b", "b:1"}, true },
 	} {
@@ -78,12 +83,14 @@ func TestALeaderInNoView(t *testing.T) {
 // A leader that cannot be reached from here is asked through a silo that can, and not asked again and again.
 func TestALeaderIsReachedThroughOthers(t *testing.T) {
 	t.Parallel()
+
 	network := &actor.Network{}
 	var took atomic.Int32
 	leads(t, network, "b:1", func(ctx context.Context, r *LeaderRequest) *LeaderReply {
 		took.Add(1)
 		return taken(ctx, r)
 	})
+
 	views := &view.Holder{}
 	views.Set(view.Frozen(1, []string{"k"}, view.Member{Run: view.Run{ID: "c", Incarnation: 1}, Addr: "c:1", Kinds: []string{"k"}}))
 	from := Peers{Node: node(t, network, "d:1"), Views: views, Service: ServicePropose}
@@ -94,16 +101,23 @@ func TestALeaderIsReachedThroughOthers(t *testing.T) {
 		}
 		return from.PassOn(ctx, r, &LeaderReply{Status: LeaderElsewhere, Leader: "b", Addr: "b:1"})
 	})
+
 	l := &Leader{Peers: Peers{Node: node(t, network, "a:1"), Views: views, Service: ServicePropose}, Self: "a"}
 	var straight atomic.Int32
-	l.Hint = func() (LeaderAt, bool) { straight.Add(1); return LeaderAt{"b", "nowhere:1"}, true }
+	l.Hint = func() (LeaderAt, bool) {
+		straight.Add(1)
+		return LeaderAt{"b", "nowhere:1"}, true
+	}
+
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
+
 	for range 3 {
 		reply, err := l.Do(ctx, &LeaderRequest{Op: OpPropose, Entry: []byte("e")})
 		require.NoError(t, err)
 		require.Equal(t, []byte("taken"), reply.Result)
 	}
+
 	require.EqualValues(t, 3, passed.Load())
 	require.EqualValues(t, 3, took.Load(), "each was taken once")
 }
@@ -111,20 +125,27 @@ func TestALeaderIsReachedThroughOthers(t *testing.T) {
 // What is passed on, and whose answer is lost, is in doubt; what nobody took is not.
 func TestWhatIsPassedOnMayBeInDoubt(t *testing.T) {
 	t.Parallel()
+
 	network := &actor.Network{}
 	views := &view.Holder{}
 	p := Peers{Node: node(t, network, "a:1"), Views: views, Service: ServicePropose}
 	elsewhere := func() *LeaderReply { return &LeaderReply{Status: LeaderElsewhere, Leader: "b", Addr: "b:1"} }
 	r := &LeaderRequest{Op: OpPropose, Entry: []byte("e"), Pass: true}
 	require.Equal(t, LeaderElsewhere, p.PassOn(t.Context(), r, elsewhere()).Status)
+
 	asked := make(chan struct{})
 	leads(t, network, "b:1", func(ctx context.Context, r *LeaderRequest) *LeaderReply {
 		close(asked)
 		<-ctx.Done()
 		return taken(ctx, r)
 	})
+
 	ctx, cancel := context.WithCancel(t.Context())
-	go func() { <-asked; cancel() }()
+	go func() {
+		<-asked
+		cancel()
+	}()
+
 	require.Equal(t, LeaderInDoubt, p.PassOn(ctx, r, elsewhere()).Status)
 }
 
@@ -132,6 +153,7 @@ func TestWhatIsPassedOnMayBeInDoubt(t *testing.T) {
 // doubt then, and whoever leads by now is asked next.
 func TestALeaderThatStandsStill(t *testing.T) {
 	t.Parallel()
+
 	// On a clock of its own: a request that is not on its way when the patience ends was not executed.
 	synctest.Test(t, func(t *testing.T) {
 		network := &actor.Network{}
@@ -140,6 +162,7 @@ func TestALeaderThatStandsStill(t *testing.T) {
 			<-over
 			return taken(ctx, r)
 		})
+
 		leads(t, network, "c:1", taken)
 		t.Cleanup(func() { close(over) })
 		views := &view.Holder{}
@@ -149,6 +172,7 @@ func TestALeaderThatStandsStill(t *testing.T) {
 		l.last[0].Store(&LeaderAt{"b", "b:1"})
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
+
 		_, err := l.Do(ctx, &LeaderRequest{Op: OpPropose, Entry: []byte("e")})
 		require.ErrorIs(t, err, wire.ErrUnknown)
 		reply, err := l.Do(ctx, &LeaderRequest{Op: OpPropose, Entry: []byte("f")})

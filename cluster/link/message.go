@@ -150,9 +150,11 @@ func (r *CallRequest) room() int {
 	if r.inBlock() {
 		room += 48
 	}
+
 	for i := range r.Chain {
 		room += 16 + sizeID(r.Chain[i].Grain)
 	}
+
 	return room
 }
 
@@ -194,9 +196,11 @@ func (r *CallReply) room() int {
 		for j := range rec.Writes {
 			room += 12 + grain + len(rec.Writes[j].Value)
 		}
+
 		for j := range rec.Ops {
 			room += 16 + sizeID(rec.Ops[j].Variable) + len(rec.Ops[j].Op)
 		}
 	}
+
 	return room
 }

@@ -23,10 +23,12 @@ func FailRemoved(node *actor.Node, views *view.Holder, old, now *view.Table, sel
 		if m.Alive() || m.ID == self || left || known && !was.Alive() && was.Run == m.Run {
 			continue
 		}
+
 		gone := func(t *view.Table) bool { // false if another silo, or the next incarnation, lives at the address
 			at, ok := t.At(m.Addr)
 			return !ok || !at.Alive()
 		}
+
 		switch {
 		case !gone(now):
 		case now.Number > old.Number+1 && self == "":

@@ -31,11 +31,13 @@ func TestRequestsToSilosThatAreGone(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			network := &actor.Network{}
-			self, other := node(t, network, "self"), node(t, network, "other")
+			self := node(t, network, "self")
+			other := node(t, network, "other")
 			other.Handle(ServiceReport, func(ctx context.Context, _ actor.Peer, _ []byte) ([]byte, error) {
 				backoff.Sleep(ctx, c.takes)
 				return []byte("late"), nil
 			})
+
 			member := view.Member{Run: view.Run{ID: "store", Incarnation: 1}, Addr: "other", State: c.was}
 			old := view.Frozen(1, nil, member)
 			member.State = view.Dead
@@ -56,16 +58,19 @@ func TestAClientSparesTheNextRun(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		network := &actor.Network{}
-		self, other := node(t, network, "self"), node(t, network, "other")
+		self := node(t, network, "self")
+		other := node(t, network, "other")
 		other.Handle(ServiceReport, func(context.Context, actor.Peer, []byte) ([]byte, error) {
 			time.Sleep(2 * partingTime)
 			return nil, nil
 		})
+
 		earlier := make(chan error, 1)
 		go func() {
 			_, err := self.Request(t.Context(), "other", ServiceReport, nil)
 			earlier <- err
 		}()
+
 		synctest.Wait()
 		member := view.Member{Run: view.Run{ID: "store", Incarnation: 1}, Addr: "other", State: view.Active}
 		old := view.Frozen(1, nil, member)

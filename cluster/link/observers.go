@@ -93,12 +93,15 @@ func (o *Observers) begin() error {
 	if o.closed {
 		return calling.ErrStopped
 	}
+
 	if o.life == nil {
 		o.life, o.end = context.WithCancel(context.Background())
-		o.own, o.queues = map[uint64]*calling.Observer{}, map[wire.ObserverRef]*observerQueue{}
+		o.own = map[uint64]*calling.Observer{}
+		o.queues = map[wire.ObserverRef]*observerQueue{}
 		o.held = map[wire.ObserverRef]*heldCalls{}
 		o.heldFor = map[commit.Attempt][]wire.ObserverRef{}
 	}
+
 	return nil
 }
 
@@ -106,17 +109,21 @@ func (o *Observers) begin() error {
 func (o *Observers) Observe(hear wire.Hear) (ref wire.ObserverRef, stop func(), err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	if err := o.begin(); err != nil {
 		return ref, nil, err
 	}
+
 	var number uint64
 	for number == 0 || o.own[number] != nil {
 		var b [8]byte
 		_, _ = rand.Read(b[:]) // it never fails
 		number = binary.BigEndian.Uint64(b[:])
 	}
+
 	one := calling.NewObserver(o.life, hear, o.Logger)
 	o.own[number] = one
+
 	return wire.ObserverRef{Node: o.Node.Addr(), Run: o.Node.Incarnation(), Number: number}, func() {
 		one.End()
 		o.mu.Lock()
@@ -212,31 +219,39 @@ func (o *Observers) send(to wire.ObserverRef, l *observerQueue) {
 			o.endSender(to, l)
 		}
 		o.mu.Unlock()
+
 		if len(batch) == 0 {
 			return
 		}
+
 		payload := putObserverCalls(nil, &observerCalls{to.Number, batch})
 		for pause := firstPause; ; pause = backoff.Next(pause, lastPause) {
 			dropped, gone, err := o.request(to, payload)
 			if err == nil && !gone {
-				l.since, l.gone = time.Time{}, time.Time{}
+				l.since = time.Time{}
+				l.gone = time.Time{}
 				o.count(len(batch)-dropped, dropped)
 				break
 			}
+
 			if l.since.IsZero() {
 				l.since = time.Now()
 			}
+
 			if o.life.Err() != nil || gone || time.Since(l.since) > observerGoneAfter {
 				o.lost(to, l, len(batch), gone)
 				return
 			}
+
 			if Fate(err) != wire.ErrNotExecuted { // it may have arrived, and does not come twice
 				o.count(0, len(batch))
 				break
 			}
+
 			if err == errUnknownAddr { // a client may be on its way to another silo
 				pause = unknownAddrPause
 			}
+
 			backoff.Sleep(o.life, pause)
 		}
 	}
@@ -248,13 +263,16 @@ var errUnknownAddr = fmt.Errorf("no silo knows a node at the address of the obse
 func (o *Observers) request(to wire.ObserverRef, payload []byte) (dropped int, gone bool, err error) {
 	ctx, cancel := context.WithTimeout(o.life, observerTimeout)
 	defer cancel()
+
 	if o.Known != nil && !o.Known(ctx, to.Node) {
 		return 0, false, errUnknownAddr
 	}
+
 	b, err := o.Node.RequestPeer(ctx, actor.Peer{Addr: to.Node, Incarnation: to.Run}, ServiceObservers, payload)
 	if err != nil {
 		return 0, errors.As(err, new(*actor.RemoteFailure)), err
 	}
+
 	n, size := protowire.ConsumeVarint(b)
 	return int(n), size <= 0, nil
 }
@@ -271,6 +289,7 @@ func (o *Observers) count(delivered, dropped int) {
 func (o *Observers) lost(to wire.ObserverRef, l *observerQueue, with int, sure bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	o.counts.Gone++
 	o.counts.Dropped += uint64(with + l.Len())
 	l.Backlog, l.gone, l.sure = calling.Backlog{}, time.Now(), sure || !l.gone.IsZero()
@@ -280,11 +299,14 @@ func (o *Observers) lost(to wire.ObserverRef, l *observerQueue, with int, sure b
 // endSender notes that the goroutine of a queue ends. If the observer has not answered, the queue stays dormant for the next
 // call. mu is held.
 func (o *Observers) endSender(to wire.ObserverRef, l *observerQueue) {
-	if l.busy = false; l.since.IsZero() {
+	l.busy = false
+	if l.since.IsZero() {
 		delete(o.queues, to)
 		return
 	}
-	if l.dormantEntry = o.dormant.PushBack(to); o.dormant.Len() > maxDormant {
+
+	l.dormantEntry = o.dormant.PushBack(to)
+	if o.dormant.Len() > maxDormant {
 		delete(o.queues, o.dormant.Remove(o.dormant.Front()).(wire.ObserverRef))
 	}
 }
@@ -295,12 +317,15 @@ func (o *Observers) Serve(_ context.Context, payload []byte) ([]byte, error) {
 	if err := takeObserverCalls(payload, &m); err != nil {
 		return nil, fmt.Errorf("calls of an observer: %w", err)
 	}
+
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	dropped, gone := o.take(m.number, m.calls)
 	if gone {
 		return nil, nil
 	}
+
 	return protowire.AppendVarint(nil, uint64(dropped)), nil
 }
 
@@ -310,11 +335,13 @@ func (o *Observers) take(number uint64, all []wire.Told) (dropped int, gone bool
 	if one == nil || o.closed {
 		return 0, true
 	}
+
 	for _, t := range all {
 		if !one.Tell(t) {
 			dropped++
 		}
 	}
+
 	return dropped, false
 }
 
@@ -334,12 +361,15 @@ func (o *Observers) Close(ctx context.Context) error {
 	idle := o.life == nil
 	o.closed = true
 	o.mu.Unlock()
+
 	if idle {
 		return nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, observerCloseTime)
 	defer cancel()
 	defer context.AfterFunc(ctx, o.end)()
+
 	o.sending.Wait()
 	o.end()
 	return nil

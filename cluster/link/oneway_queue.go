@@ -137,6 +137,7 @@ func (s *queueShard) unlock() {
 	start := s.first != nil && !s.spare
 	s.spare = s.spare || start
 	s.mu.Unlock()
+
 	if start {
 		go s.runWorker()
 	}
@@ -147,12 +148,15 @@ func (s *queueShard) open(in *oneWayQueue) {
 	if s.all == nil {
 		s.all = map[uint64]*oneWayQueue{}
 	}
+
 	if s.first == nil {
 		s.first = in
 	} else {
 		s.last.next = in
 	}
-	s.all[in.hash], s.last = in, in
+
+	s.all[in.hash] = in
+	s.last = in
 }
 
 // close removes a queue, and gives each call that is left in it a goroutine; mu is held.
@@ -274,6 +278,7 @@ func (s *queueShard) sweepLater() {
 func (s *queueShard) sweep() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.sweeping = false
 	for _, in := range s.all {
 		switch oldest := in.oldest(); {
@@ -284,5 +289,6 @@ func (s *queueShard) sweep() {
 			s.sweepLater()
 		}
 	}
+
 	s.sweeps++
 }

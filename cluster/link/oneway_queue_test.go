@@ -29,6 +29,7 @@ func withQueues(t *testing.T) (o *Outbox, queue func(ctx context.Context, grain 
 		inv.(chore).do(ctx)
 		return nil
 	}}
+
 	return o, func(ctx context.Context, grain int, do func(context.Context)) {
 		assert.NoError(t, o.Queue(ctx, view.Grant{}, wire.NewID("kind", strconv.Itoa(grain)), chore{do: do}))
 	}
@@ -42,14 +43,20 @@ func TestACallThatHangsHoldsUpOnlyItsTrayAndNotForLong(t *testing.T) {
 		let := make(chan struct{})
 		var begun atomic.Int32
 		for i := range 300 {
-			queue(t.Context(), i%100, func(context.Context) { begun.Add(1); <-let })
+			queue(t.Context(), i%100, func(context.Context) {
+				begun.Add(1)
+				<-let
+			})
 		}
+
 		require.ErrorIs(t, o.Queue(t.Context(), view.Grant{}, target, chore{}), wire.ErrOverloaded)
 		synctest.Wait()
 		require.EqualValues(t, 100, begun.Load())
+
 		time.Sleep(tuning.Get().TrayTime)
 		synctest.Wait()
 		require.EqualValues(t, 300, begun.Load())
+
 		close(let)
 		o.Wait(t.Context())
 		require.Equal(t, wire.OneWayCounts{Delivered: 300, Refused: 1}, o.Counts())
@@ -70,11 +77,16 @@ func TestWhatClosesATrayAtOnce(t *testing.T) {
 			o, queue := withQueues(t)
 			let := make(chan struct{})
 			var ran atomic.Bool
-			queue(t.Context(), 0, func(ctx context.Context) { <-let; c.first(ctx) })
+			queue(t.Context(), 0, func(ctx context.Context) {
+				<-let
+				c.first(ctx)
+			})
+
 			queue(t.Context(), 0, func(context.Context) { ran.Store(true) })
 			close(let)
 			synctest.Wait()
 			require.Equal(t, c.closes, ran.Load(), name)
+
 			o.Close(t.Context())
 		})
 	}
@@ -90,21 +102,25 @@ func TestTheContextOfACallInATray(t *testing.T) {
 			v, _ := wire.ValueOf(own, "a")
 			assert.Equal(t, "b", v)
 			assert.NoError(t, own.Err())
+
 			time.Sleep(time.Minute)
 			assert.Equal(t, context.DeadlineExceeded, own.Err())
 			assert.Equal(t, context.DeadlineExceeded, context.Cause(own))
 		})
+
 		var kept context.Context
 		queue(t.Context(), 1, func(own context.Context) { kept = own })
 		cancel()
 		synctest.Wait()
 		require.Equal(t, context.Canceled, kept.Err(), "the call is over")
+
 		o.Wait(t.Context())
 	})
 }
 
 func TestEachCallInATrayIsMadeOnce(t *testing.T) {
 	t.Parallel()
+
 	o, queue := withQueues(t)
 	var made [8][1000]int
 	var senders sync.WaitGroup
@@ -112,15 +128,18 @@ func TestEachCallInATrayIsMadeOnce(t *testing.T) {
 		senders.Go(func() {
 			for i := range made[s] {
 				queue(t.Context(), i%(1+3*s), func(ctx context.Context) {
-					if made[s][i]++; i%97 == 0 {
+					made[s][i]++
+					if i%97 == 0 {
 						ctx.Done()
 					}
 				})
 			}
 		})
 	}
+
 	senders.Wait()
 	o.Wait(t.Context())
+
 	for s := range made {
 		for _, n := range made[s] {
 			require.Equal(t, 1, n)

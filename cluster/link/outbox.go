@@ -48,6 +48,7 @@ func (o *Outbox) Send(ctx context.Context, to wire.ID, inv wire.Invocation, make
 	if err := o.Go(ctx, to, inv.Method().Info().Name, size, make); err != nil {
 		return notAdmitted(to, inv, err)
 	}
+
 	return nil
 }
 
@@ -60,15 +61,19 @@ func (o *Outbox) weigh(ctx context.Context, to wire.ID, inv wire.Invocation) (in
 	if ctx.Err() != nil {
 		return 0, wire.Ended(ctx, to, name)
 	}
+
 	args := scratch.Get().(*[]byte)
 	*args = inv.AppendArgs((*args)[:0])
 	size := len(*args)
+
 	if cap(*args) <= maxScratch {
 		scratch.Put(args)
 	}
+
 	if o.Limit > 0 && size > o.Limit {
 		return 0, &wire.CallError{To: to, Method: name, Cause: errTooLarge, Detail: fmt.Sprintf("arguments of %d bytes, of %d at most", size, o.Limit)}
 	}
+
 	return size, nil
 }
 
@@ -91,15 +96,19 @@ func (o *Outbox) Go(ctx context.Context, to wire.ID, method string, size int, ma
 	if err != nil {
 		return err
 	}
+
 	valued := wire.WithValues(own, wire.ValuesOf(ctx))
 	go func() {
 		err := ErrTold // stays if the method ends the goroutine
 		defer func() { o.End(to, size, err) }()
 		defer cancel()
-		if err = make(valued); err != nil && err != ErrTold {
+
+		err = make(valued)
+		if err != nil && err != ErrTold {
 			err = o.failed(to, method, err)
 		}
 	}()
+
 	return nil
 }
 
@@ -111,6 +120,7 @@ func (o *Outbox) failed(to wire.ID, method string, err error) error {
 	if o.Logger != nil {
 		o.Logger.Debug("a one-way call", "grain", to.String(), "method", method, "ran", calling.Failed(err, to), "error", err)
 	}
+
 	return err
 }
 

@@ -26,11 +26,13 @@ func (s sized) Traits() wire.Traits        { return s.traits }
 
 func TestAnOutboxIsBounded(t *testing.T) {
 	t.Parallel()
+
 	hold := make(chan struct{})
 	wait := func(context.Context) error {
 		<-hold
 		return nil
 	}
+
 	o := &Outbox{Calls: 3, Bytes: 100, Limit: 1000}
 	ctx := t.Context()
 	require.NoError(t, o.Send(ctx, target, sized{size: 90}, wait))
@@ -38,10 +40,12 @@ func TestAnOutboxIsBounded(t *testing.T) {
 	require.NoError(t, o.Send(ctx, target, sized{size: 1}, wait))
 	require.NoError(t, o.Send(ctx, target, sized{size: 1}, wait))
 	require.ErrorIs(t, o.Send(ctx, target, sized{}, wait), wire.ErrOverloaded)
+
 	err := o.Send(ctx, target, sized{size: 1001}, wait)
 	require.ErrorIs(t, err, wire.ErrTooLarge)
 	require.ErrorIs(t, err, wire.ErrNotExecuted)
 	require.Equal(t, wire.OneWayCounts{Pending: 3, Refused: 2}, o.Counts())
+
 	close(hold)
 	o.Wait(ctx)
 	require.Equal(t, wire.OneWayCounts{Delivered: 3, Refused: 2}, o.Counts())
@@ -51,11 +55,13 @@ func TestAnOutboxIsBounded(t *testing.T) {
 
 func TestAnOutboxCountsWhatBecameOfCalls(t *testing.T) {
 	t.Parallel()
+
 	o := &Outbox{}
 	say := func(err error) {
 		require.NoError(t, o.Send(t.Context(), target, sized{}, func(context.Context) error { return err }))
 		o.Wait(t.Context())
 	}
+
 	say(nil)
 	say(errors.New("the method's"))
 	say(&wire.CallError{To: target, Cause: wire.ErrPanic})
@@ -70,6 +76,7 @@ func TestAnOutboxCountsWhatBecameOfCalls(t *testing.T) {
 // gives it up.
 func TestTheContextOfAOneWayCall(t *testing.T) {
 	t.Parallel()
+
 	o := &Outbox{}
 	deadline := time.Now().Add(time.Hour)
 	ctx, cancel := context.WithDeadline(wire.WithValue(t.Context(), "a", "b"), deadline)
@@ -82,10 +89,12 @@ func TestTheContextOfAOneWayCall(t *testing.T) {
 		if !at.Equal(deadline) || v != "b" || own.Err() != nil {
 			ended <- errors.New("it is another")
 		}
+
 		<-own.Done()
 		ended <- own.Err()
 		return own.Err()
 	}))
+
 	<-began
 	o.Close(t.Context())
 	require.ErrorIs(t, <-ended, context.Canceled)
@@ -114,12 +123,15 @@ func TestWhatIsMadeAgainMayHaveRun(t *testing.T) {
 					}
 					return &CallReply{Status: StatusRefused}
 				})
+
 				ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 				defer cancel()
+
 				err := r.Call(ctx, "", target, sized{traits: c.traits}, Calling{Root: wire.BlockID{Client: 3, Seq: 4}})
 				require.ErrorIs(t, err, wire.ErrUnknown)
 				require.NotErrorIs(t, err, wire.ErrNotExecuted)
 				require.False(t, (<-tries).Retry)
+
 				second := <-tries
 				require.Equal(t, c.root, second.Root)
 				require.Equal(t, c.retry, second.Retry)
@@ -136,13 +148,16 @@ func TestWhatWaitedForTooLongIsNotSentAgain(t *testing.T) {
 	for name, unsure := range map[string]bool{"at first": false, "after a try that was lost": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			var tries atomic.Int32
 			r := pair(t, func(*actor.Node, *CallRequest) *CallReply {
 				tries.Add(1)
 				return &CallReply{Status: StatusError, Error: wire.AppendError(nil, late, nil)}
 			})
+
 			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 			defer cancel()
+
 			err := r.Call(ctx, "", target, sized{traits: wire.Traits{Idempotent: true}}, Calling{Unsure: unsure})
 			if unsure {
 				require.ErrorIs(t, err, wire.ErrUnknown)
@@ -151,6 +166,7 @@ func TestWhatWaitedForTooLongIsNotSentAgain(t *testing.T) {
 				require.Equal(t, error(late), err)
 				require.ErrorIs(t, err, context.DeadlineExceeded)
 			}
+
 			require.EqualValues(t, 1, tries.Load())
 		})
 	}

@@ -29,6 +29,7 @@ func addStep(steps []commit.Step, f wire.Field) ([]commit.Step, error) {
 	case slices.ContainsFunc(steps, func(had commit.Step) bool { return had.Grain == s.Grain }):
 		return nil, f.Errorf("a plan has %v twice", s.Grain)
 	}
+
 	return append(steps, s), nil
 }
 

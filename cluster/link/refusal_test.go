@@ -20,20 +20,24 @@ import (
 // What was encoded is decoded as it was.
 func TestCallsArriveAsTheyWere(t *testing.T) {
 	t.Parallel()
+
 	rapid.Check(t, func(t *rapid.T) {
-		text, number := rapid.String(), rapid.Uint64()
+		text := rapid.String()
+		number := rapid.Uint64()
 		id := func() wire.ID { return wire.NewID(text.Draw(t, "kind"), text.Draw(t, "key")) }
 		req := &CallRequest{
 			To: id(), Method: rapid.Uint32().Draw(t, "method"), Args: rapid.SliceOf(rapid.Byte()).Draw(t, "args"),
 			Root: wire.BlockID{Client: number.Draw(t, "client"), Seq: number.Draw(t, "seq")}, Retry: rapid.Bool().Draw(t, "retry"),
 			Forwarded: rapid.Bool().Draw(t, "forwarded"),
 		}
+
 		if rapid.Bool().Draw(t, "of a grain") {
 			req.By = view.Grant{
 				Kind: rapid.StringN(1, 20, -1).Draw(t, "by"), Slot: rapid.IntRange(0, view.Slots-1).Draw(t, "slot"), Token: number.Draw(t, "token"),
 			}
 			req.Chain = []Link{{Grain: id(), Call: commit.CallID(number.Draw(t, "call")), InBlock: true}}
 		}
+
 		if rapid.Bool().Draw(t, "told") {
 			req.Of = wire.Interface{
 				Version: rapid.Uint32().Draw(t, "version"), Fingerprint: rapid.Uint64Min(1).Draw(t, "fingerprint"), Lineage: number.Draw(t, "lineage"),
@@ -42,18 +46,22 @@ func TestCallsArriveAsTheyWere(t *testing.T) {
 				req.Of.Lineage = req.Of.Fingerprint
 			}
 		}
+
 		got, err := DecodeCallRequest(req.Append(nil))
 		require.NoError(t, err)
 		require.Equal(t, req, got)
+
 		reply := &CallReply{Status: StatusNotOwner, Number: number.Draw(t, "view"), Holder: text.Draw(t, "holder"), Detail: text.Draw(t, "detail")}
 		back, err := DecodeCallReply(reply.Append(nil))
 		require.NoError(t, err)
 		require.Equal(t, *reply, back)
 	})
+
 	for _, bad := range []view.Grant{{Slot: 1, Token: 1}, {Kind: "k", Slot: view.Slots}, {Kind: "k", Slot: -1}} {
 		_, err := DecodeGrant(AppendGrant(nil, bad))
 		require.Error(t, err, bad)
 	}
+
 	_, err := DecodeCallRequest(appendBytes(nil, 13, []byte{0xff}))
 	require.Error(t, err)
 }
@@ -61,14 +69,17 @@ func TestCallsArriveAsTheyWere(t *testing.T) {
 // What a caller says of its interface is short, and nonsense in its place is refused.
 func TestInterfacesAreShort(t *testing.T) {
 	t.Parallel()
+
 	plain := len((&CallRequest{}).Append(nil))
 	size := func(i wire.Interface) int { return len((&CallRequest{Of: i}).Append(nil)) - plain }
 	require.Equal(t, 11, size(wire.Interface{Fingerprint: 7, Lineage: 7}))
 	require.Equal(t, 20, size(wire.Interface{Version: 3, Fingerprint: 8, Lineage: 7}))
+
 	for n := range 17 {
 		_, err := DecodeCallRequest(appendBytes(nil, 16, make([]byte, n)))
 		require.Equal(t, n == 8 || n == 16, err == nil, n)
 	}
+
 	_, err := DecodeCallRequest(appendBytes(nil, 16, append(make([]byte, 16), 0xff, 0xff, 0xff, 0xff, 0xff, 0xff)))
 	require.Error(t, err, "a version of more than 32 bits")
 }
@@ -139,8 +150,10 @@ func TestRefusalsShowTheWay(t *testing.T) {
 			}
 			return (&CallReply{Status: StatusOK}).Append(nil), nil
 		})
+
 		ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 		defer cancel()
+
 		require.ErrorIs(t, r.Call(ctx, "", target, invocation{}, Calling{}), wire.ErrNotExecuted)
 		require.EqualValues(t, 1, there.Load(), "they send nobody to and fro")
 		require.NoError(t, r.Call(t.Context(), "", target, invocation{}, Calling{}))
@@ -152,6 +165,7 @@ func TestRefusalsShowTheWay(t *testing.T) {
 // makes no call.
 func TestStaleCallers(t *testing.T) {
 	t.Parallel()
+
 	var asked atomic.Int32
 	by := view.Grant{Kind: "test.Grain", Slot: 3, Token: 7}
 	r := pair(t, func(_ *actor.Node, req *CallRequest) *CallReply {
@@ -159,11 +173,13 @@ func TestStaleCallers(t *testing.T) {
 		require.Equal(t, by, req.By)
 		return &CallReply{Status: StatusStale, Detail: "token 7 is refused"}
 	})
+
 	err := r.Call(t.Context(), "", target, invocation{}, Calling{By: by})
 	stale, ok := err.(*Stale)
 	require.True(t, ok)
 	require.ErrorIs(t, stale, wire.ErrFenced)
 	require.EqualValues(t, 1, asked.Load())
+
 	over := errors.New("over")
 	require.Equal(t, over, r.Call(t.Context(), "", target, invocation{}, Calling{By: by, May: func() error { return over }}))
 	require.EqualValues(t, 1, asked.Load())
@@ -175,6 +191,7 @@ func TestKindsThatNobodyHosts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := pair(t, nil)
 		require.ErrorIs(t, r.Call(t.Context(), "", wire.NewID("test.Other", "a"), invocation{}, Calling{}), wire.ErrNoSuchKind)
+
 		// Its silos have died, and may come back.
 		hosts := func(id view.SiloID, state view.State, kinds ...string) view.Member {
 			return view.Member{Run: view.Run{ID: id, Incarnation: 1}, Addr: string(id), State: state, Kinds: kinds}
@@ -182,6 +199,7 @@ func TestKindsThatNobodyHosts(t *testing.T) {
 		r.Peers.Views.Set(view.Frozen(2, nil, hosts("a", view.Active, "k"), hosts("b", view.Dead, "test.Other")))
 		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 		defer cancel()
+
 		require.ErrorIs(t, r.Call(ctx, "", wire.NewID("test.Other", "a"), invocation{}, Calling{}), wire.ErrNotExecuted)
 	})
 }
@@ -196,19 +214,25 @@ func TestNoRoomIsOverload(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			network := &actor.Network{}
-			silo, client := actor.Config{Network: network, Addr: "silo", Silo: true}, actor.Config{Network: network, Addr: "client"}
+			silo := actor.Config{Network: network, Addr: "silo", Silo: true}
+			client := actor.Config{Network: network, Addr: "client"}
 			bound(&silo, &client)
+
 			start := func(c actor.Config) *actor.Node {
 				n, err := actor.Start(c)
 				require.NoError(t, err)
+
 				t.Cleanup(func() {
 					ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 					defer cancel()
 					_ = n.Stop(ctx)
 				})
+
 				return n
 			}
+
 			at := start(silo)
 			serving, let := make(chan struct{}), make(chan struct{})
 			at.Handle(ServiceCalls, func(context.Context, actor.Peer, []byte) ([]byte, error) {
@@ -216,17 +240,20 @@ func TestNoRoomIsOverload(t *testing.T) {
 				<-let
 				return (&CallReply{Status: StatusOK}).Append(nil), nil
 			})
+
 			views := &view.Holder{}
 			views.Set(view.Frozen(1, []string{target.Kind()}, view.Member{Run: view.Run{ID: "store", Incarnation: 1}, Addr: "silo"}))
 			r := &Router{Peers: Peers{Node: start(client), Views: views, Service: ServiceCalls}, Refresh: func(context.Context, uint64) {}}
 			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 			defer cancel()
+
 			done := make(chan error, 1) // one: the only send never waits
 			go func() { done <- r.Call(ctx, "", target, invocation{}, Calling{}) }()
 			<-serving
 			err := r.Call(ctx, "", target, invocation{}, Calling{})
 			require.ErrorIs(t, err, wire.ErrOverloaded)
 			require.NoError(t, ctx.Err(), "it was made again until its deadline")
+
 			close(let)
 			require.NoError(t, <-done)
 			require.Equal(t, name == "at the silo", at.Refused() == 1)

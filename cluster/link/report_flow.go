@@ -65,6 +65,7 @@ func (r *ReportFlow) Trim(limit int) {
 		} else {
 			r.Stations = r.Stations[:len(r.Stations)*3/4]
 		}
+
 		r.Omitted = all - len(r.Stations) - len(r.Links)
 	}
 }

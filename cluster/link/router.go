@@ -131,6 +131,7 @@ func (r *Router) Call(ctx context.Context, self view.SiloID, to wire.ID, inv wir
 
 	searching, cancel := Bounded(ctx)
 	defer cancel()
+
 	if b, ok := inv.(*wire.BackgroundCall); ok {
 		var end context.CancelFunc
 		ctx, end = context.WithTimeout(ctx, b.Longest()+wire.Grace)
@@ -140,6 +141,7 @@ func (r *Router) Call(ctx context.Context, self view.SiloID, to wire.ID, inv wir
 	} else {
 		ctx = searching
 	}
+
 	j := &routedCall{Router: r, ctx: ctx, to: to, inv: inv, c: c}
 	if c.Unsure {
 		j.again()
@@ -147,14 +149,17 @@ func (r *Router) Call(ctx context.Context, self view.SiloID, to wire.ID, inv wir
 	if c.In != nil {
 		j.c.changes = c.In.passed()
 	}
+
 	if j.c.changes.partial {
 		j.c.changes.addr = r.Peers.Node.Addr()
 		j.c.changes.ticket = r.offers.add(c.In)
 		defer r.offers.remove(j.c.changes.ticket)
 	}
+
 	if !j.maySkipEncoding() {
 		j.payload = encode(ctx, to, inv, &j.c)
 	}
+
 	var refused error
 	var newest uint64          // of the views that refusals named
 	var redirect string        // where the newest of them says that the grain is
@@ -167,11 +172,13 @@ func (r *Router) Call(ctx context.Context, self view.SiloID, to wire.ID, inv wir
 				return err
 			}
 		}
+
 		if r.Barred != nil {
 			if err := r.Barred(); err != nil {
 				return j.fail(err, "")
 			}
 		}
+
 		v := r.Peers.Views.Current()
 		owner, ok := r.owner(v, to)
 		switch {
@@ -186,27 +193,34 @@ func (r *Router) Call(ctx context.Context, self view.SiloID, to wire.ID, inv wir
 		default:
 			answer = j.attempt(ctx, owner.Addr)
 		}
+
 		if answer.done {
 			return answer.why
 		}
+
 		if answer.unsure && j.earlier == calling.None {
 			j.again()
 			j.payload = encode(ctx, to, inv, &j.c)
 		}
+
 		if j.c.series != nil { // its events may be deleted while the call waits
 			j.c.series = nil
 			j.payload = encode(ctx, to, inv, &j.c)
 		}
-		refused, redirect = answer.why, ""
+
+		refused = answer.why
+		redirect = ""
 		if answer.holder != "" && answer.view > newest {
 			// Only a redirect from a newer membership is followed, so two silos that disagree cannot send the call to and fro.
 			newest = answer.view
+
 			// A redirect to this silo itself is not followed. The wait below is for the membership that says so.
 			if at, _ := v.At(answer.holder); self == "" || at.ID != self {
 				redirect = answer.holder
 				continue
 			}
 		}
+
 		if !answer.noLease {
 			noLeaseSince = time.Time{}
 		} else if noLeaseSince.IsZero() {
@@ -214,13 +228,16 @@ func (r *Router) Call(ctx context.Context, self view.SiloID, to wire.ID, inv wir
 		} else if time.Since(noLeaseSince) > r.patience() {
 			return j.fail(wire.ErrNoLease, refused.Error())
 		}
+
 		if !r.wait(searching, pause, answer.view, owner.Run) {
 			return j.fail(wire.ErrNotExecuted, fmt.Sprintf("gave up when the context ended (%v); the last refusal: %s", context.Cause(searching), refused))
 		}
 		if c.In != nil && c.In.Err() != nil { // the grain may wait for a lock of this attempt, and ctx may never be cancelled
 			return j.fail(wire.ErrAborted, "the atomic block's attempt is over")
 		}
-		if pause = backoff.Next(pause, lastPause); r.gone(owner.Run) {
+
+		pause = backoff.Next(pause, lastPause)
+		if r.gone(owner.Run) {
 			pause = firstPause // what the next holder refuses has another cause
 		}
 	}
@@ -238,16 +255,31 @@ func encode(ctx context.Context, to wire.ID, inv wire.Invocation, c *Calling) []
 	*args = inv.AppendArgs((*args)[:0])
 	req := requestOf(ctx, to, inv, c, *args)
 	b := req.Append(nil)
+
 	if cap(*args) <= maxScratch {
 		scratch.Put(args)
 	}
+
 	return b
 }
 
 // requestOf returns the request of a call with those encoded arguments.
 func requestOf(ctx context.Context, to wire.ID, inv wire.Invocation, c *Calling, args []byte) CallRequest {
 	method := inv.Method().Info()
-	req := CallRequest{To: to, Method: method.Number, Args: args, Root: c.Root, Retry: c.Retry, Answered: c.Answered, Within: c.Within, Chain: c.Chain, By: c.By, Values: wire.ValuesOf(ctx), OneWay: inv.Traits().OneWay}
+	req := CallRequest{
+		To:       to,
+		Method:   method.Number,
+		Args:     args,
+		Root:     c.Root,
+		Retry:    c.Retry,
+		Answered: c.Answered,
+		Within:   c.Within,
+		Chain:    c.Chain,
+		By:       c.By,
+		Values:   wire.ValuesOf(ctx),
+		OneWay:   inv.Traits().OneWay,
+	}
+
 	if c.In != nil {
 		req.Block, req.Coordinator, req.After, req.Mode = c.In.Holder, c.In.Coordinator, c.In.After, c.In.passedMode(ctx)
 		req.Changes = c.changes.ops
@@ -255,28 +287,38 @@ func requestOf(ctx context.Context, to wire.ID, inv wire.Invocation, c *Calling,
 		req.ChangesAt = c.changes.addr
 		req.ChangesTicket = c.changes.ticket
 	}
+
 	if req.OneWay && wire.IsOrdered(inv.Method()) {
 		req.OneWay = false
 		req.Ordered = true
 	}
+
 	req.Claims = req.Values.Claims()
 	if cause := req.Values.Cause(); cause != nil {
 		req.Caused = true
 		req.CausePosition = cause.Position()
 	}
+
 	if c.For != nil {
-		req.Forwarded, req.Origin, req.Principal, req.Claims = true, OriginClient, c.For.Principal, c.For.Claims
+		req.Forwarded = true
+		req.Origin = OriginClient
+		req.Principal = c.For.Principal
+		req.Claims = c.For.Claims
 		req.Values = req.Values.FromSession(wire.Origin{Principal: c.For.Principal, Client: true, Session: !c.For.IsClient, Direct: true}, c.For.Written)
 	}
+
 	if b, ok := inv.(*wire.BackgroundCall); ok {
-		req.Background, req.Try = &b.Background, c.try
+		req.Background = &b.Background
+		req.Try = c.try
 	}
+
 	if c.series != nil {
 		req.Series = c.series.Args
 	}
 	if method.Of != nil {
 		req.Of = *method.Of
 	}
+
 	return req
 }
 
@@ -289,6 +331,7 @@ func unheardOf(v *view.Table, kind string) bool {
 		}
 		some = some || v.Members[i].State == view.Active
 	}
+
 	return some
 }
 
@@ -306,10 +349,12 @@ func labelled(v *view.Table, kind string) string {
 	if label == "" {
 		return ""
 	}
+
 	entry := strconv.Quote(label)
 	if name, value, exact := strings.Cut(label, "="); exact {
 		entry = fmt.Sprintf("%q: %q", name, value)
 	}
+
 	return fmt.Sprintf(": grains of kind %s need a silo with the label %s. Start one with %s in its Config.Labels", kind, label, entry)
 }
 
@@ -325,6 +370,7 @@ func (r *Router) patience() time.Duration {
 	case r.Patience <= 0:
 		return 3 * time.Second
 	}
+
 	return r.Patience
 }
 
@@ -337,9 +383,11 @@ func (r *Router) wait(ctx context.Context, pause time.Duration, number uint64, h
 		r.Refresh(bounded, number)
 		cancel()
 	}
+
 	if r.gone(holder) {
 		return ctx.Err() == nil
 	}
+
 	return backoff.Sleep(ctx, pause-time.Since(began))
 }
 
@@ -405,6 +453,7 @@ func (j *routedCall) fail(cause error, detail string) error {
 	if cause == wire.ErrUnknown || cause == wire.ErrNotExecuted {
 		e.Ended = j.ctx.Err()
 	}
+
 	return j.judge(e)
 }
 
@@ -416,6 +465,7 @@ func (j *routedCall) lost(cause error, detail string) tryResult {
 	} else if j.c.Effects != nil && cause != wire.ErrNotExecuted && !j.inv.Traits().ReadOnly {
 		j.c.Effects.RecordEffects(wire.Changed)
 	}
+
 	return tryResult{done: true, why: err}
 }
 
@@ -435,13 +485,16 @@ func (j *routedCall) here(ctx context.Context) tryResult {
 	if done {
 		return tryResult{done: true, why: j.judge(err)}
 	}
+
 	r := tryResult{why: refused}
 	if v := (*view.Refusal)(nil); errors.As(refused, &v) {
 		r.noLease = v.Reason == view.NoLease
 		if v.Reason == view.Elsewhere {
-			r.view, r.holder = v.View, v.Holder.Addr
+			r.view = v.View
+			r.holder = v.Holder.Addr
 		}
 	}
+
 	return r
 }
 
@@ -450,9 +503,11 @@ func (j *routedCall) attempt(ctx context.Context, addr string) tryResult {
 	if err := CheckChain(len(j.c.Chain)); err != nil {
 		return j.failed(err, "")
 	}
+
 	if j.c.In != nil {
 		j.c.In.Join(commit.Participant{Node: addr, Grain: j.to})
 	}
+
 	b, err := j.request(ctx, addr)
 	if err != nil {
 		var large *actor.TooLarge
@@ -478,10 +533,12 @@ func (j *routedCall) attempt(ctx context.Context, addr string) tryResult {
 			return j.lost(fate, "silo "+addr+": "+err.Error())
 		}
 	}
+
 	reply, err := DecodeCallReply(b)
 	if err != nil {
 		return j.lost(wire.ErrUnknown, "the reply of "+addr+": "+err.Error())
 	}
+
 	if j.c.In != nil {
 		j.c.In.Merge(reply.Record...)
 		j.c.In.Check(reply.Checks...)
@@ -491,18 +548,21 @@ func (j *routedCall) attempt(ctx context.Context, addr string) tryResult {
 		if len(reply.Doomed) > 0 {
 			j.c.In.Doom(fmt.Errorf("silo %s: %w", addr, wire.DecodeError(reply.Doomed, nil)))
 		}
+
 		if method := j.inv.Method().Info(); method.Of != nil && method.Of.Transparent {
 			if err := j.c.In.DoomIfAbandoned(ctx, j.to, method.Name); err != nil {
 				return tryResult{done: true, why: err}
 			}
 		}
 	}
+
 	if reply.Effects != 0 && j.c.Effects != nil {
 		j.c.Effects.RecordEffects(reply.Effects)
 	}
 	if s := j.c.series; s != nil {
 		s.Passed.Store(int32(min(reply.Passed, uint32(len(s.Args)))))
 	}
+
 	return j.answered(ctx, addr, &reply)
 }
 
@@ -541,6 +601,7 @@ func (j *routedCall) answered(ctx context.Context, addr string, reply *CallReply
 	if reply.Anywhere || reply.Status == StatusNotOwner {
 		j.workers.learn(j.to.Kind(), reply.Anywhere)
 	}
+
 	switch reply.Status {
 	case StatusOK:
 		if j.inv.Traits().OneWay {
@@ -549,11 +610,16 @@ func (j *routedCall) answered(ctx context.Context, addr string, reply *CallReply
 		if err := j.inv.DecodeResult(reply.Result); err != nil {
 			return j.failed(wire.ErrUnknown, "it ran, and its result cannot be decoded here: "+err.Error())
 		}
+
 		return tryResult{done: true}
 	case StatusError:
 		return tryResult{done: true, why: j.judge(j.inv.DecodeError(reply.Error))}
 	case StatusNotOwner:
-		return tryResult{why: fmt.Errorf("silo %s: the grain is elsewhere in version %d of the membership", addr, reply.Number), view: reply.Number, holder: reply.Holder}
+		return tryResult{
+			why:    fmt.Errorf("silo %s: the grain is elsewhere in version %d of the membership", addr, reply.Number),
+			view:   reply.Number,
+			holder: reply.Holder,
+		}
 	case StatusMoving:
 		return tryResult{why: errors.New(reply.Detail), view: reply.Number + 1}
 	case StatusNoLease:
@@ -585,5 +651,6 @@ func (j *routedCall) answered(ctx context.Context, addr string, reply *CallReply
 	case StatusUnknown:
 		return j.unsure(ctx, j.lost(wire.ErrUnknown, reply.Detail))
 	}
+
 	return j.lost(wire.ErrUnknown, reply.Detail)
 }

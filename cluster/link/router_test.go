@@ -42,6 +42,7 @@ func pairOn(t *testing.T, network *actor.Network, serve func(n *actor.Node, req 
 		}
 		return serve(silo, req).Append(nil), nil
 	})
+
 	views := &view.Holder{}
 	views.Set(view.Frozen(1, []string{target.Kind()}, view.Member{Run: view.Run{ID: "store", Incarnation: 1}, Addr: "silo"}))
 	return &Router{Peers: Peers{Node: node(t, network, "client"), Views: views, Service: ServiceCalls}, Refresh: func(context.Context, uint64) {}}
@@ -50,11 +51,13 @@ func pairOn(t *testing.T, network *actor.Network, serve func(n *actor.Node, req 
 func node(t *testing.T, network *actor.Network, addr string) *actor.Node {
 	n, err := actor.Start(actor.Config{Network: network, Addr: addr, Silo: true, Logger: slog.New(slog.DiscardHandler)})
 	require.NoError(t, err)
+
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
 		_ = n.Stop(ctx)
 	})
+
 	return n
 }
 
@@ -64,12 +67,14 @@ var target = wire.NewID("test.Grain", "a")
 // made again.
 func TestWhatMayHaveRunIsNotMadeAgain(t *testing.T) {
 	t.Parallel()
+
 	faults.Need(t)
 	ran := func(again bool) (int32, error) {
 		var n atomic.Int32
 		began := make(chan struct{}, 8)
 		hold := make(chan struct{})
 		t.Cleanup(func() { close(hold) })
+
 		r := pair(t, func(*actor.Node, *CallRequest) *CallReply {
 			began <- struct{}{}
 			if n.Add(1) == 1 {
@@ -77,22 +82,28 @@ func TestWhatMayHaveRunIsNotMadeAgain(t *testing.T) {
 			}
 			return &CallReply{Status: StatusOK}
 		})
+
 		r.retryUnknown = faults.Switch(again)
 		go func() {
 			<-began
 			r.Peers.Node.Fail("silo")
 		}()
+
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
+
 		err := r.Call(ctx, "", target, invocation{}, Calling{Root: wire.BlockID{Client: 3, Seq: 4}})
 		return n.Load(), err
 	}
+
 	n, err := ran(false)
 	require.EqualValues(t, 1, n)
 	require.ErrorIs(t, err, wire.ErrUnknown)
+
 	var call *wire.CallError
 	require.ErrorAs(t, err, &call)
 	require.Equal(t, wire.BlockID{Client: 3, Seq: 4}, call.Call)
+
 	n, _ = ran(true)
 	require.Greater(t, n, int32(1), "nothing notices that a call may run twice")
 }
@@ -100,6 +111,7 @@ func TestWhatMayHaveRunIsNotMadeAgain(t *testing.T) {
 // What surely did not run is made again until it does, or until the context ends.
 func TestWhatDidNotRunIsMadeAgain(t *testing.T) {
 	t.Parallel()
+
 	var asked atomic.Int32
 	r := pair(t, func(*actor.Node, *CallRequest) *CallReply {
 		switch asked.Add(1) {
@@ -108,6 +120,7 @@ func TestWhatDidNotRunIsMadeAgain(t *testing.T) {
 		case 2:
 			return &CallReply{Status: StatusNotOwner, Number: 7}
 		}
+
 		return &CallReply{Status: StatusOK}
 	})
 	require.NoError(t, r.Call(t.Context(), "", target, invocation{}, Calling{}))
@@ -120,6 +133,7 @@ func TestWhatDidNotRunIsMadeAgain(t *testing.T) {
 		})
 		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 		defer cancel()
+
 		err := refused.Call(ctx, "", target, invocation{}, Calling{})
 		require.ErrorIs(t, err, wire.ErrNotExecuted)
 		require.ErrorContains(t, err, "stopping")
@@ -138,8 +152,10 @@ func TestARepeatedCallThatIsRefusedAtLastIsUnknown(t *testing.T) {
 			}
 			return &CallReply{Status: StatusRefused, Detail: "stopping: " + wire.ErrNotExecuted.Error()}
 		})
+
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
+
 		err := r.Call(ctx, "", target, sized{traits: wire.Traits{Idempotent: true}}, Calling{Root: wire.BlockID{Client: 3, Seq: 4}})
 		require.ErrorIs(t, err, wire.ErrUnknown)
 		require.NotErrorIs(t, err, wire.ErrNotExecuted)
@@ -153,6 +169,7 @@ func TestARepeatedCallThatIsRefusedAtLastIsUnknown(t *testing.T) {
 // silos as what it is.
 func TestALostAnswerDoomsItsBlock(t *testing.T) {
 	t.Parallel()
+
 	r := pair(t, func(*actor.Node, *CallRequest) *CallReply {
 		return &CallReply{Status: StatusOK, Doomed: wire.AppendError(nil, wire.ErrUnknown, nil)}
 	})
@@ -164,6 +181,7 @@ func TestALostAnswerDoomsItsBlock(t *testing.T) {
 // A grain that was activated anew dooms the block where that is noticed first.
 func TestBranchOfAReplacedActivation(t *testing.T) {
 	t.Parallel()
+
 	record := func(activation, revision uint64) commit.Record {
 		return commit.Record{Participant: commit.Participant{Node: "silo", Grain: target, Activation: activation}, Revision: revision}
 	}
@@ -172,6 +190,7 @@ func TestBranchOfAReplacedActivation(t *testing.T) {
 	in.Merge(record(1, 1), record(1, 2), record(1, 1))
 	require.NoError(t, in.Err())
 	require.EqualValues(t, 2, in.Records()[0].Revision)
+
 	in.Merge(record(2, 1))
 	require.ErrorIs(t, in.Err(), wire.ErrAborted)
 	require.ErrorIs(t, in.Operate(commit.Operation{}), wire.ErrOutsideBlock, "an operation that nobody would pass on")
@@ -180,12 +199,14 @@ func TestBranchOfAReplacedActivation(t *testing.T) {
 // So does a participant that has seen another version of what it had read.
 func TestBranchOfAStateThatHasChanged(t *testing.T) {
 	t.Parallel()
+
 	record := func(revision, version uint64) commit.Record {
 		return commit.Record{
 			Participant: commit.Participant{Node: "silo", Grain: target, Activation: 1}, Revision: revision,
 			Reads: []commit.Read{{Key: commit.StateKey{Grain: target}, Version: commit.Attempt{ID: commit.ID{Client: 1, Seq: version}, N: 1}}},
 		}
 	}
+
 	in := NewBranch(commit.Holder{}, "client")
 	in.Merge(record(1, 7), record(2, 7))
 	require.NoError(t, in.Err())
@@ -209,6 +230,7 @@ func FuzzDecode(f *testing.F) {
 	f.Add((&LeaderRequest{Op: OpForgo, Forgone: req.Block.Attempt}).Append(nil))
 	f.Add(planOf(2).Append(nil))
 	f.Add(PlanReply{Late: true, After: 7}.Append(nil))
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if r, err := DecodeCallRequest(b); err == nil {
 			again, err := DecodeCallRequest(r.Append(nil))
@@ -216,21 +238,25 @@ func FuzzDecode(f *testing.F) {
 			require.Equal(t, r.To, again.To)
 			require.Equal(t, len(r.Chain), len(again.Chain))
 		}
+
 		_, _ = DecodeCallReply(b)
 		_, _ = DecodeNotice(b)
 		if r, err := DecodeLeaderRequest(b); err == nil {
 			require.True(t, r.Slack >= 0 && r.Slack <= MaxSlack, r.Slack)
 		}
+
 		if r, err := DecodePlanRequest(b); err == nil {
 			again, err := DecodePlanRequest(r.Append(nil))
 			require.NoError(t, err)
 			require.Equal(t, r, again)
 		}
+
 		if r, err := DecodePlanReply(b); err == nil {
 			again, err := DecodePlanReply(r.Append(nil))
 			require.NoError(t, err)
 			require.Equal(t, r, again)
 		}
+
 		_, _ = DecodeLeaderReply(b)
 	})
 }

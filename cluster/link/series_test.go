@@ -18,13 +18,16 @@ func callWithSeries(t *testing.T, serve func(*actor.Node, *CallRequest) *CallRep
 
 func TestASeriesIsNotSentAgain(t *testing.T) {
 	t.Parallel()
+
 	lengths := make(chan int, 2)
 	callWithSeries(t, func(_ *actor.Node, req *CallRequest) *CallReply {
-		if lengths <- len(req.Series); len(lengths) == 1 {
+		lengths <- len(req.Series)
+		if len(lengths) == 1 {
 			return &CallReply{Status: StatusRefused, Detail: "stopping"}
 		}
 		return &CallReply{Status: StatusOK}
 	})
+
 	require.Equal(t, []int{2, 0}, []int{<-lengths, <-lengths})
 }
 

@@ -104,10 +104,12 @@ func (p Peers) silo(to view.SiloID) (view.Member, error) {
 	if v == nil {
 		return view.Member{}, fmt.Errorf("silo %s: this node does not know the membership yet: %w", to, actor.ErrNotExecuted)
 	}
+
 	s, ok := v.Member(to)
 	if !ok {
 		return view.Member{}, fmt.Errorf("silo %s is not in the membership: %w", to, actor.ErrNotExecuted)
 	}
+
 	return s, nil
 }
 
@@ -128,6 +130,7 @@ func Fate(err error) error {
 	case errors.As(err, &remote):
 		return nil
 	}
+
 	return wire.ErrUnknown
 }
 
@@ -139,6 +142,7 @@ func Told(b []byte, err error) ([]byte, error) {
 	if fate := Fate(err); fate != nil {
 		return nil, fmt.Errorf("%w: %w", fate, err)
 	}
+
 	return nil, err
 }
 

@@ -46,14 +46,16 @@ func (p *Proposal) Done() <-chan struct{} { return p.done }
 
 // Result waits for the outcome, and returns it as [Leader.Do] does.
 func (p *Proposal) Result() (*LeaderReply, error) {
-	if <-p.done; p.err != nil {
+	<-p.done
+	if p.err != nil {
 		return nil, p.err
 	}
 	return &LeaderReply{Status: LeaderOK, Result: p.result, Applied: p.reply.Applied, Now: p.reply.Now}, nil
 }
 
 func (p *Proposal) answer(result []byte, reply *LeaderReply) {
-	p.result, p.reply = result, reply
+	p.result = result
+	p.reply = reply
 	close(p.done)
 }
 
@@ -99,25 +101,32 @@ func (l *Leader) Submit(r *LeaderRequest) *Proposal { return l.SubmitIn(new(Prop
 // SubmitIn is [Leader.Submit] in the memory of an unused proposal. It returns p.
 func (l *Leader) SubmitIn(p *Proposal, r *LeaderRequest) *Proposal {
 	*p = Proposal{Proposed: Proposed{Entry: r.Entry, Locked: r.Locked, Slack: r.Slack}, done: make(chan struct{})}
-	ledger, s := r.Ledger, &l.senders
+	ledger := r.Ledger
+	s := &l.senders
+
 	if r.Op != OpPropose || ledger < 0 || ledger > l.Ledgers.Count {
 		p.fail(fmt.Errorf("operation %d cannot be submitted to ledger %d of a cluster with %v: %w", r.Op, ledger, l.Ledgers, wire.ErrDenied))
 		return p
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.stopped {
 		p.fail(fmt.Errorf("this node has stopped: %w", wire.ErrNotExecuted))
 		return p
 	}
+
 	if s.life == nil {
 		s.life, s.cancel = context.WithCancel(context.Background())
 	}
+
 	q := &l.proposalQueues[ledger]
 	if q.to.Load() == nil || len(p.Entry) > proposalBytes/2 {
 		l.sendAlone(ledger, p, time.Now())
 		return p
 	}
+
 	if len(q.waiting) == MaxProposals || q.bytes+len(p.Entry) > proposalBytes {
 		l.flush(ledger)
 	}
@@ -125,8 +134,10 @@ func (l *Leader) SubmitIn(p *Proposal, r *LeaderRequest) *Proposal {
 		// The next batch is likely to be about as large as the last.
 		q.waiting = make([]*Proposal, 0, q.lastBatch+q.lastBatch/2+1)
 	}
+
 	q.waiting, q.bytes = append(q.waiting, p), q.bytes+len(p.Entry)
 	q.gathers.Store(true)
+
 	switch {
 	case q.sent == 0, tuning.Get().GatherTime == 0:
 		l.flush(ledger)
@@ -136,6 +147,7 @@ func (l *Leader) SubmitIn(p *Proposal, r *LeaderRequest) *Proposal {
 	default:
 		q.flushTimer.Reset(tuning.Get().GatherTime)
 	}
+
 	return p
 }
 
@@ -150,10 +162,12 @@ func (l *Leader) Gathers(ledger int) bool { return l.proposalQueues[ledger].gath
 func (l *Leader) Stop() {
 	s := &l.senders
 	s.mu.Lock()
-	if s.stopped = true; s.cancel != nil {
+	s.stopped = true
+	if s.cancel != nil {
 		s.cancel()
 	}
 	s.mu.Unlock()
+
 	s.running.Wait()
 }
 
@@ -163,12 +177,17 @@ func (q *proposalQueue) take() []*Proposal {
 	if len(all) == 0 {
 		return nil
 	}
+
 	if q.flushTimer != nil {
 		q.flushTimer.Stop()
 	}
-	q.waiting, q.bytes, q.lastBatch = nil, 0, len(all)
+
+	q.waiting = nil
+	q.bytes = 0
+	q.lastBatch = len(all)
 	q.gathers.Store(false)
 	q.sent++
+
 	return all
 }
 
@@ -186,6 +205,7 @@ func (l *Leader) sendLate(ledger int) {
 		l.senders.running.Add(1)
 	}
 	l.senders.mu.Unlock()
+
 	if all != nil {
 		l.send(ledger, all)
 	}
@@ -195,11 +215,14 @@ func (l *Leader) sendLate(ledger int) {
 // meanwhile.
 func (l *Leader) send(ledger int, all []*Proposal) {
 	defer l.senders.running.Done()
+
 	actor.DeepStack()
 	for q := &l.proposalQueues[ledger]; all != nil; {
 		l.sendBatch(ledger, all)
 		l.senders.mu.Lock()
-		if q.sent, all = q.sent-1, nil; q.sent == 0 {
+		q.sent = q.sent - 1
+		all = nil
+		if q.sent == 0 {
 			all = q.take()
 		}
 		l.senders.mu.Unlock()
@@ -209,14 +232,17 @@ func (l *Leader) send(ledger int, all []*Proposal) {
 // sendBatch sends proposals in one request, and gives each its outcome. It asks again, by ticket, for the outcomes of those
 // that the leader holds back.
 func (l *Leader) sendBatch(ledger int, all []*Proposal) {
-	began, to := time.Now(), l.proposalQueues[ledger].to.Load()
+	began := time.Now()
+	to := l.proposalQueues[ledger].to.Load()
 	reply, err := l.askAll(ledger, to, all)
 	for err == nil {
-		if all = l.answer(ledger, to, all, reply, began); len(all) == 0 {
+		all = l.answer(ledger, to, all, reply, began)
+		if len(all) == 0 {
 			return
 		}
 		reply, err = l.askHeld(ledger, *to, reply.Ticket, len(all), began)
 	}
+
 	for _, p := range all {
 		if errors.Is(err, wire.ErrNotExecuted) {
 			l.sendAlone(ledger, p, began)
@@ -243,6 +269,7 @@ func (l *Leader) answer(ledger int, to *LeaderAt, all []*Proposal, reply *Leader
 			l.sendAlone(ledger, p, began)
 		}
 	}
+
 	return held
 }
 
@@ -250,13 +277,16 @@ func (l *Leader) answer(ledger int, to *LeaderAt, all []*Proposal, reply *Leader
 func (l *Leader) askHeld(ledger int, to LeaderAt, ticket uint64, n int, began time.Time) (*LeaderReply, error) {
 	ctx, cancel := context.WithDeadline(l.senders.life, began.Add(2*l.answerTime()))
 	defer cancel()
+
 	reply, err := l.askWithin(ctx, to, &LeaderRequest{Op: OpProposeAll, Ledger: ledger, Ticket: ticket}, false)
 	if err == nil && reply.Status == LeaderOK && len(reply.Outcomes) == n {
 		return reply, nil
 	}
+
 	if err == nil {
 		err = errors.New(reply.Detail)
 	}
+
 	return nil, fmt.Errorf("the ledger's leader %s has not said what became of an entry that it held back: %s: %w", to.ID, err.Error(), wire.ErrUnknown)
 }
 
@@ -265,17 +295,21 @@ func (l *Leader) askAll(ledger int, to *LeaderAt, all []*Proposal) (*LeaderReply
 	if to == nil || l.senders.life.Err() != nil {
 		return nil, wire.ErrNotExecuted
 	}
+
 	r := &LeaderRequest{Op: OpProposeAll, Ledger: ledger, Proposals: make([]Proposed, len(all))}
 	for i, p := range all {
 		r.Proposals[i] = p.Proposed
 	}
+
 	reply, err := l.askWithin(l.senders.life, *to, r, false)
 	if err == nil && reply.Status == LeaderOK && len(reply.Outcomes) == len(all) {
 		return reply, nil
 	}
+
 	l.proposalQueues[ledger].to.CompareAndSwap(to, nil)
 	l.last[ledger].Store(nil)
 	l.shun(to.ID, false, err)
+
 	switch {
 	case errors.Is(err, wire.ErrUnknown):
 		return nil, err
@@ -286,6 +320,7 @@ func (l *Leader) askAll(ledger int, to *LeaderAt, all []*Proposal) (*LeaderReply
 	case reply.Status == LeaderOK, reply.Status == LeaderInDoubt:
 		return nil, fmt.Errorf("the ledger's leader %s has answered %d of %d entries: %w", to.ID, len(reply.Outcomes), len(all), wire.ErrUnknown)
 	}
+
 	return nil, wire.ErrNotExecuted // also from a silo that has come back with an older build
 }
 
@@ -299,9 +334,11 @@ func (l *Leader) sendAlone(ledger int, p *Proposal, began time.Time) {
 			p.fail(err)
 			return
 		}
+
 		if by != nil && reply.TakesAll {
 			l.proposalQueues[ledger].to.Store(by)
 		}
+
 		p.answer(reply.Result, reply)
 	})
 }

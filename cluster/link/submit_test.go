@@ -29,6 +29,7 @@ func (c *chair) lead(ctx context.Context, sent *LeaderRequest) *LeaderReply {
 	if err != nil {
 		panic(err)
 	}
+
 	if r.Ticket != 0 {
 		time.Sleep(time.Second)
 		if r.Ticket == 'b' {
@@ -36,40 +37,52 @@ func (c *chair) lead(ctx context.Context, sent *LeaderRequest) *LeaderReply {
 		}
 		return &LeaderReply{Status: LeaderOK, Applied: 7, Outcomes: []Outcome{{Status: LeaderOK, Result: []byte("later a")}}}
 	}
-	all, names := r.Proposals, []string{}
+
+	all := r.Proposals
+	names := []string{}
 	if r.Op == OpPropose {
 		all = []Proposed{{Entry: r.Entry}}
 	}
+
 	for _, p := range all {
 		names = append(names, string(p.Entry))
 	}
+
 	c.mu.Lock()
 	old := c.old
 	c.requests = append(c.requests, strings.Join(names, " "))
 	c.mu.Unlock()
+
 	time.Sleep(time.Millisecond)
 	if old && r.Op == OpProposeAll {
 		return &LeaderReply{Status: LeaderRefused}
 	}
+
 	reply := &LeaderReply{Status: LeaderOK, Applied: 7}
 	for _, name := range names {
 		o := Outcome{Status: LeaderOK, Result: []byte(name)}
 		if status, ok := map[string]LeaderStatus{"doubt": LeaderInDoubt, "denied": LeaderDenied, "large": LeaderTooLarge, "refused": LeaderRefused}[name]; ok {
 			o = Outcome{Status: status}
 		} else if ticket, ok := strings.CutPrefix(name, "later "); ok {
-			o, reply.Ticket = Outcome{Status: LeaderHeld}, uint64(ticket[0])
+			o = Outcome{Status: LeaderHeld}
+			reply.Ticket = uint64(ticket[0])
 		} else if name == "held" {
 			<-ctx.Done()
 			o = Outcome{Status: LeaderInDoubt}
 		}
+
 		reply.Outcomes = append(reply.Outcomes, o)
 	}
+
 	if o := reply.Outcomes[0]; r.Op == OpPropose {
 		reply = &LeaderReply{Status: o.Status, Result: o.Result, Applied: 7, TakesAll: !old}
 	}
-	if reply, err = DecodeLeaderReply(reply.Append(nil)); err != nil {
+
+	reply, err = DecodeLeaderReply(reply.Append(nil))
+	if err != nil {
 		panic(err)
 	}
+
 	return reply
 }
 
@@ -88,10 +101,13 @@ func (c *chair) served(t *testing.T, entries ...string) (requests []string) {
 		require.Equal(t, entries[i], string(reply.Result))
 		require.EqualValues(t, 7, reply.Applied)
 	}
+
 	synctest.Wait()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	requests, c.requests = c.requests, nil
+
+	requests = c.requests
+	c.requests = nil
 	return requests
 }
 
@@ -102,6 +118,7 @@ func inChair(t *testing.T, old bool, f func(t *testing.T, c *chair)) {
 		c.Peers.Views, c.Self, c.Local = &view.Holder{}, "silo", c.lead
 		c.Hint = func() (LeaderAt, bool) { return LeaderAt{ID: "silo"}, true }
 		defer c.Stop()
+
 		c.served(t, "first")
 		f(t, c)
 	})
@@ -113,10 +130,13 @@ func TestEntriesThatWaitTravelTogether(t *testing.T) {
 		require.Equal(t, []string{"a"}, c.served(t, "a"))
 		require.Equal(t, time.Millisecond, time.Since(began))
 		require.Equal(t, []string{"a", "b c d"}, c.served(t, "a", "b", "c", "d"))
+
 		var many, large []string
 		for i := range 2 * MaxProposals {
-			many, large = append(many, fmt.Sprint(i)), append(large, strings.Repeat("x", 1000))
+			many = append(many, fmt.Sprint(i))
+			large = append(large, strings.Repeat("x", 1000))
 		}
+
 		require.Len(t, c.served(t, many...), 3)
 		for _, r := range c.served(t, large...) {
 			require.LessOrEqual(t, strings.Count(r, "x"), proposalBytes)
@@ -131,8 +151,10 @@ func TestEachEntryOfARequestHasItsOwnFate(t *testing.T) {
 			_, err := p.Result()
 			require.ErrorIs(t, err, fates[i])
 		}
+
 		requests := c.served(t)
 		require.Equal(t, []string{"a", "doubt denied b large refused"}, requests[:2])
+
 		for _, again := range requests[2:] {
 			require.Equal(t, "refused", again)
 		}
@@ -141,9 +163,11 @@ func TestEachEntryOfARequestHasItsOwnFate(t *testing.T) {
 
 func TestARequestThatIsHeldDoesNotHoldTheNext(t *testing.T) {
 	inChair(t, false, func(t *testing.T, c *chair) {
-		began, held := time.Now(), c.submit("held")[0]
+		began := time.Now()
+		held := c.submit("held")[0]
 		require.Equal(t, []string{"held", "a b"}, c.served(t, "a", "b"))
 		require.Equal(t, tuning.Get().GatherTime+time.Millisecond, time.Since(began))
+
 		_, err := held.Result()
 		require.ErrorIs(t, err, wire.ErrUnknown)
 		require.Equal(t, c.answerTime(), time.Since(began))
@@ -153,9 +177,11 @@ func TestARequestThatIsHeldDoesNotHoldTheNext(t *testing.T) {
 func TestAnEntryThatIsHeldIsAskedForAgain(t *testing.T) {
 	inChair(t, false, func(t *testing.T, c *chair) {
 		require.Equal(t, []string{"x", "later a y"}, c.served(t, "x", "later a", "y"))
-		began, all := time.Now(), c.submit("x", "later b", "y")
+		began := time.Now()
+		all := c.submit("x", "later b", "y")
 		<-all[2].Done()
 		require.Equal(t, 2*time.Millisecond, time.Since(began))
+
 		_, err := all[1].Result()
 		require.ErrorIs(t, err, wire.ErrUnknown, "the leader has the entry, whatever it says of the ticket")
 	})
@@ -176,6 +202,7 @@ func TestStopEndsAllProposals(t *testing.T) {
 		all := c.submit("held", "refused")
 		synctest.Wait()
 		c.Stop()
+
 		fates := []error{wire.ErrUnknown, wire.ErrNotExecuted, wire.ErrNotExecuted}
 		for i, p := range append(all, c.submit("late")...) {
 			_, err := p.Result()

@@ -30,12 +30,14 @@ func (l *TimeLimit) withTimer() context.Context {
 	if l.timed.Load() == nil {
 		t := &timedContext{}
 		t.Context, t.cancel = context.WithDeadlineCause(l.Parent, l.At, l.Cause)
+
 		// The loser of a race cancels its own context. Cancel sets over and then reads timed, and this does the reverse, so
 		// one of the two cancels the winner's.
 		if !l.timed.CompareAndSwap(nil, t) || l.over.Load() {
 			t.cancel()
 		}
 	}
+
 	return l.timed.Load()
 }
 

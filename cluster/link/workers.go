@@ -25,17 +25,21 @@ func (w *workers) learn(kind string, is bool) {
 	if w.knows(kind) == is {
 		return
 	}
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	next := map[string]struct{}{}
 	if had := w.kinds.Load(); had != nil {
 		next = maps.Clone(*had)
 	}
+
 	if is {
 		next[kind] = struct{}{}
 	} else {
 		delete(next, kind)
 	}
+
 	w.kinds.Store(&next)
 }
 
@@ -44,6 +48,7 @@ func (w *workers) knows(kind string) bool {
 	if kinds == nil {
 		return false
 	}
+
 	_, ok := (*kinds)[kind]
 	return ok
 }
@@ -56,11 +61,13 @@ func (r *Router) owner(v *view.Table, to wire.ID) (view.Member, bool) {
 		}
 		return v.Owner(to)
 	}
+
 	all := v.Members
 	for i, from := 0, rand.IntN(max(len(all), 1)); i < len(all); i++ {
 		if m := &all[(from+i)%len(all)]; m.State == view.Active && m.Hosts(to.Kind()) {
 			return *m, true
 		}
 	}
+
 	return v.Owner(to)
 }

@@ -128,11 +128,14 @@ func (f *Figures) HideKeys() {
 	if f.Longest != nil {
 		f.Longest.Key, f.Longest.KeyHidden = "", true
 	}
+
 	for i := range f.Hot {
 		f.Hot[i].Key, f.Hot[i].KeyHidden = "", true
 	}
+
 	for i := range f.Outputs {
 		f.Outputs[i].Failure = ""
 	}
+
 	trouble.HideCauses(f.Troubles)
 }

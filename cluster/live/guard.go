@@ -30,12 +30,15 @@ func (g Guard) check(r *http.Request) error {
 	if g.Everybody {
 		return nil
 	}
+
 	refusal := errors.New("the page is open to nobody")
 	if g.Loopback {
-		if refusal = local(r); refusal == nil {
+		refusal = local(r)
+		if refusal == nil {
 			return nil
 		}
 	}
+
 	switch {
 	case g.Operator == nil:
 		return refusal
@@ -44,6 +47,7 @@ func (g Guard) check(r *http.Request) error {
 	case g.Loopback:
 		return errors.Join(refusal, errNoCertificate)
 	}
+
 	return errNoCertificate
 }
 
@@ -55,18 +59,22 @@ func local(r *http.Request) error {
 	if from, err := netip.ParseAddrPort(r.RemoteAddr); err != nil || !from.Addr().IsLoopback() {
 		return errors.New("the request comes from another machine: use a tunnel (ssh -L, kubectl port-forward), or an administrator's certificate")
 	}
+
 	for _, header := range []string{"Forwarded", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Real-Ip", "Via"} {
 		if r.Header[header] != nil {
 			return errors.New("a proxy has passed the request on, so it may come from anywhere: ask the silo's own port")
 		}
 	}
+
 	// With DNS rebinding, a foreign site makes its own name resolve to 127.0.0.1. That name is then in the header Host.
 	host, _, err := net.SplitHostPort(r.Host)
 	if err != nil {
 		host = strings.TrimSuffix(strings.TrimPrefix(r.Host, "["), "]")
 	}
+
 	if addr, err := netip.ParseAddr(host); err == nil && addr.IsLoopback() || strings.EqualFold(host, "localhost") {
 		return nil
 	}
+
 	return errors.New("the address names another host: open the page at localhost or 127.0.0.1")
 }

@@ -11,7 +11,8 @@ import (
 var page embed.FS
 
 // policy keeps the page from loading or sending anything elsewhere, and from running any script but its own.
-const policy = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self' data: blob:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
+const policy = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self' data: blob:; base-uri 'none'; " +
+	"form-action 'none'; frame-ancestors 'none'"
 
 var contentTypes = map[string]string{".html": "text/html", ".css": "text/css", ".js": "text/javascript"}
 
@@ -34,28 +35,34 @@ func Dashboard(g Guard, look func() *Snapshot, values Values, api http.Handler) 
 		w.Header().Set("Location", "./#/data")
 		w.WriteHeader(http.StatusFound)
 	})
+
 	paths.HandleFunc("GET /live/values.json", func(w http.ResponseWriter, r *http.Request) { serveValues(w, r, values) })
 	paths.HandleFunc("GET /live", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Location", "live/")
 		w.WriteHeader(http.StatusFound)
 	})
+
 	paths.HandleFunc("GET /live/{$}", func(w http.ResponseWriter, r *http.Request) { serveFile(w, r, "index.html") })
 	paths.HandleFunc("GET /live/{file}", func(w http.ResponseWriter, r *http.Request) { serveFile(w, r, r.PathValue("file")) })
+
 	paths.HandleFunc("GET /live/state.json", func(w http.ResponseWriter, _ *http.Request) {
 		b, err := json.Marshal(look())
 		if err != nil {
 			http.Error(w, "the figures of a silo are out of range: "+err.Error(), http.StatusInternalServerError)
 			return
 		}
+
 		w.Header().Set("Content-Type", "application/json")
 		_, _ = w.Write(b) // it fails only if the browser has gone
 	})
+
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		setHeaders(w)
 		if err := g.check(r); err != nil {
 			http.Error(w, "refused: "+err.Error(), http.StatusForbidden)
 			return
 		}
+
 		paths.ServeHTTP(w, r)
 	})
 }
@@ -75,6 +82,7 @@ func serveFile(w http.ResponseWriter, r *http.Request, name string) {
 		http.NotFound(w, r)
 		return
 	}
+
 	w.Header().Set("Content-Type", contentTypes[path.Ext(name)]+"; charset=utf-8")
 	_, _ = w.Write(b) // it fails only if the browser has gone
 }

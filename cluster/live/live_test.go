@@ -47,10 +47,12 @@ func (m *model) Ask(ctx context.Context, id, via string) (*live.Figures, error) 
 	var at, by int
 	_, _ = fmt.Sscan(id, &at)
 	_, _ = fmt.Sscan(via, &by) // 0 if there is none
+
 	m.mu.Lock()
 	m.asked++
 	reached, older, f := m.works(0, by) && m.works(by, at), m.older[at], m.figures(at)
 	m.mu.Unlock()
+
 	switch {
 	case !reached:
 		<-ctx.Done()
@@ -58,10 +60,12 @@ func (m *model) Ask(ctx context.Context, id, via string) (*live.Figures, error) 
 	case older:
 		return nil, nil
 	}
+
 	b, err := f.Encode(1 << 20)
 	if err != nil {
 		return nil, err
 	}
+
 	return live.DecodeFigures(b)
 }
 
@@ -75,19 +79,27 @@ func (m *model) figures(at int) *live.Figures {
 		Run: 1, Clock: now, Leased: true, KnowsLeader: true, KnowsLedger: true, Leads: at == 1, LeadsLedger: at == 2,
 		Grains: 100 + 37*at%900, Calls: uint64(100 * now), Committed: uint64(10 * now), Peers: map[string]live.Peer{},
 	}
+
 	for other, member := range m.members {
 		if other == at {
 			continue
 		}
+
 		p := live.Peer{RoundTrip: 0.001, Messages: uint64(now * float64(1+(at*other*7+at+other)%97))}
-		if p.Bytes = 80 * p.Messages; !m.works(at, other) {
+		p.Bytes = 80 * p.Messages
+		if !m.works(at, other) {
 			p.Unanswered = now
 		}
+
 		if m.hung[other] || m.lost[[2]int{other, at}] {
-			p.Messages, p.Bytes, p.Quiet = 0, 0, int(now)
+			p.Messages = 0
+			p.Bytes = 0
+			p.Quiet = int(now)
 		}
+
 		f.Peers[member.ID] = p
 	}
+
 	m.change(at, f)
 	return f
 }
@@ -100,6 +112,7 @@ func watch(t *testing.T, w *live.Watcher, seconds int) (s *live.Snapshot) {
 		require.LessOrEqual(t, time.Since(began), 500*time.Millisecond, "the page must not wait for silos")
 		time.Sleep(time.Second - time.Since(began))
 	}
+
 	return s
 }
 
@@ -114,25 +127,44 @@ func TestProblems(t *testing.T) {
 			}
 		}
 	}
+
 	for name, c := range map[string]struct {
 		fault func(*model)
 		want  []string
 	}{
 		"none":        {func(*model) {}, nil},
 		"a hung silo": {func(m *model) { m.hung[7] = true }, []string{"Silo s7 does not answer."}},
-		"a dead silo": {func(m *model) { m.hung[7], m.members[7].State = true, "dead" }, []string{"Silo s7 is down."}},
+		"a dead silo": {func(m *model) {
+			m.hung[7] = true
+			m.members[7].State = "dead"
+		}, []string{"Silo s7 is down."}},
 		"a removed silo": {func(m *model) {
 			m.members[7].State = "dead"
 			at(7, func(f *live.Figures) { f.Leased = false })(m)
 		}, []string{"Silo s7 is running, but removed from the cluster."}},
-		"one that has not come": {func(m *model) { m.hung[3], m.members[3].State = true, live.StateAbsent }, []string{"Silo s3 has not joined yet."}},
-		"one that joins":        {func(m *model) { m.hung[7], m.members[7].State = true, "joining" }, nil},
-		"an older build":        {func(m *model) { m.older[2], m.older[3] = true, true }, []string{"Silos s2 and s3 run an older build, which sends no figures."}},
-		"not in":                {func(m *model) { m.outside = errors.New("it joins") }, []string{"This silo cannot show the cluster: it joins."}},
-		"one-way":               {func(m *model) { m.lost[[2]int{9, 3}] = true }, []string{"One-way link: messages from s9 do not reach s3. The other direction works."}},
-		"one-way to here":       {func(m *model) { m.lost[[2]int{0, 3}] = true }, []string{"One-way link: messages from s0 do not reach s3. The other direction works."}},
-		"both ways":             {func(m *model) { m.lost[[2]int{9, 3}], m.lost[[2]int{3, 9}] = true, true }, []string{"Broken link: s3 gets no answers from s9."}},
-		"to an older build": {func(m *model) { m.lost[[2]int{9, 3}], m.older[9] = true, true }, []string{
+		"one that has not come": {func(m *model) {
+			m.hung[3] = true
+			m.members[3].State = live.StateAbsent
+		}, []string{"Silo s3 has not joined yet."}},
+		"one that joins": {func(m *model) {
+			m.hung[7] = true
+			m.members[7].State = "joining"
+		}, nil},
+		"an older build": {func(m *model) { m.older[2], m.older[3] = true, true }, []string{"Silos s2 and s3 run an older build, which sends no figures."}},
+		"not in":         {func(m *model) { m.outside = errors.New("it joins") }, []string{"This silo cannot show the cluster: it joins."}},
+		"one-way": {
+			func(m *model) { m.lost[[2]int{9, 3}] = true },
+			[]string{"One-way link: messages from s9 do not reach s3. The other direction works."},
+		},
+		"one-way to here": {
+			func(m *model) { m.lost[[2]int{0, 3}] = true },
+			[]string{"One-way link: messages from s0 do not reach s3. The other direction works."},
+		},
+		"both ways": {func(m *model) { m.lost[[2]int{9, 3}], m.lost[[2]int{3, 9}] = true, true }, []string{"Broken link: s3 gets no answers from s9."}},
+		"to an older build": {func(m *model) {
+			m.lost[[2]int{9, 3}] = true
+			m.older[9] = true
+		}, []string{
 			"Broken link: s3 gets no answers from s9.", "Silo s9 runs an older build, which sends no figures."}},
 		"a deaf silo": {func(m *model) {
 			for i := range 11 {
@@ -142,23 +174,47 @@ func TestProblems(t *testing.T) {
 		"a minority": {func(m *model) {
 			m.hung[2], m.hung[3], m.hung[4] = true, true, true
 			at(-1, func(f *live.Figures) { f.Leased = false })(m)
-		}, []string{"No majority: this silo reaches 2 of 5 voting silos. Calls and transactions are refused on this side.", "Silos s2, s3 and s4 do not answer."}},
+		}, []string{
+			"No majority: this silo reaches 2 of 5 voting silos. Calls and transactions are refused on this side.",
+			"Silos s2, s3 and s4 do not answer.",
+		}},
 		"no leader": {at(-1, func(f *live.Figures) { f.KnowsLeader = false }), []string{"The membership log has no leader, so no silo can renew its lease."}},
-		"no ledger": {at(-1, func(f *live.Figures) { f.KnowsLedger = false }), []string{"The ledger has no leader, so no transaction commits and no state is saved."}},
-		"no lease":  {at(4, func(f *live.Figures) { f.Leased, f.KnowsLeader = false, false }), []string{"Silo s4 is cut off from the majority."}},
+		"no ledger": {
+			at(-1, func(f *live.Figures) { f.KnowsLedger = false }),
+			[]string{"The ledger has no leader, so no transaction commits and no state is saved."},
+		},
+		"no lease": {at(4, func(f *live.Figures) {
+			f.Leased = false
+			f.KnowsLeader = false
+		}), []string{"Silo s4 is cut off from the majority."}},
 		"flows": {at(4, func(f *live.Figures) {
 			f.Outputs = []live.Output{{Name: "a", Lag: 0.5}, {Name: "b", Lag: 7}, {Name: "c", Failed: true}}
 		}), []string{"The flow c has failed on s4.", "The flow b lags by 7 s on s4."}},
 		"troubles": {at(-1, func(f *live.Figures) {
 			f.Troubles = []trouble.Trouble{
-				{Area: "process", Name: "bill", What: "its runs fail", Count: 2, Seconds: 90}, {Area: "provider", Name: "states", What: "it does not answer", Seconds: 7},
+				{
+					Area:    "process",
+					Name:    "bill",
+					What:    "its runs fail",
+					Count:   2,
+					Seconds: 90,
+				}, {Area: "provider", Name: "states", What: "it does not answer", Seconds: 7},
 			}
-		}), []string{"Health warning for provider states: it does not answer (for 7s, on 12 silos).", "Health warning for process bill: its runs fail (24 affected, for 1m30s, on 12 silos)."}},
-		"variables": {at(4, func(f *live.Figures) { f.Peers["5"] = live.Peer{Differing: 3} }), []string{"Variables diverge: s5 has not been up to date with s4 for 7 s."}},
-		"overload":  {at(4, func(f *live.Figures) { f.Refused = f.Calls }), []string{"Silo s4 is overloaded: 100 calls per second are refused."}},
-		"doubt":     {at(4, func(f *live.Figures) { f.Unknown = f.Committed }), []string{"10 transactions per second have an unknown outcome."}},
-		"retries":   {at(-1, func(f *live.Figures) { f.Retries = f.Calls }), []string{"Transactions contend: there are 1200 retries and 120 commits per second."}},
-		"a disk":    {at(4, func(f *live.Figures) { f.DiskFull = 0.97 }), []string{"Silo s4 has less than 5 % of the disk left."}},
+		}), []string{
+			"Health warning for provider states: it does not answer (for 7s, on 12 silos).",
+			"Health warning for process bill: its runs fail (24 affected, for 1m30s, on 12 silos).",
+		}},
+		"variables": {
+			at(4, func(f *live.Figures) { f.Peers["5"] = live.Peer{Differing: 3} }),
+			[]string{"Variables diverge: s5 has not been up to date with s4 for 7 s."},
+		},
+		"overload": {at(4, func(f *live.Figures) { f.Refused = f.Calls }), []string{"Silo s4 is overloaded: 100 calls per second are refused."}},
+		"doubt":    {at(4, func(f *live.Figures) { f.Unknown = f.Committed }), []string{"10 transactions per second have an unknown outcome."}},
+		"retries": {
+			at(-1, func(f *live.Figures) { f.Retries = f.Calls }),
+			[]string{"Transactions contend: there are 1200 retries and 120 commits per second."},
+		},
+		"a disk": {at(4, func(f *live.Figures) { f.DiskFull = 0.97 }), []string{"Silo s4 has less than 5 % of the disk left."}},
 		"a long call": {at(4, func(f *live.Figures) {
 			f.Longest = &live.Turn{Grain: live.Grain{Kind: "shop.Cart", Key: "ada"}, Method: "Pay", Seconds: 31}
 			f.HideKeys()
@@ -174,6 +230,7 @@ func TestProblems(t *testing.T) {
 					got = append(got, p.Text)
 					require.NotEmpty(t, p.Advice)
 				}
+
 				require.Equal(t, c.want, got)
 			})
 		})
@@ -191,7 +248,11 @@ func TestRatesSurviveRestartsAndPauses(t *testing.T) {
 		require.InDelta(t, 300, s.Total.Calls, 1)
 		require.Equal(t, live.Traffic{Messages: 2, Bytes: 160}, s.Links[0].Forth)
 
-		m.change = func(_ int, f *live.Figures) { f.Run, f.Clock, f.Calls = 2, f.Clock-7, f.Calls-700 }
+		m.change = func(_ int, f *live.Figures) {
+			f.Run = 2
+			f.Clock = f.Clock - 7
+			f.Calls = f.Calls - 700
+		}
 		require.InDelta(t, 300, watch(t, w, 2).Total.Calls, 1)
 
 		asked := m.asked
@@ -206,10 +267,12 @@ func TestRatesSurviveRestartsAndPauses(t *testing.T) {
 
 func TestFiguresFitTheirMessage(t *testing.T) {
 	t.Parallel()
+
 	f := newModel(3).figures(0)
 	for i := range 1000 {
 		f.Outputs = append(f.Outputs, live.Output{Name: fmt.Sprint("output", i), Failed: i == 999, Failure: "secret"})
 	}
+
 	live.SortOutputs(f.Outputs)
 	f.Hot = []live.HotGrain{{Grain: live.Grain{Kind: "k", Key: "secret"}}}
 	f.HideKeys()
@@ -218,6 +281,7 @@ func TestFiguresFitTheirMessage(t *testing.T) {
 	require.LessOrEqual(t, len(b), 2000)
 	require.Contains(t, string(b), "output999")
 	require.NotContains(t, string(b), "secret")
+
 	_, err = live.DecodeFigures(b[1:])
 	require.Error(t, err)
 }

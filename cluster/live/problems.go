@@ -61,14 +61,17 @@ func (s *Snapshot) findProblems() {
 	if !s.checkMajority() {
 		s.checkLeases()
 	}
+
 	s.checkMembers()
 	s.checkLinks()
 	s.checkFlows(s.checkTroubles())
 	s.checkVariables()
 	s.checkLoad()
+
 	if old := s.addrsWhere(func(x *Silo) bool { return x.Condition == OlderBuild }); len(old) > 0 {
 		s.addProblem(Note, old, "The totals exclude those silos.", "%s an older build, which sends no figures.", subject(old, "runs", "run"))
 	}
+
 	order := []Severity{Critical, Warning, Note}
 	slices.SortStableFunc(s.Problems, func(a, b Problem) int {
 		return cmp.Compare(slices.Index(order, a.Severity), slices.Index(order, b.Severity))
@@ -82,6 +85,7 @@ func (s *Snapshot) addrsWhere(which func(*Silo) bool) (addrs []string) {
 			addrs = append(addrs, s.Silos[i].Addr)
 		}
 	}
+
 	return addrs
 }
 
@@ -97,13 +101,15 @@ func (s *Snapshot) checkMajority() (stopped bool) {
 	if len(all) == 0 {
 		return false
 	}
+
 	voters := len(s.addrsWhere(func(x *Silo) bool { return x.Voter }))
 	missing := s.addrsWhere(func(x *Silo) bool {
 		return x.Voter && (x.Condition == Silent || x.Condition == Down || x.Condition == Absent)
 	})
 	leased := len(s.addrsWithFigures(func(x *Silo) bool { return x.figures.Leased })) > 0
 	led := len(s.addrsWithFigures(func(x *Silo) bool { return x.figures.KnowsLeader })) > 0
-	const logs = "An election takes a few seconds. If this persists, check that the silos can reach each other's Raft port, which is their listening port plus one."
+	const logs = "An election takes a few seconds. If this persists, check that the silos can reach each other's Raft port, " +
+		"which is their listening port plus one."
 	switch {
 	case len(missing) > 0 && 2*(voters-len(missing)) <= voters && (!leased || !led):
 		s.addProblem(Critical, missing, "Either the others are down, or this silo is cut off from them. Open the page of another silo to tell which.",
@@ -115,6 +121,7 @@ func (s *Snapshot) checkMajority() (stopped bool) {
 	case len(s.addrsWithFigures(func(x *Silo) bool { return x.figures.KnowsLedger })) == 0:
 		s.addProblem(Critical, nil, logs, "The ledger has no leader, so no transaction commits and no state is saved.")
 	}
+
 	return false
 }
 
@@ -134,20 +141,24 @@ func (s *Snapshot) checkMembers() {
 		s.addProblem(Warning, others, down, "%s down.", subject(others, "is", "are"))
 	}
 	if absent := s.addrsWhere(func(x *Silo) bool { return x.Condition == Absent }); len(absent) > 0 {
-		s.addProblem(Warning, absent, "That is normal while a silo starts. If it persists, check its log and the leader's log.", "%s not joined yet.", subject(absent, "has", "have"))
+		s.addProblem(Warning, absent, "That is normal while a silo starts. If it persists, check its log and the leader's log.",
+			"%s not joined yet.", subject(absent, "has", "have"))
 	}
 	if removed := s.addrsWhere(func(x *Silo) bool { return x.Condition == Removed }); len(removed) > 0 {
 		s.addProblem(Critical, removed, "A removed silo rejoins automatically. If it does not, check its link to the silo that leads the membership log.",
 			"%s running, but removed from the cluster.", subject(removed, "is", "are"))
 	}
+
 	silent := s.addrsWhere(func(x *Silo) bool { return x.Condition == Silent })
 	if len(silent) == 0 {
 		return
 	}
+
 	advice := "Check the process, the machine and the network."
 	if first := s.Silos[slices.IndexFunc(s.Silos, func(x Silo) bool { return x.Condition == Silent })]; first.watched.failure != nil {
 		advice += fmt.Sprintf(" Last error from %s: %.200v.", first.Addr, first.watched.failure)
 	}
+
 	s.addProblem(Critical, silent, advice, "%s not answer.", subject(silent, "does", "do"))
 }
 
@@ -159,12 +170,15 @@ func (s *Snapshot) checkLinks() {
 			s.addProblem(Critical, nil, "The graph shows them in red.", "%s faulty too.", count(len(left), "more link is", "more links are"))
 			return
 		}
+
 		faults := make([]int, len(s.Silos))
 		for _, l := range left {
 			faults[l.From]++
 			faults[l.To]++
 		}
+
 		worst := slices.Index(faults, slices.Max(faults))
+
 		// The other ends of the worst silo's faulty links: cut both ways, not reached by it, and not heard by it.
 		var broken, mute, deaf []string
 		left = slices.DeleteFunc(left, func(l Link) bool {
@@ -178,8 +192,10 @@ func (s *Snapshot) checkLinks() {
 			default:
 				deaf = append(deaf, s.Silos[l.From].Addr)
 			}
+
 			return true
 		})
+
 		const advice = "Calls between them fail. Check firewalls and routes: each silo must be able to connect to each other one."
 		const oneWay = "One-way link: messages from %s do not reach %s. The other direction works."
 		self := s.Silos[worst].Addr
@@ -204,6 +220,7 @@ func (s *Snapshot) checkTroubles() (ofFlows map[string]trouble.Trouble) {
 			all = append(all, trouble.From(x.Addr, x.figures.Troubles)...)
 		}
 	}
+
 	ofFlows = map[string]trouble.Trouble{}
 	said := 0
 	for _, t := range trouble.Merge(all) {
@@ -220,25 +237,31 @@ func (s *Snapshot) checkTroubles() (ofFlows map[string]trouble.Trouble) {
 		case t.Area == "provider" && (t.Name == "states" || t.Name == "streams"): // all of the storage, not one kind
 			s.addProblem(Critical, t.Silos, t.Advice(), "Health warning for %s.", t.Headline())
 		default:
-			if said++; said <= troublesNamed {
+			said++
+			if said <= troublesNamed {
 				text := fmt.Sprintf("Health warning for %s.", t.Headline())
 				s.Problems = append(s.Problems, Problem{Severity: Warning, Text: text, Advice: t.Advice(), Silos: t.Silos, Area: t.Area, Name: t.Name})
 			}
 		}
 	}
+
 	if said > troublesNamed {
-		s.addProblem(Warning, nil, "The command siloctl status lists them.", "%s not shown.", count(said-troublesNamed, "more health warning is", "more health warnings are"))
+		s.addProblem(Warning, nil, "The command siloctl status lists them.", "%s not shown.",
+			count(said-troublesNamed, "more health warning is", "more health warnings are"))
 	}
+
 	return ofFlows
 }
 
 func (s *Snapshot) checkFlows(troubles map[string]trouble.Trouble) {
 	var late, where []string
-	lag, failed := 0.0, 0
+	lag := 0.0
+	failed := 0
 	for _, f := range s.Flows {
 		switch f.State {
 		case Failed:
-			if failed++; failed <= mostNamed {
+			failed++
+			if failed <= mostNamed {
 				advice := cmp.Or(f.Failure, "The silo's log has the reason.")
 				if t, known := troubles[f.Name]; known {
 					advice = fmt.Sprintf("It has been failing for %v. %s. %s", t.Age().Round(time.Second), t.Next, advice)
@@ -246,20 +269,26 @@ func (s *Snapshot) checkFlows(troubles map[string]trouble.Trouble) {
 				s.addProblem(Critical, f.Where, advice, "The flow %s has failed on %s.", f.Name, list(f.Where))
 			}
 		case CutOff, Lagging:
-			late, where, lag = append(late, f.Name), append(where, f.Where...), max(lag, f.Lag)
+			late = append(late, f.Name)
+			where = append(where, f.Where...)
+			lag = max(lag, f.Lag)
 		}
 	}
+
 	if failed > mostNamed {
 		s.addProblem(Critical, nil, "The table of flows lists them.", "%s failed too.", count(failed-mostNamed, "more flow has", "more flows have"))
 	}
+
 	if len(late) == 0 {
 		return
 	}
+
 	where = slices.Compact(slices.Sorted(slices.Values(where)))
 	format := "The flow %s lags by %.0f s on %s."
 	if len(late) > 1 {
 		format = "The flows %s lag by up to %.0f s on %s."
 	}
+
 	s.addProblem(Warning, where, "Views there are stale. If no link is faulty, an operator is too slow.", format, list(late), lag, list(where))
 }
 
@@ -268,10 +297,13 @@ func (s *Snapshot) checkVariables() {
 	if len(long) == 0 {
 		return
 	}
-	d, more := long[0], ""
+
+	d := long[0]
+	more := ""
 	if len(long) > 1 {
 		more = fmt.Sprintf(" %s too.", count(len(long)-1, "more replica lags", "more replicas lag"))
 	}
+
 	s.addProblem(Warning, []string{d.From, d.To}, "Reads there may be stale. Replicas converge once they reach each other.",
 		"Variables diverge: %s has not been up to date with %s for %.0f s.%s", d.To, d.From, d.Seconds, more)
 }
@@ -281,26 +313,32 @@ func (s *Snapshot) checkLoad() {
 		s.addProblem(Critical, full, "Look at the hot grains: one grain runs one call at a time.",
 			"%s overloaded: %s calls per second are refused.", subject(full, "is", "are"), number(s.Total.Refused))
 	}
+
 	if stuck := s.addrsWithFigures(func(x *Silo) bool { return x.figures.Longest != nil && x.figures.Longest.Seconds >= stuckAfter }); len(stuck) > 0 {
 		var t Turn
 		at := ""
 		for _, x := range s.Silos {
 			if x.figures != nil && x.figures.Longest != nil && x.figures.Longest.Seconds > t.Seconds {
-				t, at = *x.figures.Longest, x.Addr
+				t = *x.figures.Longest
+				at = x.Addr
 			}
 		}
+
 		s.addProblem(Warning, stuck, "Other calls to that grain are waiting. The command siloctl grains lists the longest calls.",
 			"A call of %s has been running for %.0f s in %s on %s.", t.Method, t.Seconds, t.Grain, at)
 	}
+
 	if unsure := s.addrsWithFigures(func(x *Silo) bool { return x.Load.Unknown > 0 }); len(unsure) > 0 {
-		s.addProblem(Warning, unsure, "They may have committed. Their callers must look up the outcome.", "%s transactions per second have an unknown outcome.", number(s.Total.Unknown))
+		s.addProblem(Warning, unsure, "They may have committed. Their callers must look up the outcome.",
+			"%s transactions per second have an unknown outcome.", number(s.Total.Unknown))
 	}
 	if t := s.Total; t.Retries >= contendedRetries && t.Retries > t.Committed {
 		s.addProblem(Warning, nil, "Look at the hot grains: transactions that use the same grains conflict with each other.",
 			"Transactions contend: there are %s retries and %s commits per second.", number(t.Retries), number(t.Committed))
 	}
 	if full := s.addrsWithFigures(func(x *Silo) bool { return x.figures.DiskFull >= diskFull }); len(full) > 0 {
-		s.addProblem(Warning, full, "A silo stops when its disk is full. Free some space, or enlarge the disk.", "%s less than 5 %% of the disk left.", subject(full, "has", "have"))
+		s.addProblem(Warning, full, "A silo stops when its disk is full. Free some space, or enlarge the disk.",
+			"%s less than 5 %% of the disk left.", subject(full, "has", "have"))
 	}
 }
 
@@ -327,6 +365,7 @@ func list(names []string) string {
 	case n <= mostNamed+1:
 		return strings.Join(names[:n-1], ", ") + " and " + names[n-1]
 	}
+
 	return fmt.Sprintf("%s and %d more", strings.Join(names[:mostNamed], ", "), len(names)-mostNamed)
 }
 

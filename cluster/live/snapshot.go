@@ -159,13 +159,17 @@ func snapshotOf(all []*watched, now time.Time) *Snapshot {
 	slices.SortFunc(all, func(a, b *watched) int {
 		return cmp.Or(cmp.Compare(len(a.Addr), len(b.Addr)), cmp.Compare(a.Addr, b.Addr), cmp.Compare(a.ID, b.ID)) // silo-9 before silo-10
 	})
+
 	s := emptySnapshot(now)
 	for _, w := range all {
 		one := siloOf(w, now)
-		s.Silos, s.Settled = append(s.Silos, one), s.Settled || len(w.samples) >= settledAfter
+		s.Silos = append(s.Silos, one)
+		s.Settled = s.Settled || len(w.samples) >= settledAfter
+
 		if one.figures == nil {
 			continue
 		}
+
 		if r := one.figures.Region; r != nil && (s.Region == nil || one.LeadsLedger) {
 			s.Region = r
 		}
@@ -175,18 +179,21 @@ func snapshotOf(all []*watched, now time.Time) *Snapshot {
 		if s.Relocations == nil || one.Leads {
 			s.Relocations = one.figures.Relocations
 		}
+
 		s.Total.add(*one.Load)
 		for _, h := range one.figures.Hot {
 			h.Silo = one.Addr
 			s.Hot = append(s.Hot, h)
 		}
 	}
+
 	slices.SortStableFunc(s.Hot, func(a, b HotGrain) int { return cmp.Compare(b.Calls, a.Calls) })
 	s.Hot = s.Hot[:min(len(s.Hot), hotShown)]
 	s.addLinks()
 	s.addFlows()
 	s.addDivergence(now)
 	s.findProblems()
+
 	return s
 }
 
@@ -207,7 +214,11 @@ func siloOf(w *watched, now time.Time) Silo {
 	case f == nil:
 		s.Condition = OlderBuild
 	default:
-		s.Condition, s.figures, s.Leads, s.LeadsLedger = conditionOf(w.State, f), f, f.Leads, f.LeadsLedger
+		s.Condition = conditionOf(w.State, f)
+		s.figures = f
+		s.Leads = f.Leads
+		s.LeadsLedger = f.LeadsLedger
+
 		s.Load = &Load{
 			Grains: f.Grains, Waiting: f.Waiting, Variables: f.Variables,
 			Calls:     w.rate(func(f *Figures) uint64 { return f.Calls }),
@@ -218,6 +229,7 @@ func siloOf(w *watched, now time.Time) Silo {
 			Retries:   w.rate(func(f *Figures) uint64 { return f.Retries }),
 		}
 	}
+
 	return s
 }
 
@@ -230,6 +242,7 @@ func conditionOf(state string, f *Figures) Condition {
 	case !f.Leased:
 		return NoLease
 	}
+
 	return Serving
 }
 
@@ -246,6 +259,7 @@ func (s *Silo) arriving(from *Silo) Traffic {
 	if s.figures == nil {
 		return Traffic{}
 	}
+
 	return Traffic{
 		math.Round(s.watched.rate(func(f *Figures) uint64 { return f.Peers[from.ID].Messages })),
 		math.Round(s.watched.rate(func(f *Figures) uint64 { return f.Peers[from.ID].Bytes })),
@@ -264,7 +278,9 @@ func (s *Snapshot) addLinks() {
 			if !a.answers() || !b.answers() || !told && !toldBack {
 				continue
 			}
+
 			l := Link{From: i, To: j, Forth: b.arriving(a), Back: a.arriving(b), RoundTrip: max(ab.RoundTrip, ba.RoundTrip)}
+
 			// A silo that has just died is Silent a moment later. Until then its last figures blame nobody.
 			fresh := a.watched.waiting.IsZero() && b.watched.waiting.IsZero()
 			switch both := told && toldBack; {
@@ -277,6 +293,7 @@ func (s *Snapshot) addLinks() {
 			default:
 				l.Fault = Broken
 			}
+
 			s.Links = append(s.Links, l)
 		}
 	}
@@ -297,6 +314,7 @@ func (o Output) state() FlowState {
 	case max(o.Lag, o.Delay) >= laggingAfter:
 		return Lagging
 	}
+
 	return Running
 }
 
@@ -311,6 +329,7 @@ func (s *Snapshot) addFlows() {
 		if silo.figures == nil {
 			continue
 		}
+
 		received := map[*Figures]map[string]uint64{}
 		for _, sample := range silo.watched.samples {
 			received[sample] = map[string]uint64{}
@@ -318,15 +337,18 @@ func (s *Snapshot) addFlows() {
 				received[sample][o.Name] = o.Elements
 			}
 		}
+
 		for _, o := range silo.figures.Outputs {
 			if flows[o.Name] == nil {
 				flows[o.Name] = &Flow{Name: o.Name, RunsOn: []string{}, State: Running}
 			}
+
 			f := flows[o.Name]
 			f.Elements += silo.watched.rate(func(sample *Figures) uint64 { return received[sample][o.Name] })
 			f.take(silo.Addr, o)
 		}
 	}
+
 	for _, f := range slices.SortedFunc(maps.Values(flows), func(a, b *Flow) int { return cmp.Or(worse(b.State, a.State), cmp.Compare(a.Name, b.Name)) }) {
 		s.Flows = append(s.Flows, *f)
 	}
@@ -338,9 +360,11 @@ func (f *Flow) take(silo string, o Output) {
 	if o.Operator != "" {
 		f.Operator, f.RunsOn = o.Operator, append(f.RunsOn, silo)
 	}
+
 	switch state := o.state(); {
 	case worse(state, f.State) > 0:
-		f.State, f.Where = state, []string{silo}
+		f.State = state
+		f.Where = []string{silo}
 	case state == f.State && state != Running:
 		f.Where = append(f.Where, silo)
 	}
@@ -361,5 +385,6 @@ func (s *Snapshot) addDivergence(now time.Time) {
 			}
 		}
 	}
+
 	slices.SortStableFunc(s.Diverged, func(a, b Divergence) int { return cmp.Compare(math.Floor(b.Seconds), math.Floor(a.Seconds)) })
 }

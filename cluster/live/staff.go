@@ -21,6 +21,7 @@ func StaffFiles() map[string]http.Handler {
 			serveFile(w, r, name)
 		})
 	}
+
 	return files
 }
 

@@ -48,8 +48,10 @@ func serveValues(w http.ResponseWriter, r *http.Request, values Values) {
 		http.Error(w, "Keys and values may be personal data. Set Config.Live.Values to see them here, or use siloctl get.", http.StatusForbidden)
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(r.Context(), valuesTimeout)
 	defer cancel()
+
 	var answer any
 	var skip uint32
 	q, err := url.ParseQuery(r.URL.RawQuery)
@@ -65,6 +67,7 @@ func serveValues(w http.ResponseWriter, r *http.Request, values Values) {
 	default:
 		answer, err = values.Kinds(ctx)
 	}
+
 	switch {
 	case errors.As(err, new(BadQuery)):
 		http.Error(w, err.Error(), http.StatusBadRequest)

@@ -46,7 +46,10 @@ func (notes) Records(_ context.Context, _, key string, skip int) (live.RecordPag
 	if key != oddKey {
 		return live.RecordPage{}, live.BadQuery{Cause: errors.New("<b>that</b> is no key")}
 	}
-	all := []json.RawMessage{[]byte(`{"is":"txn.State","state":"text","value":{"body":"<b>hi</b>"}}`), []byte(`{"is":"unknown","problem":"no schema","encoded":"AQ=="}`)}
+	all := []json.RawMessage{
+		[]byte(`{"is":"txn.State","state":"text","value":{"body":"<b>hi</b>"}}`),
+		[]byte(`{"is":"unknown","problem":"no schema","encoded":"AQ=="}`),
+	}
 	return live.RecordPage{Records: all[skip : skip+1], More: skip == 0}, nil
 }
 
@@ -59,11 +62,13 @@ func notesAPI(changes chan<- string) http.Handler {
 			"is":"txn.State","version":2,"isEditable":true,"columns":[{"path":["<b>body</b>"],"type":"text"},{"path":["count"],"type":"integer"}]}]},
 		{"name":"files:scans","is":"files","key":"string","states":[{"name":"file","version":1,"columns":[{"path":["name"],"type":"text"}]}]},
 		{"name":"tags","is":"variable","lattice":"Set","hasEntries":true}]`
+
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		if r.Method == http.MethodPost {
 			changes <- r.URL.Path + " " + string(body)
 		}
+
 		switch path, q := r.URL.Path, r.URL.Query(); {
 		case path == "/config":
 			fmt.Fprint(w, `{"values":true,"changes":true}`)
@@ -101,9 +106,11 @@ type tab struct {
 
 func (t tab) shows(texts ...string) {
 	t.Helper()
+
 	for _, text := range texts {
 		require.NoError(t, t.page.Wait(t.ctx, fmt.Sprintf(`document.body.innerText.includes(%q)`, text)))
 	}
+
 	var hasMarkup bool
 	require.NoError(t, t.page.Eval(t.ctx, `!!document.querySelector("b")`, &hasMarkup))
 	require.False(t, hasMarkup)
@@ -131,15 +138,20 @@ func (t tab) save() {
 func TestValuesInChromium(t *testing.T) {
 	ctx, cancel := context.WithTimeout(browser.Need(t), 2*time.Minute)
 	defer cancel()
-	chromium, guard := browser.New(t), live.Guard{Loopback: true}
+
+	chromium := browser.New(t)
+	guard := live.Guard{Loopback: true}
+
 	open := func(t *testing.T, h http.Handler) tab {
 		server := httptest.NewServer(http.StripPrefix("/admin", h))
 		t.Cleanup(server.Close)
 		p, err := chromium.Open(ctx, server.URL+"/admin/live/values.html")
 		require.NoError(t, err)
 		t.Cleanup(func() { require.NoError(t, p.Close(ctx)) })
+
 		return tab{t, ctx, p}
 	}
+
 	changes := make(chan string, 16)
 	next := func(t *testing.T) string {
 		select {
@@ -150,6 +162,7 @@ func TestValuesInChromium(t *testing.T) {
 			return ""
 		}
 	}
+
 	dashboard := live.Dashboard(guard, nil, notes{}, notesAPI(changes))
 
 	for name, h := range map[string]http.Handler{"with the API": dashboard, "without the API": live.HandlerWith(guard, nil, notes{})} {
@@ -163,9 +176,11 @@ func TestValuesInChromium(t *testing.T) {
 			p.click("[rel=next]", "no schema", "AQ==")
 		})
 	}
+
 	t.Run("without the setting", func(t *testing.T) {
 		open(t, live.Handler(guard, nil)).shows("LIVE_VALUES")
 	})
+
 	t.Run("a conflict keeps the input", func(t *testing.T) {
 		p := open(t, dashboard)
 		p.click(".side a", "<b>body</b>", "version 1", "<b>old</b>", "<b>flaw</b>")
@@ -173,12 +188,15 @@ func TestValuesInChromium(t *testing.T) {
 		p.click("td button", "Edit a row")
 		require.NoError(t, p.page.Wait(ctx, `!document.querySelector("dialog textarea").select()`))
 		require.NoError(t, p.page.Type(ctx, "dialog textarea", "mine"))
+
 		p.click("dialog .primary", "<b>conflict</b>", "<b>theirs</b>")
 		p.save()
+
 		for _, tag := range []string{"t1", "t2"} {
 			require.Contains(t, next(t), `"key":`+oddKeyJSON+`,"state":"text","tag":"`+tag+`","value":{"<b>body</b>":"mine","count":"9007199254740993"}`)
 		}
 	})
+
 	t.Run("the page of a record links its ids and edits it", func(t *testing.T) {
 		p := open(t, dashboard)
 		p.visit("#/data/shop.Note?key=editable", "c9f2a7d1e04b")
@@ -193,23 +211,27 @@ func TestValuesInChromium(t *testing.T) {
 		p.save()
 		require.Contains(t, next(t), `"tag":"t3","value":{"<b>body</b>":"mine","count":"900719925474"}`)
 	})
+
 	t.Run("an element is added before the old one is removed", func(t *testing.T) {
 		p := open(t, dashboard)
 		p.visit("#/data/tags", "<b>red</b>")
 		p.click("td button", "Edit a row")
 		p.save()
 		require.Empty(t, changes, "an element that has not changed must stay")
+
 		p.click("td button", "Edit a row")
 		require.NoError(t, p.page.Type(ctx, "dialog textarea", "x"))
 		p.save()
 		require.Regexp(t, `^/put .*"none".*x`, next(t))
 		require.Regexp(t, `^/remove .*"r1"`, next(t))
 	})
+
 	t.Run("files and calls", func(t *testing.T) {
 		p := open(t, dashboard)
 		p.visit("#/data/files:scans", "<b>scan</b>.png", "<b>name</b>")
 		p.click("td button", "Its key is <b>scan</b>.png")
 		require.Empty(t, changes)
+
 		p.save()
 		require.Contains(t, next(t), "/remove")
 		p.visit("#/calls/shop.Note/Read?key="+url.PathEscape("a\xff"), "shop.Note.Read")

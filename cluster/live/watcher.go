@@ -90,20 +90,24 @@ func NewWatcher(life context.Context, c Cluster) *Watcher {
 func (w *Watcher) Look() *Snapshot {
 	w.looking.Lock()
 	defer w.looking.Unlock()
+
 	began := time.Now()
 	if w.last != nil && began.Sub(w.last.At) < roundEvery {
 		return w.last
 	}
+
 	members, err := w.cluster.Members()
 	if err != nil || w.last == nil || began.Sub(w.last.At) > Unwatched {
 		w.mu.Lock()
 		w.silos = nil
 		w.mu.Unlock()
 	}
+
 	if err != nil {
 		w.last = snapshotWithoutCluster(began, err)
 		return w.last
 	}
+
 	answers, questions := w.askAll(members, began)
 	late := time.After(roundWait)
 	for ; questions > 0; questions-- {
@@ -113,8 +117,10 @@ func (w *Watcher) Look() *Snapshot {
 			questions = 0
 		}
 	}
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	w.last = snapshotOf(slices.Collect(maps.Values(w.silos)), time.Now())
 	w.last.At = began
 	return w.last
@@ -125,19 +131,24 @@ func (w *Watcher) Look() *Snapshot {
 func (w *Watcher) askAll(members []Member, now time.Time) (ended <-chan struct{}, questions int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	before := w.silos
-	w.silos, w.rounds = make(map[string]*watched, len(members)), w.rounds+1
+	w.silos = make(map[string]*watched, len(members))
+	w.rounds = w.rounds + 1
+
 	var helpers []*watched
 	for _, m := range members {
 		s := before[m.ID]
 		if s == nil {
 			s = &watched{direct: true}
 		}
+
 		s.Member, w.silos[m.ID] = m, s
 		if s.direct && len(s.samples) > 0 && !m.Self {
 			helpers = append(helpers, s)
 		}
 	}
+
 	done := make(chan struct{}, 2*len(members)) // room for all questions: nobody waits for late ones
 	for _, m := range members {
 		s := w.silos[m.ID]
@@ -145,9 +156,12 @@ func (w *Watcher) askAll(members []Member, now time.Time) (ended <-chan struct{}
 		if !s.direct && len(helpers) > 0 {
 			ways = append(ways, w.helperFor(m.ID, helpers))
 		}
-		if s.direct = false; s.waiting.IsZero() {
+
+		s.direct = false
+		if s.waiting.IsZero() {
 			s.waiting = now
 		}
+
 		for _, via := range ways {
 			questions++
 			go func() {
@@ -156,6 +170,7 @@ func (w *Watcher) askAll(members []Member, now time.Time) (ended <-chan struct{}
 			}()
 		}
 	}
+
 	return done, questions
 }
 
@@ -168,21 +183,27 @@ func (w *Watcher) helperFor(id string, helpers []*watched) string {
 			return h.ID
 		}
 	}
+
 	return helpers[w.rounds%len(helpers)].ID
 }
 
 func (w *Watcher) ask(s *watched, id, via string) {
 	ctx, cancel := context.WithTimeout(w.life, Patience)
 	defer cancel()
+
 	f, err := w.cluster.Ask(ctx, id, via)
 	if err != nil && ctx.Err() != nil {
 		err = errNoAnswer
 	}
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	if via == "" {
-		s.failure, s.direct = err, s.direct || err == nil
+		s.failure = err
+		s.direct = s.direct || err == nil
 	}
+
 	if err == nil {
 		s.take(f, time.Now())
 	}
@@ -192,21 +213,26 @@ var errNoAnswer = errors.New("no answer within " + Patience.String())
 
 // take notes an answer, and drops samples that are older than rateWindow. f is nil if the silo has an older build.
 func (s *watched) take(f *Figures, now time.Time) {
-	s.answered, s.waiting = now, time.Time{}
+	s.answered = now
+	s.waiting = time.Time{}
 	last := s.newest()
 	switch {
 	case f == nil:
-		s.samples, s.differs = nil, nil
+		s.samples = nil
+		s.differs = nil
 		return
 	case last == nil || f.Run > last.Run:
-		s.samples, s.differs = nil, nil
+		s.samples = nil
+		s.differs = nil
 	case f.Run < last.Run || f.Clock <= last.Clock: // another answer has overtaken it
 		return
 	}
+
 	s.samples = append(s.samples, f)
 	for len(s.samples) > 2 && f.Clock-s.samples[0].Clock > rateWindow {
 		s.samples = s.samples[1:]
 	}
+
 	differs := map[string]time.Time{}
 	for id, p := range f.Peers {
 		if since, before := s.differs[id]; p.Differing > 0 && before {
@@ -215,6 +241,7 @@ func (s *watched) take(f *Figures, now time.Time) {
 			differs[id] = now
 		}
 	}
+
 	s.differs = differs
 }
 
@@ -235,11 +262,13 @@ func (s *watched) rate(counter func(*Figures) uint64) float64 {
 	if len(s.samples) < 2 {
 		return 0
 	}
+
 	grown := 0.0
 	for i, f := range s.samples[1:] {
 		if before, now := counter(s.samples[i]), counter(f); now > before {
 			grown += float64(now - before)
 		}
 	}
+
 	return grown / max(s.newest().Clock-s.samples[0].Clock, 0.1)
 }

@@ -25,7 +25,8 @@ func TestSignInWithChromium(t *testing.T) {
 	if os.Getenv("MARTINELLI_BROWSER") == "" {
 		t.Skip("set MARTINELLI_BROWSER=1, after make web-tools")
 	}
-	c, mux := graintest.Start(t, 1, slices.Concat(desks.Grains(), Grains())), http.NewServeMux()
+	c := graintest.Start(t, 1, slices.Concat(desks.Grains(), Grains()))
+	mux := http.NewServeMux()
 	server := httptest.NewServer(mux)
 	defer server.Close()
 	data := must(c.Operator().Data(t.Context()))

@@ -44,6 +44,7 @@ func (o object) at(path string) json.RawMessage {
 	if member, ok := o[path]; ok {
 		return member
 	}
+
 	for i, c := range path {
 		if c == '.' && o[path[:i]] != nil {
 			if member := o.object(path[:i]).at(path[i+1:]); member != nil {
@@ -51,20 +52,25 @@ func (o object) at(path string) json.RawMessage {
 			}
 		}
 	}
+
 	return nil
 }
 
 // claimsOf returns what rules and grains learn of a verified token.
 func claimsOf(all object, rolesClaim string) (*grains.Claims, error) {
 	c := grains.Claims{Name: cmp.Or(all.text("name"), all.text("preferred_username"), all.text("cognito:username"))}
+
 	// Entra has no email_verified. Its xms_edov says that the owner of the address's domain is verified.
 	if all.isTrue("email_verified") || all["email_verified"] == nil && all.isTrue("xms_edov") {
 		c.Email = all.text("email")
 	}
+
 	var ok bool
-	if c.Roles, ok = rolesIn(all.at(rolesClaim)); !ok {
+	c.Roles, ok = rolesIn(all.at(rolesClaim))
+	if !ok {
 		return nil, fmt.Errorf("the claim %q of the token is no list of texts. Change it at the provider, or set another RolesClaim", rolesClaim)
 	}
+
 	return logins.Checked(c)
 }
 
@@ -74,15 +80,18 @@ func rolesIn(value json.RawMessage) ([]string, bool) {
 	if value == nil || json.Unmarshal(value, &list) == nil {
 		return list, true
 	}
+
 	var one string
 	if json.Unmarshal(value, &one) == nil {
 		return []string{one}, true
 	}
+
 	// Zitadel maps each role to the organizations that have assigned it: {"admin": {"ORGANIZATION": "DOMAIN"}}.
 	var assigned map[string]map[string]string
 	if json.Unmarshal(value, &assigned) != nil {
 		return nil, false
 	}
+
 	maps.DeleteFunc(assigned, func(_ string, organizations map[string]string) bool { return len(organizations) == 0 })
 	return slices.Collect(maps.Keys(assigned)), true
 }

@@ -29,8 +29,10 @@ const claimsOfAda = " Ada ada@example.org [admin sales]"
 
 func TestClaimsGoWithCallsAndAreNotStoredWithWork(t *testing.T) {
 	simulate(t, graintest.Config{Silos: 3}, func(s *site) {
-		ctx, token := s.Context(), s.token(ada)
-		client, principal := s.client(holding(token), silo.EdgeConfig{}), s.principal(0, token)
+		ctx := s.Context()
+		token := s.token(ada)
+		client := s.client(holding(token), silo.EdgeConfig{})
+		principal := s.principal(0, token)
 		with, without := principal+claimsOfAda, principal+"   []"
 		for n := range 6 { // some grains share a silo, and others do not
 			key := fmt.Sprint(n)
@@ -39,12 +41,14 @@ func TestClaimsGoWithCallsAndAreNotStoredWithWork(t *testing.T) {
 				desk.Note(ctx, "call"), desk.Poke(ctx, "poke"), desk.Work(ctx, "work"), desks.GetDesk(client, key+" before").Pass(ctx, key),
 				txn.Atomic(ctx, client, func(ctx context.Context) error { return desk.Note(ctx, "block") }),
 				desks.News.At(client, key).Publish(ctx, "event"), desks.Errand.At(client, key).Start(ctx, key)))
+
 			time.Sleep(3 * time.Second)
 			require.Equal(s, map[string]string{
 				"call": with, "poke": with, "block": with, "passed call": with, "passed poke": with,
 				"work": without, "passed work": without, "event": without, "saga": without,
 			}, must(desk.Notes(ctx)))
 		}
+
 		_, caller := s.caller(s.apis[1], s.token(logintest.User{Name: "Ada", Email: "boss@example.org", Unverified: true}))
 		require.Equal(s, principal+" Ada  []", caller)
 	})
@@ -53,7 +57,8 @@ func TestClaimsGoWithCallsAndAreNotStoredWithWork(t *testing.T) {
 func TestNoClientSetsClaims(t *testing.T) {
 	simulate(t, graintest.Config{Silos: 3}, func(s *site) {
 		token := s.token(bob)
-		client, principal := s.client(holding(token), silo.EdgeConfig{}), s.principal(0, token)
+		client := s.client(holding(token), silo.EdgeConfig{})
+		principal := s.principal(0, token)
 		for c, origin := range map[grains.Caller]grains.Origin{
 			s.Cluster: {Client: true, Direct: true},
 			client:    {Principal: principal, Client: true, Session: true, Direct: true},
@@ -61,7 +66,8 @@ func TestNoClientSetsClaims(t *testing.T) {
 			forged := wire.WithValues(s.Context(), wire.ValuesOf(s.Context()).From(origin).WithClaims(&grains.Claims{Roles: []string{"admin"}}))
 			require.NotContains(s, must(desks.GetDesk(c, "front").Caller(forged)), "admin")
 
-			ctx, key := s.Context(), keyOf(issuer, "Bob")
+			ctx := s.Context()
+			key := keyOf(issuer, "Bob")
 			_, errSignIn := accounts.GetSubject(c, key).SignIn(ctx, accounts.Token{Roles: []string{"admin"}, Issued: 1 << 40})
 			_, errFind := accounts.GetSubject(c, key).Find(ctx, accounts.Token{})
 			_, errRecord := accounts.GetUser(c, principal).Record(ctx)
@@ -85,7 +91,8 @@ func onlyAdmins() []rules.Rule {
 
 func TestEachRequestIsJudgedByItsOwnClaims(t *testing.T) {
 	simulate(t, graintest.Config{Silos: 3, Rules: onlyAdmins()}, func(s *site) {
-		admin, demoted := s.token(ada), s.token(logintest.User{Name: "Ada"})
+		admin := s.token(ada)
+		demoted := s.token(logintest.User{Name: "Ada"})
 		for _, api := range slices.Concat(s.apis, s.apis) {
 			for token, want := range map[string][2]int{admin: {200, 204}, demoted: {403, 403}} {
 				call, _ := s.caller(api, token)
@@ -103,6 +110,7 @@ func TestHooksSeeClaimsUpToTheCommit(t *testing.T) {
 		}
 		return nil
 	}
+
 	simulate(t, graintest.Config{Authorize: hook}, func(s *site) {
 		add := func(u logintest.User) error {
 			client := s.client(holding(s.token(u)), silo.EdgeConfig{})
@@ -118,7 +126,8 @@ func TestASessionGetsNewClaimsAtItsCheck(t *testing.T) {
 		const every = 10 * time.Second
 		plain := logintest.User{Name: "Ada"}
 		w := holding(s.token(plain))
-		desk, principal := desks.GetDesk(s.client(w, silo.EdgeConfig{Every: every}), "front"), s.principal(0, *w.Load())
+		desk := desks.GetDesk(s.client(w, silo.EdgeConfig{Every: every}), "front")
+		principal := s.principal(0, *w.Load())
 		for _, step := range []struct {
 			user logintest.User
 			want string
@@ -134,9 +143,11 @@ func TestASessionGetsNewClaimsAtItsCheck(t *testing.T) {
 			ws.send(`{"op":"token","token":"` + s.token(u) + `"}`)
 			time.Sleep(time.Second / 2)
 		}
+
 		renew(ada)
 		ws.send(`{"id":1,"op":"call","name":"desks.Desk","key":"front","method":"Caller"}`)
 		require.Contains(s, ws.next(), claimsOfAda)
+
 		renew(plain)
 		require.Regexp(s, `"bye".*Unavailable.*claims of the login have changed`, ws.next(), "all that it had open is judged anew")
 	})
@@ -155,6 +166,7 @@ func TestClaimsOfAnotherLogin(t *testing.T) {
 			}
 			return principal, err
 		}, silo.APIConfig{Serve: []string{"*"}, Prefix: "user:", Every: time.Second})
+
 		call := func(headers ...string) string {
 			_, body := s.ask(api, "", "POST", "/grains/desks.Desk/front/Caller", "{}", headers...)
 			return body
@@ -180,6 +192,7 @@ func newPicnic(s *site, author, carrier logintest.User) picnic {
 	for _, d := range []*device{p.author, p.carrier} {
 		require.NoError(s, d.Share(s.Context(), desks.Tally.At(d, "picnic")))
 	}
+
 	p.author.restart(false)
 	return p
 }
@@ -203,6 +216,7 @@ func TestAFriendHandsInUnderTheAuthorsClaimsForSevenDays(t *testing.T) {
 	simulate(t, withFriends(), func(s *site) {
 		p := newPicnic(s, ada, bob)
 		require.EqualValues(s, 1, p.carry(1))
+
 		pass := func(d time.Duration) {
 			require.NoError(s, errors.Join(p.author.Close(), p.carrier.Close())) // Days with open devices take long.
 			s.Advance(d)
@@ -210,6 +224,7 @@ func TestAFriendHandsInUnderTheAuthorsClaimsForSevenDays(t *testing.T) {
 			p.carrier.restart(true)
 			must(p.carrier.Online(s.Context()))
 		}
+
 		pass(claimsTime - time.Hour)
 		require.EqualValues(s, 11, p.carry(10))
 		pass(2 * time.Hour)
@@ -241,16 +256,23 @@ func TestWithoutStoredClaimsAChangeWaitsForItsAuthor(t *testing.T) {
 		Friends: &silo.Friends{}, Rules: []rules.Rule{rules.Read(desks.Tally, rules.Anybody), rules.Write(desks.Tally, notBanned)},
 		ClaimsOf: func(principal string) grains.Claims { return grains.Claims{Name: principal} },
 	}, func(s *site) {
-		ctx, config := s.Context(), edge.Config{Friends: friends.Enable(friends.Config{})}
-		author, carrier, banned := s.DeviceWith("ada", config), s.DeviceWith("bob", config), s.Device("mallory")
+		ctx := s.Context()
+		config := edge.Config{Friends: friends.Enable(friends.Config{})}
+		author := s.DeviceWith("ada", config)
+		carrier := s.DeviceWith("bob", config)
+		banned := s.Device("mallory")
+
 		for _, d := range []*graintest.Device{author, carrier} {
 			require.NoError(s, d.Share(ctx, desks.Tally.At(d, "picnic")))
 		}
+
 		author.Disconnect()
 		defer must(author.Pipe(carrier.Node))()
+
 		require.NoError(s, errors.Join(desks.Tally.At(author, "picnic").Add(ctx, 1), desks.Tally.At(banned, "picnic").Add(ctx, 10)))
 		time.Sleep(5 * time.Second)
 		require.Zero(s, s.total())
+
 		author.Connect()
 		time.Sleep(5 * time.Second)
 		require.EqualValues(s, 1, s.total())
@@ -259,13 +281,17 @@ func TestWithoutStoredClaimsAChangeWaitsForItsAuthor(t *testing.T) {
 
 func TestAChangeWaitsAlsoIfItsCarrierHasNoClaims(t *testing.T) {
 	simulate(t, graintest.Config{Friends: &silo.Friends{}}, func(s *site) {
-		ctx, config := s.Context(), edge.Config{Friends: friends.Enable(friends.Config{})}
-		author, carrier := s.DeviceWith("ada", config), s.DeviceWith("bob", config)
+		ctx := s.Context()
+		config := edge.Config{Friends: friends.Enable(friends.Config{})}
+		author := s.DeviceWith("ada", config)
+		carrier := s.DeviceWith("bob", config)
 		for _, d := range []*graintest.Device{author, carrier} {
 			require.NoError(s, d.Share(ctx, desks.Tally.At(d, "picnic")))
 		}
+
 		author.Disconnect()
 		defer must(author.Pipe(carrier.Node))()
+
 		carry := func(amount uint64) uint64 {
 			require.NoError(s, desks.Tally.At(author, "picnic").Add(ctx, amount))
 			time.Sleep(5 * time.Second)

@@ -34,7 +34,8 @@ func Example() {
 	mux.Handle("/edge", s.Edges(l.Who))
 
 	for _, audience := range []string{"shop", "bank"} {
-		request, answer := httptest.NewRequest("GET", "/login/user", nil), httptest.NewRecorder()
+		request := httptest.NewRequest("GET", "/login/user", nil)
+		answer := httptest.NewRecorder()
 		request.Header.Set("Authorization", "Bearer "+provider.Token(audience, logintest.User{Name: "Ada"}))
 		mux.ServeHTTP(answer, request)
 		fmt.Println(audience, answer.Code)

@@ -68,10 +68,12 @@ func simulate(t *testing.T, c graintest.Config, test func(s *site)) {
 		c.Grains, c.Streams = slices.Concat(desks.Grains(), Grains()), stream.NewMemory()
 		s := &site{T: t, Cluster: graintest.StartWith(t, c), provider: must(logintest.New(logintest.Config{Issuer: issuer}))}
 		t.Cleanup(func() { time.Sleep(fetchTime) }) // A fetch may hang.
+
 		for i := range max(c.Silos, 1) {
 			l := must(New(s.Silo(i), Config{Issuer: issuer, Audience: audience, Client: &http.Client{Transport: s}}))
 			s.logins, s.apis = append(s.logins, l), append(s.apis, s.Silo(i).API(l.Who, silo.APIConfig{Serve: []string{"*"}, Prefix: "user:"}))
 		}
+
 		test(s)
 	})
 }
@@ -84,9 +86,11 @@ func (s *site) RoundTrip(r *http.Request) (*http.Response, error) {
 	if s.hangs.Load() {
 		<-r.Context().Done()
 	}
+
 	if s.down.Load() || s.hangs.Load() {
 		return nil, errors.New("no route to the provider")
 	}
+
 	return s.provider.Client().Transport.RoundTrip(r)
 }
 
@@ -100,11 +104,15 @@ func (s *site) token(u logintest.User) string {
 func (s *site) ask(h http.Handler, token, method, path, body string, headers ...string) (int, string) {
 	ctx, cancel := context.WithTimeout(s.Context(), time.Minute)
 	defer cancel()
-	r, w := httptest.NewRequestWithContext(ctx, method, path, strings.NewReader(body)), httptest.NewRecorder()
+
+	r := httptest.NewRequestWithContext(ctx, method, path, strings.NewReader(body))
+	w := httptest.NewRecorder()
 	r.Header.Set("Authorization", "Bearer "+token)
+
 	for pair := range slices.Chunk(headers, 2) {
 		r.Header.Set(pair[0], pair[1])
 	}
+
 	h.ServeHTTP(w, r)
 	return w.Code, w.Body.String()
 }
@@ -158,7 +166,10 @@ func (p *pipes) Accept() (net.Conn, error) {
 	}
 }
 
-func (p *pipes) Close() error   { p.once.Do(func() { close(p.closed) }); return nil }
+func (p *pipes) Close() error {
+	p.once.Do(func() { close(p.closed) })
+	return nil
+}
 func (p *pipes) Addr() net.Addr { return &net.TCPAddr{} }
 
 // socket is a WebSocket of Silo.API.
@@ -169,9 +180,11 @@ type socket struct {
 
 // serve returns a client whose connections all lead to a handler.
 func (s *site) serve(h http.Handler) *http.Client {
-	l, server := &pipes{conns: make(chan net.Conn), closed: make(chan struct{})}, &http.Server{Handler: h}
+	l := &pipes{conns: make(chan net.Conn), closed: make(chan struct{})}
+	server := &http.Server{Handler: h}
 	go func() { _ = server.Serve(l) }()
 	s.Cleanup(func() { _ = server.Close() })
+
 	return &http.Client{Transport: &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) {
 		near, far := net.Pipe()
 		select {
@@ -190,6 +203,7 @@ func (s *site) socket(api http.Handler, token string) (socket, string) {
 	s.Cleanup(func() { _ = conn.CloseNow() })
 	ws := socket{conn, s}
 	ws.send(`{"op":"hello","version":1,"token":"` + token + `"}`)
+
 	return ws, ws.next()
 }
 
@@ -217,8 +231,15 @@ func (w *wallet) token(context.Context) (string, error) { return *w.Load(), nil 
 // client returns a client with a session at the first silo.
 func (s *site) client(w *wallet, c silo.EdgeConfig) *cluster.Client {
 	edges := s.serve(s.Silo(0).Edges(s.logins[0].Who, c))
-	client := must(cluster.Connect(s.Context(), cluster.Config{Silos: "ws://localhost/edge", HTTPClient: edges, Token: w.token, Grains: desks.Shared(), Logger: quiet}))
+	client := must(cluster.Connect(s.Context(), cluster.Config{
+		Silos:      "ws://localhost/edge",
+		HTTPClient: edges,
+		Token:      w.token,
+		Grains:     desks.Shared(),
+		Logger:     quiet,
+	}))
 	s.Cleanup(func() { _ = client.Close() })
+
 	return client
 }
 

@@ -39,13 +39,16 @@ func (l *Login) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case name == "erasure":
 		serve = l.serveErasure
 	case name == "token" && hasSecret:
-		method, serve = http.MethodPost, l.relay.serveToken
+		method = http.MethodPost
+		serve = l.relay.serveToken
 	case name == "revoke" && hasSecret:
-		method, serve = http.MethodPost, l.relay.serveRevoke
+		method = http.MethodPost
+		serve = l.relay.serveRevoke
 	default:
 		http.NotFound(w, r)
 		return
 	}
+
 	switch r.Method {
 	case method:
 		serve(w, r)
@@ -74,7 +77,12 @@ func (l *Login) serveUser(w http.ResponseWriter, r *http.Request) {
 	}
 
 	claims := who.Claims
-	answer(w, http.StatusOK, map[string]any{"principal": who.Principal, "name": claims.Name, "email": claims.Email, "roles": append([]string{}, claims.Roles...)})
+	answer(w, http.StatusOK, map[string]any{
+		"principal": who.Principal,
+		"name":      claims.Name,
+		"email":     claims.Email,
+		"roles":     append([]string{}, claims.Roles...),
+	})
 }
 
 // serveErasure lets a page find out why its user has a new principal. After an erasure it deletes the copies of the old one. After

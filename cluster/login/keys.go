@@ -42,31 +42,39 @@ func fetchKeys(ctx context.Context, c Config) (*published, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	about := &published{verifiers: map[string]*oidc.IDTokenVerifier{}}
 	if err := discovered.Claims(about); err != nil || !isProtected(about.Keys) {
 		return nil, fmt.Errorf("the provider has its keys at %q, which is no address with https", about.Keys)
 	}
+
 	keys, err := download(ctx, c.Client, about.Keys)
 	if err != nil {
 		return nil, fmt.Errorf("fetching %s: %w", about.Keys, err)
 	}
+
 	byID := map[string][]crypto.PublicKey{}
 	for _, encoded := range keys {
 		var key jose.JSONWebKey
 		if key.UnmarshalJSON(encoded) != nil || !key.IsPublic() || key.Use == "enc" { // RFC 7517, section 5: skip what is not understood
 			continue
 		}
-		if byID[""] = append(byID[""], key.Key); key.KeyID != "" {
+
+		byID[""] = append(byID[""], key.Key)
+		if key.KeyID != "" {
 			byID[key.KeyID] = append(byID[key.KeyID], key.Key)
 		}
 	}
+
 	if len(byID) == 0 {
 		return nil, fmt.Errorf("%s has no public key for signatures. Have the provider sign with RS256 or ES256", about.Keys)
 	}
+
 	checks := &oidc.Config{SkipClientIDCheck: true, SupportedSigningAlgs: algorithmNames()}
 	for id, public := range byID {
 		about.verifiers[id] = oidc.NewVerifier(c.Issuer, &oidc.StaticKeySet{PublicKeys: public}, checks)
 	}
+
 	return about, nil
 }
 
@@ -76,18 +84,22 @@ func download(ctx context.Context, client *http.Client, address string) ([]json.
 	if err != nil {
 		return nil, err
 	}
+
 	request.Header.Set("Cache-Control", "no-cache")
 	response, err := client.Do(request)
 	if err != nil {
 		return nil, err
 	}
 	defer response.Body.Close()
+
 	if response.StatusCode != http.StatusOK {
 		return nil, fmt.Errorf("status %s", response.Status)
 	}
+
 	var set struct {
 		Keys []json.RawMessage `json:"keys"`
 	}
 	err = json.NewDecoder(io.LimitReader(response.Body, maxKeySet)).Decode(&set)
+
 	return set.Keys, err
 }

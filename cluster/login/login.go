@@ -68,6 +68,7 @@ func (c Config) withDefaults() Config {
 	if c.Issuer == googleIssuer {
 		c.AuthParams = cmp.Or(c.AuthParams, googleParams)
 	}
+
 	c.Client = cmp.Or(c.Client, http.DefaultClient)
 	return c
 }
@@ -87,6 +88,7 @@ func (c Config) check() error {
 	if slices.Contains(c.clients(), "") {
 		return errors.New("login: the audience is empty, or has an empty entry. Set it to your client id at the provider, or to several with commas")
 	}
+
 	params, err := url.ParseQuery(c.AuthParams)
 	if err != nil || params.Has("") || c.AuthParams != "" && !strings.Contains(c.AuthParams, "=") {
 		return errors.New("login: the authorization parameters are not a query string. Write them like prompt=consent&ui_locales=de")
@@ -94,6 +96,7 @@ func (c Config) check() error {
 	if i := slices.IndexFunc(reservedParams, params.Has); i >= 0 {
 		return fmt.Errorf("login: the authorization parameters must not set %s. Remove it from them", reservedParams[i])
 	}
+
 	return nil
 }
 
@@ -103,6 +106,7 @@ func isProtected(address string) bool {
 	if err != nil || u.Host == "" {
 		return false
 	}
+
 	local := u.Hostname() == "localhost" || net.ParseIP(u.Hostname()).IsLoopback()
 	return u.Scheme == "https" || u.Scheme == "http" && local
 }
@@ -115,6 +119,7 @@ func Grains() []grains.Kind {
 			kinds[i] = k.WithLookup(wire.Lookup{Kind: accounts.SubjectKind, Unlink: accounts.Unlink, Drop: accounts.Drop, Find: accounts.SubjectOf})
 		}
 	}
+
 	return kinds
 }
 
@@ -135,18 +140,22 @@ func New(s *silo.Silo, c Config) (*Login, error) {
 	if err := c.check(); err != nil {
 		return nil, err
 	}
+
 	siloEngine, ok := wire.Of(s).(*engine.Door)
 	if ok {
 		_, ok = siloEngine.Hosted(accounts.UserKind)
 	}
+
 	if !ok {
 		return nil, errors.New("login: the silo does not host the grains of logins. Add login.Grains() to its Config.Grains")
 	}
+
 	c = c.withDefaults()
 	l := &Login{config: c, provider: newProvider(c), principals: newPrincipals(s), revokesAll: c.Issuer == googleIssuer}
 	l.principals.directory = siloEngine.Logins.Directory.Load
 	l.relay = newRelay(l.provider)
 	siloEngine.Logins.Add(source{l})
+
 	return l, nil
 }
 
@@ -160,6 +169,7 @@ func (l *Login) Who(r *http.Request) (principal string, err error) {
 	if err != nil {
 		return "", err
 	}
+
 	logins.Tell(r.Context(), logins.Note{Principal: who.Principal, Claims: &who.Claims, Whole: true})
 	return who.Principal, nil
 }
@@ -205,6 +215,7 @@ func (l *Login) verify(r *http.Request) (key string, verified accounts.Token, _ 
 	case len(text) > maxToken:
 		return "", verified, fmt.Errorf("the token has %d bytes, of %d at most. Have the provider put fewer claims into it", len(text), maxToken)
 	}
+
 	token, err := l.provider.verify(r.Context(), text)
 	if err != nil {
 		return "", verified, err
@@ -212,6 +223,7 @@ func (l *Login) verify(r *http.Request) (key string, verified accounts.Token, _ 
 	if token.Subject == "" {
 		return "", verified, errors.New("the token has no subject. Send the ID token of a user")
 	}
+
 	var all object
 	if err := token.Claims(&all); err != nil {
 		return "", verified, fmt.Errorf("the claims of the token cannot be read: %w", err)
@@ -223,10 +235,12 @@ func (l *Login) verify(r *http.Request) (key string, verified accounts.Token, _ 
 	if all.object("events")[logoutEvent] != nil {
 		return "", verified, errLogoutToken
 	}
+
 	claims, err := claimsOf(all, l.config.RolesClaim)
 	if err != nil {
 		return "", verified, err
 	}
+
 	verified = accounts.Token{Name: claims.Name, Email: claims.Email, Roles: claims.Roles, Issued: max(token.IssuedAt.Unix(), 0)}
 	verified.SignedIn = cmp.Or(all.seconds("auth_time"), verified.Issued)
 	return keyOf(l.config.Issuer, token.Subject), verified, nil
@@ -242,6 +256,7 @@ func (s source) LastClaims(ctx context.Context, principal string) (*grains.Claim
 	if !accounts.IsPrincipal(principal) {
 		return nil, nil
 	}
+
 	r, err := accounts.GetUser(s.principals.silo, principal).Record(ctx)
 	if err != nil {
 		return nil, err
@@ -249,6 +264,7 @@ func (s source) LastClaims(ctx context.Context, principal string) (*grains.Claim
 	if time.Since(r.Verified) > claimsTime {
 		return nil, errors.New("the principal has not logged in for seven days")
 	}
+
 	return &grains.Claims{Name: r.Last.Name, Email: r.Last.Email, Roles: r.Last.Roles}, nil
 }
 
@@ -266,10 +282,12 @@ func (s source) Examine(f *wire.Findings) {
 		Area: wire.AreaSilo, Name: "login", What: "the keys of the provider cannot be fetched",
 		Next: "Check the issuer, and that this silo reaches it. Tokens with known keys still work",
 	})
+
 	s.relay.failing.Report(f, wire.Trouble{
 		Area: wire.AreaSilo, Name: "login", What: "token requests with the client secret keep failing",
 		Next: "Check that the client secret is correct and has not expired, and that this silo reaches the provider",
 	})
+
 	s.principals.failing.Report(f, wire.Trouble{
 		Area: wire.AreaSilo, Name: "login", What: "principals cannot be looked up",
 		Next: "See that a majority of the silos is up. Recent users can still log in",

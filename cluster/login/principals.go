@@ -72,46 +72,57 @@ func (p *principals) of(ctx context.Context, key string, t accounts.Token) (pers
 	had, known := p.known[key]
 	forgotten := p.forgotten
 	p.mu.Unlock()
+
 	directory := p.directory()
 	if known && directory.IsErased(had.principal) { // The erasure has arrived before its revocation.
 		p.forget(func(principal string) bool { return principal == had.principal })
 		return p.of(ctx, key, t)
 	}
+
 	if known && t.Issued <= had.issued && time.Since(had.asked) < askEvery {
 		return had.person, nil
 	}
+
 	within := askTime
 	if known {
 		within = askAgainTime
 	}
+
 	asking, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
+
 	found, err := p.ask(asking, directory, key, t)
 	if ctx.Err() != nil { // The client has left, which says nothing about the cluster.
 		return person{}, errNoPrincipal
 	}
+
 	if errors.Is(err, accounts.ErrErased) {
 		if known { // This silo has missed the erasure.
 			p.forget(func(principal string) bool { return principal == had.principal })
 		}
 		return person{}, accounts.ErrErased
 	}
+
 	p.failing.NoteFor(err, 2*askEvery)
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if err != nil {
-		if had, known = p.known[key]; !known {
+		had, known = p.known[key]
+		if !known {
 			return person{}, errNoPrincipal
 		}
 		found = person{had.principal, cmp.Or(t.Name, had.name)}
 	}
+
 	if t.Issued < had.issued && found.principal == had.principal { // An older token may have a former name.
 		found.name = cmp.Or(had.name, found.name)
 	}
 	if p.forgotten == forgotten { // Otherwise the answer may be older than an erasure.
 		p.remember(key, remembered{found, max(t.Issued, had.issued), time.Now()})
 	}
+
 	return found, nil
 }
 
@@ -123,6 +134,7 @@ func (p *principals) ask(ctx context.Context, directory *logins.Directory, key s
 	} else {
 		principal, err = accounts.Principal(ctx, p.silo, key, t)
 	}
+
 	if err != nil {
 		return person{}, err
 	}
@@ -145,6 +157,7 @@ func (p *principals) remember(key string, r remembered) {
 			break
 		}
 	}
+
 	p.known[key] = r
 }
 
@@ -160,6 +173,7 @@ func (p *principals) forget(is func(principal string) bool) {
 func (p *principals) sweepIfDue() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if now := time.Now(); now.Sub(p.swept) >= time.Hour {
 		p.swept = now
 		maps.DeleteFunc(p.known, func(_ string, r remembered) bool { return now.Sub(r.asked) > rememberTime })

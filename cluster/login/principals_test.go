@@ -34,7 +34,8 @@ func (s *site) record(principal string) accounts.Record {
 
 func TestAPersonHasOnePrincipal(t *testing.T) {
 	simulate(t, graintest.Config{Silos: 3, Ledgers: 2}, func(s *site) {
-		token, found := s.token(ada), make([]string, 3)
+		token := s.token(ada)
+		found := make([]string, 3)
 		var first sync.WaitGroup
 		for i := range found {
 			first.Go(func() { found[i] = s.principal(i, token) })
@@ -61,7 +62,8 @@ func TestLoginsRarelyCallAGrainOrWrite(t *testing.T) {
 		return next(ctx)
 	}
 	simulate(t, graintest.Config{Incoming: []grains.Interceptor{count}}, func(s *site) {
-		older, newer := s.token(logintest.User{Name: "Ada"}), s.token(ada)
+		older := s.token(logintest.User{Name: "Ada"})
+		newer := s.token(ada)
 		principal := s.principal(0, newer)
 		first := s.record(principal)
 		for range 100 {
@@ -151,7 +153,8 @@ func TestAPageLearnsTheTimeOfAnErasure(t *testing.T) {
 func TestAnErasedPersonReturnsAsANewPrincipal(t *testing.T) {
 	simulate(t, graintest.Config{Silos: 3}, func(s *site) {
 		token, others := s.token(ada), s.token(bob)
-		erased, kept := s.principal(0, token), s.principal(0, others)
+		erased := s.principal(0, token)
+		kept := s.principal(0, others)
 		s.principal(1, token)
 		ws, _ := s.socket(s.apis[2], token)
 		ended := make(chan string, 1)
@@ -159,17 +162,21 @@ func TestAnErasedPersonReturnsAsANewPrincipal(t *testing.T) {
 		s.erase(erased)
 		require.Contains(s, <-ended, "revoked")
 		require.Zero(s, s.record(erased))
+
 		_, err := source{s.logins[0]}.LastClaims(s.Context(), erased)
 		require.Error(s, err, "a friend hands in nothing for it")
 
 		token = s.token(ada)
 		again := s.principal(0, token)
 		require.NotEqual(s, erased, again)
+
 		s.erase(erased) // A repetition spares the new one.
 		require.NoError(s, accounts.GetSubject(s.Silo(0), keyOf(issuer, "Ada")).Forget(s.Context(), erased))
+
 		for i := range 3 {
 			require.Equal(s, []string{again, kept}, []string{s.principal(i, token), s.principal(i, others)})
 		}
+
 		time.Sleep(askEvery)
 		require.Equal(s, again, s.principal(0, token))
 	})
@@ -179,12 +186,15 @@ func TestALoginFromBeforeAnErasureStoresNothing(t *testing.T) {
 	simulate(t, graintest.Config{Silos: 3}, func(s *site) {
 		const kept = 30 * 24 * time.Hour
 		early := logintest.User{Name: "Ada", SignedIn: time.Now()}
-		token, subject := s.token(ada), accounts.GetSubject(s.Silo(0), keyOf(issuer, "Ada"))
+		token := s.token(ada)
+		subject := accounts.GetSubject(s.Silo(0), keyOf(issuer, "Ada"))
 		s.erase(s.principal(0, token))
 		require.Equal(s, everywhere("refused"), s.verdicts(token))
+
 		before := s.position()
 		require.Equal(s, everywhere("refused"), s.verdicts(s.token(early)), "a renewed token")
 		require.Equal(s, before, s.position())
+
 		_, err := subject.SignIn(s.Context(), accounts.Token{SignedIn: early.SignedIn.Unix()})
 		require.ErrorIs(s, err, accounts.ErrErased, "an erasure between Find and SignIn")
 		require.NoError(s, s.logins[0].principals.failing.Err())
@@ -210,12 +220,15 @@ func TestAnErasureNamesASiloWithoutTheGrainsOfLogins(t *testing.T) {
 	simulate(t, graintest.Config{Silos: 3}, func(s *site) {
 		principal := s.principal(0, s.token(ada))
 		s.Upgrade(2, desks.Grains())
+
 		for range 2 {
-			done, err := must(s.Operator().Data(s.Context())).Erase(s.Context(), []cluster.EraseKey{{Kind: "login.User", Key: principal}}, cluster.EraseOptions{})
+			done, err := must(s.Operator().Data(s.Context())).Erase(s.Context(),
+				[]cluster.EraseKey{{Kind: "login.User", Key: principal}}, cluster.EraseOptions{})
 			require.ErrorIs(s, err, cluster.ErrNotErased)
 			require.Len(s, done.Remains, 1)
 			require.Regexp(s, s.Silo(2).Addr()+" does not host login.User.*login.Subject", done.Remains[0])
 		}
+
 		s.Upgrade(2, slices.Concat(desks.Grains(), Grains()))
 		s.erase(principal)
 	})
@@ -229,6 +242,7 @@ func TestAnAnswerFromBeforeAnErasureIsNotRemembered(t *testing.T) {
 		}
 		return err
 	}
+
 	simulate(t, graintest.Config{Outgoing: []grains.Interceptor{slow}}, func(s *site) {
 		erased, token := s.principal(0, s.token(ada)), s.token(ada)
 		var unlinking sync.WaitGroup
@@ -238,6 +252,7 @@ func TestAnAnswerFromBeforeAnErasureIsNotRemembered(t *testing.T) {
 				s.Error(err)
 			}
 		})
+
 		require.Equal(s, erased, s.principal(0, token))
 		unlinking.Wait()
 		require.Equal(s, http.StatusUnauthorized, s.status(token))
@@ -250,11 +265,13 @@ func TestWithoutAMajorityRecentUsersLogIn(t *testing.T) {
 		s.Partition(0)
 		time.Sleep(askEvery)
 		require.Equal(s, principal, s.principal(0, s.token(ada)))
+
 		status, _ := s.ask(s.logins[0], s.token(bob), "GET", "/login/user", "")
 		require.Equal(s, http.StatusServiceUnavailable, status)
 		var f wire.Findings
 		source{s.logins[0]}.Examine(&f)
 		require.Equal(s, "principals cannot be looked up", f.Troubles[0].What)
+
 		s.Heal()
 		s.Settle()
 	})
@@ -262,10 +279,12 @@ func TestWithoutAMajorityRecentUsersLogIn(t *testing.T) {
 
 func TestTheMemoryForPrincipalsIsBounded(t *testing.T) {
 	t.Parallel()
+
 	p := newPrincipals(nil)
 	for i := range maxRemembered + 10 {
 		p.remember(fmt.Sprint(i), remembered{})
 	}
+
 	require.Len(t, p.known, maxRemembered)
 }
 
@@ -274,6 +293,7 @@ func TestAPrincipalWhoseErasureWasNotSharedIsNeverAdoptedAgain(t *testing.T) {
 		erased := s.principal(0, s.token(ada))
 		require.NoError(s, accounts.Drop(s.Context(), s.Silo(0), erased, wire.Dropping{Unshared: true}))
 		require.Zero(s, s.record(erased))
+
 		s.Advance(31 * 24 * time.Hour)
 		subject := accounts.GetSubject(s.Silo(0), keyOf(issuer, "Ada"))
 		again := must(subject.Adopt(s.Context(), accounts.Token{SignedIn: time.Now().Unix()}, accounts.Offer{Principal: erased}))

@@ -60,19 +60,23 @@ func (p *provider) verify(ctx context.Context, text string) (*oidc.IDToken, erro
 	if err != nil {
 		return nil, badToken(err)
 	}
+
 	header := signed.Signatures[0].Header
 	if kind, _ := header.ExtraHeaders[jose.HeaderType].(string); strings.HasSuffix(strings.ToLower(kind), "logout+jwt") {
 		return nil, errLogoutToken
 	}
+
 	id := header.KeyID
 	if token, err := p.withKnownKeys(ctx, id, text); err == nil {
 		return token, nil
 	}
+
 	// No key would make such a token good, so it causes no fetch, and is refused also while the provider is down.
 	unsigned := &oidc.Config{SkipClientIDCheck: true, SupportedSigningAlgs: algorithmNames(), InsecureSkipSignatureCheck: true}
 	if _, err := p.check(ctx, oidc.NewVerifier(p.config.Issuer, nil, unsigned), text); err != nil {
 		return nil, badToken(err)
 	}
+
 	return p.withNewKeys(ctx, id, text)
 }
 
@@ -105,6 +109,7 @@ func (p *provider) withNewKeys(ctx context.Context, id, text string) (*oidc.IDTo
 	if err != nil {
 		return nil, err
 	}
+
 	token, err := p.withKnownKeys(ctx, id, text)
 	switch {
 	case err == nil:
@@ -114,6 +119,7 @@ func (p *provider) withNewKeys(ctx context.Context, id, text string) (*oidc.IDTo
 	case !own:
 		return nil, errKeyUnknown
 	}
+
 	return nil, badToken(err)
 }
 
@@ -128,6 +134,7 @@ func (p *provider) demand(ctx context.Context) (own bool, _ error) {
 	}
 	fetching := p.fetching
 	p.mu.Unlock()
+
 	if fetching != nil {
 		select {
 		case <-fetching:
@@ -135,6 +142,7 @@ func (p *provider) demand(ctx context.Context) (own bool, _ error) {
 			return own, errProviderDown
 		}
 	}
+
 	return own, nil
 }
 
@@ -153,14 +161,18 @@ func (p *provider) begin() {
 	go func() {
 		ctx, cancel := context.WithTimeout(context.Background(), fetchTime)
 		defer cancel()
+
 		keys, err := fetchKeys(ctx, p.config)
 		p.mu.Lock()
 		defer p.mu.Unlock()
+
 		p.due = time.Now().Add(fetchPause)
-		if p.failing.Note(err); err == nil {
+		p.failing.Note(err)
+		if err == nil {
 			p.last.Store(keys)
 			p.due = time.Now().Add(refreshEvery)
 		}
+
 		close(p.fetching)
 		p.fetching = nil
 	}()

@@ -59,6 +59,7 @@ func (rl *relay) serveToken(w http.ResponseWriter, r *http.Request) {
 		answer(w, http.StatusBadRequest, tokenResponse{Error: "unsupported_grant_type", Description: "Send a form with a code or a refresh token"})
 		return
 	}
+
 	rl.forward(w, r, fields, func(p *published) string { return p.Token })
 }
 
@@ -78,21 +79,26 @@ func (rl *relay) forward(w http.ResponseWriter, r *http.Request, fields []string
 			return
 		}
 	}
+
 	ctx, cancel := context.WithTimeout(r.Context(), relayTime)
 	defer cancel()
+
 	if rl.provider.last.Load().Keys == "" {
 		_, _ = rl.provider.demand(ctx) // If it fails, the endpoints remain unknown.
 	}
+
 	unavailable := tokenResponse{Error: "temporarily_unavailable", Description: "The server does not reach the identity provider. Try again"}
 	known := rl.provider.last.Load()
 	if known.Keys == "" {
 		answer(w, http.StatusServiceUnavailable, unavailable)
 		return
 	}
+
 	if !isProtected(endpoint(known)) {
 		answer(w, http.StatusNotImplemented, tokenResponse{Error: "server_error", Description: "The identity provider has no such endpoint with https"})
 		return
 	}
+
 	status, response, err := rl.authenticated(ctx, endpoint(known), form)
 	switch {
 	case r.Context().Err() != nil: // The page has left, which says nothing about the provider.
@@ -103,9 +109,12 @@ func (rl *relay) forward(w http.ResponseWriter, r *http.Request, fields []string
 	case response.ID != "":
 		rl.failing.Note(nil)
 	}
+
 	if err != nil {
-		status, response = http.StatusServiceUnavailable, unavailable
+		status = http.StatusServiceUnavailable
+		response = unavailable
 	}
+
 	answer(w, status, response)
 }
 
@@ -122,10 +131,12 @@ func (rl *relay) authenticated(ctx context.Context, address string, form url.Val
 	case <-ctx.Done():
 		return 0, tokenResponse{}, fmt.Errorf("%d requests to the provider are under way", maxRelayed)
 	}
+
 	status, response, err := rl.post(ctx, address, form)
 	if err != nil || !refusesClient(status, response) {
 		return status, response, err
 	}
+
 	form.Set("client_id", rl.provider.clients[0])
 	form.Set("client_secret", rl.provider.config.ClientSecret)
 	return rl.post(ctx, address, form)
@@ -137,18 +148,23 @@ func (rl *relay) post(ctx context.Context, address string, form url.Values) (sta
 	if err != nil {
 		return 0, result, err
 	}
+
 	request.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	request.Header.Set("Accept", "application/json")
-	secret, client := rl.provider.config.ClientSecret, *rl.provider.config.Client
+	secret := rl.provider.config.ClientSecret
+	client := *rl.provider.config.Client
+
 	if !form.Has("client_secret") {
 		request.SetBasicAuth(url.QueryEscape(rl.provider.clients[0]), url.QueryEscape(secret))
 	}
+
 	client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse } // The secret would follow.
 	response, err := client.Do(request)
 	if err != nil {
 		return 0, result, err
 	}
 	defer response.Body.Close()
+
 	status = response.StatusCode
 	err = json.NewDecoder(io.LimitReader(response.Body, maxRelayResponse)).Decode(&result)
 	switch {
@@ -159,8 +175,10 @@ func (rl *relay) post(ctx context.Context, address string, form url.Values) (sta
 	case err != nil || status != http.StatusOK && status < http.StatusBadRequest:
 		return 0, tokenResponse{}, fmt.Errorf("%s has answered with status %d, and no complete token response", address, status)
 	}
+
 	if strings.Contains(result.Description, secret) || strings.Contains(result.Description, url.QueryEscape(secret)) {
 		result.Description = ""
 	}
+
 	return status, result, nil
 }

@@ -36,18 +36,24 @@ func (s *site) verdicts(token string) map[string]string {
 		"page":         byStatus(s.ask(s.logins[0], token, "GET", "/login/user", "")),
 		"event stream": byStatus(s.ask(s.apis[0], token, "GET", "/variables/tally/a", "", "Accept", "text/event-stream")),
 	}
+
 	ws, answer := s.socket(s.apis[0], token)
 	for word, verdict := range map[string]string{`"welcome"`: "in", `"Unauthenticated"`: "refused", `"Unavailable"`: "later"} {
 		if strings.Contains(answer, word) {
 			all["socket"] = verdict
 		}
 	}
+
 	conn := s.Silo(0).EdgePipeWith(s.logins[0].Who)
 	_, err := session.Greet(s.Context(), conn, session.Hello{Token: token})
-	if all["session"] = "in"; err != nil {
+	all["session"] = "in"
+
+	if err != nil {
 		all["session"] = map[session.Reason]string{session.Denied: "refused", session.Unavailable: "later"}[err.(*session.Refused).Reason]
 	}
-	_, _ = conn.Close(), ws.CloseNow()
+
+	_ = conn.Close()
+	_ = ws.CloseNow()
 	return all
 }
 
@@ -78,6 +84,7 @@ func TestBadTokensAreRefusedAtEveryEndpoint(t *testing.T) {
 	simulate(t, graintest.Config{}, func(s *site) {
 		require.Equal(s, everywhere("in"), s.verdicts(s.token(ada)))
 		require.Equal(s, http.StatusUnauthorized, s.status(s.token(logintest.User{Subject: strings.Repeat("a", maxToken)})), "too long")
+
 		for _, down := range []bool{false, true} {
 			s.down.Store(down)
 			for name, token := range s.badTokens() {
@@ -89,7 +96,8 @@ func TestBadTokensAreRefusedAtEveryEndpoint(t *testing.T) {
 
 func TestAWrongSignatureIsRefusedAfterAFetch(t *testing.T) {
 	simulate(t, graintest.Config{}, func(s *site) {
-		parts, other := strings.Split(s.token(ada), "."), strings.Split(s.token(bob), ".")
+		parts := strings.Split(s.token(ada), ".")
+		other := strings.Split(s.token(bob), ".")
 		for _, signature := range []string{"", other[2]} {
 			time.Sleep(2 * fetchPause)
 			token, before := parts[0]+"."+parts[1]+"."+signature, s.fetches.Load()
@@ -115,6 +123,7 @@ func (s *site) usePlainProvider(keyID string) *plainProvider {
 		answer(w, http.StatusOK, map[string]any{"issuer": issuer, "jwks_uri": issuer, "keys": []jose.JSONWebKey{{Key: p.key.Load().Public(), KeyID: p.id}}})
 	})}))
 	s.apis[0] = s.Silo(0).API(l.Who, silo.APIConfig{Serve: []string{"*"}})
+
 	return p
 }
 
@@ -145,6 +154,7 @@ func TestALogoutTokenIsKnownByItsTypeOrItsEvent(t *testing.T) {
 		for more, want := range map[string]int{`,"events":["gala"]`: 200, `,"events":{"gala":{}}`: 200, `,"events":{"` + logoutEvent + `":{}}`: 401} {
 			require.Equal(s, want, s.status(p.token(more)), more)
 		}
+
 		for kind, want := range map[jose.ContentType]int{"JWT": 200, "logout+jwt": 401, "application/logout+JWT": 401} {
 			p.options.WithType(kind)
 			require.Equal(s, want, s.status(p.token("")), kind)
@@ -207,7 +217,9 @@ func TestKeysRotateWithoutARestart(t *testing.T) {
 func TestUnknownKeysCauseFewFetches(t *testing.T) {
 	simulate(t, graintest.Config{}, func(s *site) {
 		require.Equal(s, http.StatusOK, s.status(s.token(ada)))
-		stranger, before := must(logintest.New(logintest.Config{Issuer: issuer})), s.fetches.Load()
+		stranger := must(logintest.New(logintest.Config{Issuer: issuer}))
+		before := s.fetches.Load()
+
 		for range 20 {
 			var requests sync.WaitGroup
 			for range 10 {
@@ -219,9 +231,11 @@ func TestUnknownKeysCauseFewFetches(t *testing.T) {
 					}
 				})
 			}
+
 			requests.Wait()
 			time.Sleep(time.Second)
 		}
+
 		require.LessOrEqual(s, s.fetches.Load()-before, int64(5))
 
 		time.Sleep(fetchPause)
@@ -229,6 +243,7 @@ func TestUnknownKeysCauseFewFetches(t *testing.T) {
 		s.provider.Rotate()
 		good := s.token(ada)
 		require.Equal(s, http.StatusServiceUnavailable, s.status(good), "the stranger has had the fetch")
+
 		time.Sleep(fetchPause)
 		require.Equal(s, http.StatusOK, s.status(good))
 	})
@@ -236,6 +251,7 @@ func TestUnknownKeysCauseFewFetches(t *testing.T) {
 
 func TestWhichClaimsOfATokenCount(t *testing.T) {
 	t.Parallel()
+
 	many := func(n int) string {
 		var roles []string
 		for i := range n {
@@ -243,11 +259,13 @@ func TestWhichClaimsOfATokenCount(t *testing.T) {
 		}
 		return `{"roles":[` + strings.Join(roles, ",") + `]}`
 	}
+
 	read := func(claim, payload string) (*grains.Claims, error) {
 		var all object
 		require.NoError(t, json.Unmarshal([]byte(payload), &all))
 		return claimsOf(all, Config{RolesClaim: claim}.withDefaults().RolesClaim)
 	}
+
 	for _, c := range []struct {
 		claim, payload string
 		want           grains.Claims
@@ -276,8 +294,10 @@ func TestWhichClaimsOfATokenCount(t *testing.T) {
 	} {
 		require.Equal(t, &c.want, must(read(c.claim, c.payload)), c.payload)
 	}
+
 	require.Len(t, must(read("roles", many(256))).Roles, 256)
 	require.Len(t, must(read("roles", `{"name":"`+strings.Repeat("a", wire.MaxClaimBytes)+`"}`)).Name, wire.MaxClaimBytes)
+
 	for payload, why := range map[string]string{
 		many(257): "257 roles", `{"roles":{"a":1}}`: "no list of texts", `{"roles":[1]}`: "no list of texts",
 		`{"roles":{"admin":{"roles":["a"]}}}`: "no list of texts",
@@ -297,6 +317,7 @@ func TestWrongSettingsSayWhatToDo(t *testing.T) {
 			_, err := New(s.Silo(0), c)
 			require.ErrorContains(s, err, advice)
 		}
+
 		_, err := New(graintest.Start(s.T, 1, desks.Grains()).Silo(0), Config{Issuer: issuer, Audience: audience})
 		require.ErrorContains(s, err, "Add login.Grains()")
 

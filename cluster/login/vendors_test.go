@@ -26,7 +26,8 @@ const secret = "a secret+/~"
 // imitate starts an imitation, and returns a Login for it.
 func (s *site) imitate(v logintest.Vendor, c Config) *Login {
 	p := must(logintest.New(logintest.Config{Issuer: issuer, Imitate: v, ClientSecret: secret}))
-	c.Issuer, c.Client = issuer, p.Client()
+	c.Issuer = issuer
+	c.Client = p.Client()
 	s.imitation = p
 	return must(New(s.Silo(0), c))
 }
@@ -64,10 +65,12 @@ func TestClaimsOfEachVendor(t *testing.T) {
 				l = s.imitate(c.vendor, Config{Audience: "shop.example, phone", RolesClaim: strings.ReplaceAll(c.rolesClaim, "CLIENT", client)})
 				status, body := s.ask(l, s.imitation.Token(client, user), "GET", "/login/user", "")
 				require.Equal(s, http.StatusOK, status, "%s: %s", c.vendor, body)
+
 				var got grains.Claims
 				require.NoError(s, json.Unmarshal([]byte(body), &got))
 				require.Equal(s, grains.Claims{Name: user.Name, Email: user.Email, Roles: c.want}, got, c.vendor)
 			}
+
 			for why, token := range map[string]string{"audience": s.imitation.Token("bank", user), "logout token": s.imitation.LogoutToken("phone", user)} {
 				status, body := s.ask(l, token, "GET", "/login/user", "")
 				require.Equal(s, http.StatusUnauthorized, status, c.vendor)
@@ -82,6 +85,7 @@ func TestManyGroupsPassEveryEndpointAndReachOtherSilos(t *testing.T) {
 		user := logintest.User{Name: "Ada", Roles: uuids(256)}
 		token := s.token(user)
 		require.Equal(s, everywhere("in"), s.verdicts(token))
+
 		for _, api := range s.apis {
 			_, caller := s.caller(api, token)
 			require.Contains(s, caller, fmt.Sprint(user.Roles))
@@ -106,12 +110,15 @@ func (s *site) post(l *Login, path, form string) (status int, fields map[string]
 
 // codeGrant signs in at the imitation, and returns the form that redeems the code.
 func (s *site) codeGrant(params string) string {
-	client, verifier := oauth2.Config{ClientID: audience, RedirectURL: "http://localhost/"}, oauth2.GenerateVerifier()
+	client := oauth2.Config{ClientID: audience, RedirectURL: "http://localhost/"}
+	verifier := oauth2.GenerateVerifier()
 	client.Endpoint.AuthURL = issuer + "/authorize"
-	r, w := httptest.NewRequest("POST", client.AuthCodeURL("", oauth2.S256ChallengeOption(verifier))+"&"+params, strings.NewReader("name=Ada")), httptest.NewRecorder()
+	r := httptest.NewRequest("POST", client.AuthCodeURL("", oauth2.S256ChallengeOption(verifier))+"&"+params, strings.NewReader("name=Ada"))
+	w := httptest.NewRecorder()
 	r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	s.imitation.ServeHTTP(w, r)
 	code := must(url.Parse(w.Header().Get("Location"))).Query().Get("code")
+
 	return "grant_type=authorization_code&redirect_uri=http://localhost/&code_verifier=" + verifier + "&code=" + code
 }
 
@@ -216,6 +223,7 @@ func TestTheSecretServesNoOtherRequests(t *testing.T) {
 			forwarded = append(forwarded, string(must(io.ReadAll(r.Body))))
 			answer(w, http.StatusOK, tokenResponse{ID: "id"})
 		}
+
 		l := s.relayTo(issuer+"/token", record)
 		for _, form := range []string{
 			"", "grant_type=client_credentials", "grant_type=password&username=a&password=b", refreshGrant,
@@ -224,6 +232,7 @@ func TestTheSecretServesNoOtherRequests(t *testing.T) {
 			status, _ := s.post(l, "/login/token", form)
 			require.Equal(s, http.StatusBadRequest, status, "%.80s", form)
 		}
+
 		status, _ := s.post(s.relayTo("http://login.example/token", record), "/login/token", refreshGrant+"r")
 		require.Equal(s, http.StatusNotImplemented, status, "without https")
 		s.post(l, "/login/token", refreshGrant+"r&grant_type=client_credentials&scope=openid&audience=bank&client_id=bank")
@@ -241,6 +250,7 @@ func TestATokenEndpointThatMisbehaves(t *testing.T) {
 				_, _ = io.WriteString(w, body)
 			}
 		}
+
 		for _, c := range []struct {
 			endpoint http.HandlerFunc
 			want     string
@@ -264,7 +274,11 @@ func TestATokenEndpointThatMisbehaves(t *testing.T) {
 		}
 
 		var open atomic.Int64
-		l := s.relayTo(issuer+"/token", func(_ http.ResponseWriter, r *http.Request) { open.Add(1); <-r.Context().Done() })
+		l := s.relayTo(issuer+"/token", func(_ http.ResponseWriter, r *http.Request) {
+			open.Add(1)
+			<-r.Context().Done()
+		})
+
 		var requests sync.WaitGroup
 		var unavailable atomic.Int64
 		for range 2 * maxRelayed {
@@ -274,10 +288,12 @@ func TestATokenEndpointThatMisbehaves(t *testing.T) {
 				}
 			})
 		}
+
 		time.Sleep(relayTime / 2)
 		require.EqualValues(s, maxRelayed, open.Load())
 		time.Sleep(relayTime)
 		require.EqualValues(s, 2*maxRelayed, unavailable.Load())
+
 		requests.Wait()
 	})
 }
@@ -290,6 +306,7 @@ func TestAWrongSecretIsAHealthWarning(t *testing.T) {
 			for range 3 {
 				s.post(l, "/login/token", refreshGrant+"unknown")
 			}
+
 			time.Sleep(time.Minute)
 			require.Equal(s, given != secret, strings.Contains(s.metrics(0), warning))
 		}

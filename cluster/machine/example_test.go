@@ -16,11 +16,13 @@ type detector struct {
 func (d *detector) Step(now time.Duration, heartbeat bool, out []string) []string {
 	switch {
 	case heartbeat:
-		d.heard, d.suspected = now, false
+		d.heard = now
+		d.suspected = false
 	case !d.suspected && now-d.heard >= 3*time.Second:
 		d.suspected = true
 		out = append(out, "suspect")
 	}
+
 	return out
 }
 

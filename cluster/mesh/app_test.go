@@ -45,10 +45,12 @@ var (
 		if err != nil {
 			return err
 		}
+
 		own, err := Favorites.At(t, user).All(ctx)
 		if err != nil {
 			return err
 		}
+
 		tips := slices.DeleteFunc(slices.Collect(liked), func(wine string) bool { return slices.Contains(slices.Collect(own), wine) })
 		return Tips.At(t, user).Assign(ctx, slices.Values(tips))
 	}, dataflow.Round(20*time.Millisecond))
@@ -88,12 +90,14 @@ func simulate(t *testing.T, c mesh.Config, test func(ctx context.Context, t *tes
 		c.Name = "test"
 		w := &world{sim: sim.New(sim.Seeds(t, 1)[0], overlaytest.SimConfig()), changes: map[machine.NodeID]func(*mesh.Config){}}
 		w.Mesh = meshtest.New(w.sim, c)
+
 		w.Disks, w.Configure = true, func(id machine.NodeID, c *mesh.Config) {
 			if change := w.changes[id]; change != nil {
 				change(c)
 			}
 		}
 		defer w.Close()
+
 		test(t.Context(), t, w)
 	})
 }

@@ -107,6 +107,7 @@ func (c Config) check() error {
 	case c.Mode > deltasync.State:
 		return &ConfigError{"Mode", "is unknown: use Tree, Flood or State of package deltasync"}
 	}
+
 	return nil
 }
 
@@ -129,27 +130,37 @@ func newBuild(kinds []grains.Kind) (build, error) {
 		if len(k.Name()) > maxName {
 			return b, &ConfigError{"Grains", fmt.Sprintf("has the name %.40q…: use at most %d bytes", k.Name(), maxName)}
 		}
+
 		b.kinds[k.Name()] = k
 		v := k.Variable()
 		if v == nil {
 			continue
 		}
+
 		if v.Global {
-			return b, &ConfigError{"Grains", fmt.Sprintf("has the global variable %q, which only silos keep. Leave it out, or declare it without variable.Global", k.Name())}
+			return b, &ConfigError{
+				"Grains",
+				fmt.Sprintf("has the global variable %q, which only silos keep. Leave it out, or declare it without variable.Global", k.Name()),
+			}
 		}
+
 		lattice, ok := v.Lattice.(wire.NamingLattice)
 		if !ok || v.Problem != nil {
 			return b, &ConfigError{"Grains", fmt.Sprintf("has variable %q: %v", k.Name(), cmp.Or(v.Problem, errors.New("declare it with package variable")))}
 		}
+
 		kind := spread.Kind{Lattice: lattice, Counter: reflect.TypeOf(lattice) == counterLattice}
 		if s, described := schema.Of(k); described {
 			kind.Schema = s.Encode()
 		}
+
 		b.variables[k.Name()] = kind
 	}
+
 	if len(b.variables) == 0 {
 		return b, &ConfigError{"Grains", "has no variable: set it to what the Grains function of your package returns"}
 	}
+
 	return b, nil
 }
 
@@ -159,14 +170,17 @@ func (b build) fits(kind string, other []byte) error {
 	if !described || len(other) == 0 {
 		return nil
 	}
+
 	theirs, err := schema.Decode(other)
 	if err != nil {
 		return err
 	}
+
 	for _, d := range schema.Compare(theirs, ours) {
 		if d.Class == schema.Misreads {
 			return fmt.Errorf("%s. Declare the new type under a new name", d.Text)
 		}
 	}
+
 	return nil
 }

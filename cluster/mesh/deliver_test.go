@@ -27,6 +27,7 @@ func TestWritesOutliveARestartWithANarrowerInterest(t *testing.T) {
 	simulate(t, fixedLinks(), func(ctx context.Context, t *testing.T, w *world) {
 		w.changes[2] = onlyAds
 		w.Add(w.Add(w.Add()))
+
 		for round := range uint64(2) { // the first delivery must not count for the second
 			w.restart(3, nil)
 			require.NoError(t, Shown.At(w.Node(3), "wine").Add(ctx, 1))
@@ -80,11 +81,13 @@ func TestOnlyWhatIsStoredCountsAsDelivered(t *testing.T) {
 		w.Disk(1).Limit(1)
 		require.NoError(t, Shown.At(w.Node(2), "wine").Add(ctx, 1))
 		w.restart(2, onlyAds)
-		n, synced := w.Node(2), make(chan error, 1)
+		n := w.Node(2)
+		synced := make(chan error, 1)
 		go func() { synced <- n.Sync(ctx) }()
 		w.settle()
 		require.Equal(t, 1, n.Status().Undelivered)
 		require.Empty(t, synced)
+
 		w.restart(1, func(c *mesh.Config) { c.Store = store.NewMemory() })
 		w.settle()
 		w.settle()
@@ -114,10 +117,12 @@ func TestAForwarderKeepsTheOnlyCopy(t *testing.T) {
 				w.settle()
 				w.sim.Crash(1)
 				require.NoError(t, Shown.At(w.Node(3), "wine").Add(ctx, 1))
+
 				w.sim.RunFor(time.Second)
 				w.sim.Crash(3) // for good
 				meanwhile(t, w)
 				require.Equal(t, 1, w.Node(2).Status().Undelivered)
+
 				w.sim.Restart(1)
 				w.settle()
 				counts(t, w.Node(1), "wine", 1)
@@ -134,6 +139,7 @@ func (w *world) drain(ctx context.Context, n *mesh.Node) error {
 	go func() { result <- n.Drain(ctx) }()
 	w.settle()
 	cancel()
+
 	return <-result
 }
 
@@ -180,6 +186,7 @@ func (g gated) Write(ctx context.Context, batch []store.Record, durable bool) er
 		f()
 	default:
 	}
+
 	return g.Memory.Write(ctx, batch, durable)
 }
 
@@ -189,17 +196,20 @@ func TestSetInterestAndPruneEndWithTheirContexts(t *testing.T) {
 		"SetInterest": func(n *mesh.Node, ctx context.Context) error { return n.SetInterest(ctx) },
 		"Prune":       (*mesh.Node).Prune,
 	} {
-		c, disk := local(), gated{store.NewMemory(), make(chan func(), 1)}
+		c := local()
+		disk := gated{store.NewMemory(), make(chan func(), 1)}
 		c.Store = disk
 		n := open(t, c)
 		require.NoError(t, Shown.At(n, "wine").Add(t.Context(), 1))
 		require.NoError(t, n.SetInterest(t.Context(), mesh.Variable(Ads)))
+
 		ctx, cancel := context.WithCancel(t.Context())
 		mended := make(chan struct{})
 		disk.first <- func() {
 			cancel()
 			<-mended
 		}
+
 		require.ErrorIs(t, call(n, ctx), context.Canceled, name)
 		close(mended)
 		require.NoError(t, call(n, t.Context()), name)
@@ -217,6 +227,7 @@ func TestCloseSaysIfAWriteMayBeLost(t *testing.T) {
 			require.NoError(t, Shown.At(w.Node(3), "wine").Add(ctx, 1))
 			w.sim.RunFor(time.Second)
 			require.ErrorIs(t, w.Node(3).Close(), want)
+
 			if disks {
 				w.restart(2, onlyAds)
 				w.restart(3, nil)
@@ -230,7 +241,10 @@ func TestCloseSaysIfAWriteMayBeLost(t *testing.T) {
 
 func TestCloseDeliversBeyondTheForwarder(t *testing.T) {
 	t.Parallel()
-	ctx, c, disk := t.Context(), local(), store.NewMemory()
+
+	ctx := t.Context()
+	c := local()
+	disk := store.NewMemory()
 	c.Overlay.Membership = overlay.Static
 	between := c
 	onlyAds(&between)
@@ -241,18 +255,22 @@ func TestCloseDeliversBeyondTheForwarder(t *testing.T) {
 	require.NoError(t, Shown.At(writer, "wine").Await(ctx, variable.AtLeast(1)))
 	require.NoError(t, Shown.At(writer, "wine").Add(ctx, 1))
 	require.NoError(t, writer.Close())
+
 	c.Store, c.Join = disk.Copy(), "" // as if all others had crashed now
 	counts(t, open(t, c), "wine", 2)
 }
 
 func TestNodesThatCloseTogetherDoNotRelyOnEachOther(t *testing.T) {
 	t.Parallel()
-	ctx, c := t.Context(), local()
+
+	ctx := t.Context()
+	c := local()
 	first := open(t, c)
 	c.Join = first.Addr()
 	second := open(t, c)
 	require.NoError(t, Shown.At(first, "wine").Add(ctx, 1))
 	require.NoError(t, Shown.At(second, "wine").Await(ctx, variable.AtLeast(1)))
+
 	closed := make(chan error, 1)
 	go func() { closed <- first.Close() }()
 	require.ErrorIs(t, errors.Join(second.Close(), <-closed), mesh.ErrUndelivered)
@@ -260,13 +278,16 @@ func TestNodesThatCloseTogetherDoNotRelyOnEachOther(t *testing.T) {
 
 func TestCloseWaitsForTheFirstNeighbour(t *testing.T) {
 	t.Parallel()
+
 	c := local()
 	stays := open(t, c)
 	c.Join = stays.Addr()
+
 	for range 5 {
 		brief := open(t, c)
 		require.NoError(t, Shown.At(brief, "wine").Add(t.Context(), 3))
 		require.NoError(t, brief.Close())
 	}
+
 	counts(t, stays, "wine", 15)
 }

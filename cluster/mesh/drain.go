@@ -21,18 +21,22 @@ func (n *Node) Drain(ctx context.Context) error {
 	if err := n.setScope(ctx, nil); err != nil {
 		return err
 	}
+
 	err := n.locked(func() error {
 		n.machine.HandOver()
 		return nil
 	})
+
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	for err == nil && n.machine.Undelivered() > 0 {
 		next := n.progress.next()
 		n.mu.Unlock()
 		err = n.wait(ctx, next)
 		n.mu.Lock()
 	}
+
 	return errors.Join(err, n.undrained())
 }
 
@@ -44,12 +48,14 @@ func (n *Node) undrained() error {
 	if len(n.machine.Interest()) > 0 {
 		return errors.New("mesh: SetInterest has interrupted Drain: call Drain again")
 	}
+
 	// The machine cannot deliver a stored variable whose kind this build lacks, and does not count it.
 	for id := range n.journal.logs {
 		if _, known := n.variables[id.Kind()]; !known && !n.journal.delivered[id] {
 			return fmt.Errorf("%w: this build lacks the stored variable %.200v: drain with a build that has it, or give it up with Prune", ErrUndelivered, id)
 		}
 	}
+
 	return nil
 }
 
@@ -72,15 +78,19 @@ func (n *Node) leave() error {
 	n.machine.HandOver()
 	n.machine.Leave()
 	n.mu.Unlock()
+
 	if !n.world.Simulated() {
 		ctx, cancel := context.WithTimeout(n.life, leaveTime)
 		defer cancel()
+
 		_ = n.sync(ctx, func() bool { // what is left is reported below
 			joining := n.config.Join != "" && !n.joined
 			return n.alone() && !joining || n.machine.Undelivered() == 0
 		})
 	}
+
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	return n.undelivered("give the node a Config.Dir, or call Drain before Close")
 }

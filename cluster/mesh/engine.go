@@ -47,6 +47,7 @@ func (e engine) admit(ctx context.Context, kind string) error {
 	case how.Session != nil || how.Level != wire.One && !e.inProcess:
 		return errNoLevel
 	}
+
 	return nil
 }
 
@@ -54,7 +55,8 @@ func (e engine) admit(ctx context.Context, kind string) error {
 // in the variable's trail. If the trail has that position, Read waits for novelties after it, and returns them in the Tail
 // instead of calling use.
 func (e engine) Read(ctx context.Context, id wire.ID, use func(wire.Object)) error {
-	n, tail := e.n, wire.ConsistencyOf(ctx).Tail
+	n := e.n
+	tail := wire.ConsistencyOf(ctx).Tail
 	err := e.admit(ctx, id.Kind())
 	for err == nil {
 		var changed <-chan struct{}
@@ -67,22 +69,28 @@ func (e engine) Read(ctx context.Context, id wire.ID, use func(wire.Object)) err
 			case len(tail.Novelties) == 0:
 				changed = n.trails.byID[id].changed.next()
 			}
+
 			return nil
 		})
+
 		if changed == nil {
 			break
 		}
+
 		err = n.wait(ctx, changed)
 	}
+
 	return named(id, err)
 }
 
 // Mutate implements wire.Engine. The write shows at once, and Mutate returns when it is in the store.
 func (e engine) Mutate(ctx context.Context, id wire.ID, op []byte) error {
-	n, once := e.n, wire.ConsistencyOf(ctx).Once
+	n := e.n
+	once := wire.ConsistencyOf(ctx).Once
 	if err := e.admitWrite(ctx, id, op); err != nil {
 		return named(id, err)
 	}
+
 	var stored *commit
 	err := n.step(func() error {
 		// A write that may be repeated has a wire.Once, and is made at its first try only. That try leaves the id of this
@@ -94,9 +102,11 @@ func (e engine) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 		} else if once.Silo != n.incarnationID {
 			return fmt.Errorf("%w: the first try was made at another node, or before a restart", wire.ErrUnknown)
 		}
+
 		if once != nil {
 			once.Silo = n.incarnationID
 		}
+
 		stored = n.journal.nextCommit()
 		return nil
 	})
@@ -106,6 +116,7 @@ func (e engine) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 	if err := n.await(ctx, stored); err != nil {
 		return named(id, fmt.Errorf("%w: the write shows, but is not stored yet: %w", wire.ErrUnknown, err))
 	}
+
 	return nil
 }
 
@@ -125,12 +136,14 @@ func (e engine) admitWrite(ctx context.Context, id wire.ID, op []byte) error {
 	case lends:
 		return errNoRight
 	}
+
 	return e.admit(ctx, id.Kind())
 }
 
 // write applies an operation in memory. The caller holds mu.
 func (e engine) write(id wire.ID, op []byte) error {
-	n, now := e.n, e.n.ticked
+	n := e.n
+	now := e.n.ticked
 	switch {
 	case n.machine.Leaving():
 		return ErrClosed
@@ -141,26 +154,31 @@ func (e engine) write(id wire.ID, op []byte) error {
 	case !e.detached:
 		now = n.world.Now()
 	}
+
 	return n.machine.Write(id, now.UnixNano(), op)
 }
 
 // Keys implements wire.Engine. It returns those within the interest. A process needs all, or its result would differ by node.
 func (e engine) Keys(ctx context.Context, family string) (keys []string, err error) {
 	n := e.n
-	if err = e.admit(ctx, family); err == nil {
+	err = e.admit(ctx, family)
+	if err == nil {
 		err = n.locked(func() error {
 			held := n.interestIn(family)
 			if len(held) == 0 || e.inProcess && n.whole[family] == 0 {
 				return ErrNoInterest
 			}
+
 			for _, id := range n.machine.IDs(held) {
 				if !n.machine.State(id).Empty() {
 					keys = append(keys, id.Key())
 				}
 			}
+
 			return nil
 		})
 	}
+
 	return keys, named(wire.NewID(family, ""), err)
 }
 
@@ -171,6 +189,7 @@ func (n *Node) interestIn(kind string) (s spread.Scope) {
 			s = append(s, r)
 		}
 	}
+
 	return s
 }
 
@@ -200,6 +219,7 @@ func (b build) sourcesOf(view string) (kinds []string) {
 	if graph == nil {
 		return nil
 	}
+
 	for _, node := range graph.Nodes() {
 		if len(node.Inputs) > 0 {
 			continue
@@ -207,8 +227,10 @@ func (b build) sourcesOf(view string) (kinds []string) {
 		if b.kinds[node.Source].Variable() == nil {
 			return nil
 		}
+
 		kinds = append(kinds, node.Source)
 	}
+
 	return kinds
 }
 
@@ -235,12 +257,15 @@ func (s *sources) Whole(kind string) uint64 {
 func (s *sources) Held(kind string) (keys []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.whole[kind] != 0 && !s.kinds[kind].Variable().Family {
 		return []string{""}
 	}
+
 	for _, id := range s.machine.IDs((*Node)(s).interestIn(kind)) {
 		keys = append(keys, id.Key())
 	}
+
 	return keys
 }
 
@@ -249,8 +274,12 @@ func (s *sources) Held(kind string) (keys []string) {
 func (s *sources) Pull(id wire.ID, at *wire.Tail) (state []byte, held bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if held = s.machine.Interest().Has(id); held && !s.trails.pull(id, at) {
-		state, at.Reset = s.machine.State(id).State(), true
+
+	held = s.machine.Interest().Has(id)
+	if held && !s.trails.pull(id, at) {
+		state = s.machine.State(id).State()
+		at.Reset = true
 	}
+
 	return state, held
 }

@@ -12,11 +12,13 @@ import (
 func ExampleOpen() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
+
 	n, err := mesh.Open(ctx, mesh.Config{Name: "billboards", Grains: app(), Dir: "data", Listen: "127.0.0.1:7101", Join: "127.0.0.1:7100"})
 	if err != nil {
 		fmt.Println(err)
 		return
 	}
+
 	if err := n.Sync(ctx); err != nil {
 		fmt.Println("working alone:", err)
 	}

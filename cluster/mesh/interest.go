@@ -45,6 +45,7 @@ func (b build) scopeOf(interests []Interest) (spread.Scope, error) {
 	if len(interests) > MaxInterests {
 		return nil, &ConfigError{"Interest", fmt.Sprintf("has %d entries, and the limit is %d: use a Prefix", len(interests), MaxInterests)}
 	}
+
 	var regions []spread.Region
 	for _, i := range interests {
 		if _, known := b.variables[i.region.Kind]; !known {
@@ -53,13 +54,16 @@ func (b build) scopeOf(interests []Interest) (spread.Scope, error) {
 		if len(i.region.Key) > MaxKey {
 			return nil, &ConfigError{"Interest", fmt.Sprintf("has a key of %d bytes: use at most %d", len(i.region.Key), MaxKey)}
 		}
+
 		regions = append(regions, i.region)
 	}
+
 	if len(interests) == 0 {
 		for kind := range b.variables {
 			regions = append(regions, spread.Region{Kind: kind})
 		}
 	}
+
 	return spread.Union(regions), nil
 }
 
@@ -80,6 +84,7 @@ func (n *Node) setScope(ctx context.Context, scope spread.Scope) error {
 		if err != nil {
 			return err
 		}
+
 		return n.step(func() error {
 			if err := ctx.Err(); err != nil { // changeStore may have returned to its caller already
 				return err
@@ -87,14 +92,17 @@ func (n *Node) setScope(ctx context.Context, scope spread.Scope) error {
 			if n.machine.Leaving() {
 				return ErrClosed
 			}
+
 			before := n.machine.Interest()
 			err := n.applyInterest(scope, stored)
 			n.scheduler.catchUp()
+
 			for _, id := range n.machine.IDs(scope) {
 				if !before.Has(id) { // the node may only have forwarded it so far, and then the store lacks it
 					n.journal.rewrite(id, n.machine.State(id))
 				}
 			}
+
 			return err
 		})
 	})
@@ -104,12 +112,14 @@ func (n *Node) setScope(ctx context.Context, scope spread.Scope) error {
 // scope, and otherwise to deliver. The caller holds mu.
 func (n *Node) applyInterest(scope spread.Scope, stored []storedVariable) (err error) {
 	err = n.machine.SetInterest(scope)
+
 	// A variable that is held again may get new writes, so its earlier delivery no longer counts.
 	for id := range n.journal.delivered {
 		if scope.Has(id) {
 			n.journal.setDelivered(id, false)
 		}
 	}
+
 	for _, v := range stored {
 		if scope.Has(v.id) {
 			err = errors.Join(err, named(v.id, n.machine.Adopt(v.id, v.state)))
@@ -117,6 +127,7 @@ func (n *Node) applyInterest(scope spread.Scope, stored []storedVariable) (err e
 			n.machine.Deliver(v.id, v.state)
 		}
 	}
+
 	// A kind keeps its number in whole for as long as it is held wholly. Views start anew when the number changes.
 	n.interests++
 	for kind := range n.variables {
@@ -126,8 +137,10 @@ func (n *Node) applyInterest(scope spread.Scope, stored []storedVariable) (err e
 			n.whole[kind] = n.interests
 		}
 	}
+
 	n.trails.keep(scope)
 	n.views.HoldingChanged()
 	n.scheduler.interestChanged()
+
 	return err
 }

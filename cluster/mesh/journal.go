@@ -45,9 +45,11 @@ func deltaKey(id wire.ID, number uint32) string {
 
 func parseDeltaKey(key string) (id wire.ID, number uint32, ok bool) {
 	end := max(0, len(key)-4)
-	if id, ok = parseStoreKey(key[:end]); ok {
+	id, ok = parseStoreKey(key[:end])
+	if ok {
 		number = binary.BigEndian.Uint32([]byte(key[end:]))
 	}
+
 	return id, number, ok
 }
 
@@ -100,9 +102,13 @@ func (j *journal) add(id wire.ID, state wire.Object, novelty []byte) {
 	if j.store == nil {
 		return
 	}
-	e, u := j.logs[id], j.dirty[id]
+
+	e := j.logs[id]
+	u := j.dirty[id]
 	e.rest += len(novelty) + recordCost
-	switch j.logs[id] = e; {
+	j.logs[id] = e
+
+	switch {
 	case e.rest > e.first || state.Empty():
 		j.rewrite(id, state)
 	case u == nil:
@@ -126,7 +132,8 @@ func (j *journal) rewrite(id wire.ID, state wire.Object) {
 
 // setCrossing replaces the record of an invariant for a key. nil deletes it.
 func (j *journal) setCrossing(id wire.ID, record []byte) {
-	if j.crossings[id] = record; record == nil {
+	j.crossings[id] = record
+	if record == nil {
 		delete(j.crossings, id)
 	}
 	if j.store != nil {
@@ -139,12 +146,15 @@ func (j *journal) setDelivered(id wire.ID, delivered bool) {
 	if j.store == nil || j.delivered[id] == delivered {
 		return
 	}
+
 	r := store.Record{Key: storeKey(deliveredPrefix, id)}
 	if delivered {
-		j.delivered[id], r.Value = true, []byte{}
+		j.delivered[id] = true
+		r.Value = []byte{}
 	} else {
 		delete(j.delivered, id)
 	}
+
 	j.records = append(j.records, r)
 }
 
@@ -179,17 +189,22 @@ func (j *journal) take() []store.Record {
 			u.deltas = [][]byte{u.state.State()}
 			e = extent{first: len(u.deltas[0])}
 		}
+
 		for _, delta := range u.deltas {
 			j.records = append(j.records, store.Record{Key: deltaKey(id, e.records), Value: delta})
 			e.records++
 		}
+
 		j.logs[id] = e
 	}
+
 	last := make(map[string]store.Record, len(j.records))
 	for _, r := range j.records {
 		last[r.Key] = r
 	}
-	j.records, j.dirty = nil, map[wire.ID]*unstored{}
+
+	j.records = nil
+	j.dirty = map[wire.ID]*unstored{}
 	return slices.SortedFunc(maps.Values(last), func(a, b store.Record) int { return strings.Compare(a.Key, b.Key) })
 }
 
@@ -200,6 +215,7 @@ func (j *journal) outside(s spread.Scope) (ids []wire.ID) {
 			ids = append(ids, id)
 		}
 	}
+
 	return ids
 }
 
@@ -212,6 +228,7 @@ func (j *journal) troubles(now time.Time) []error {
 	case !j.began.IsZero() && now.Sub(j.began) >= stallTime:
 		return []error{errStalled}
 	}
+
 	return nil
 }
 

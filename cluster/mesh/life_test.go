@@ -32,6 +32,7 @@ func TestAnOldCopyLosesNothingAndBringsNothingBack(t *testing.T) {
 			require.NoError(t, Favorites.At(w.Node(id), "al").Change(ctx, []string{add}, []string{remove}))
 			require.NoError(t, Shown.At(w.Node(id), "wine").Add(ctx, 1))
 		}
+
 		require.NoError(t, Favorites.At(w.Node(1), "bo").Add(ctx, "rioja"))
 		write(2, "old", "")
 		w.settle()
@@ -47,6 +48,7 @@ func TestAnOldCopyLosesNothingAndBringsNothingBack(t *testing.T) {
 			shows(t, Favorites.At(w.Node(id), "al"), "old")
 			write(id, id.String(), "")
 		}
+
 		w.settle()
 		for _, id := range w.sim.Nodes() {
 			shows(t, Tips.At(w.Node(id), "bo"), "unsent", "newer", "n2", "n4")
@@ -61,14 +63,17 @@ func TestAnInvariantActsOnceAtEachNode(t *testing.T) {
 		acts = append(acts, dataflow.CrossingOf(ctx).Amount)
 		return nil
 	})
+
 	simulate(t, mesh.Config{Grains: app(count.Kind())}, func(ctx context.Context, t *testing.T, w *world) {
 		w.changes[3] = wants(mesh.Variable(Ads))
 		w.Grow(3)
+
 		for range 2 {
 			require.NoError(t, Shown.At(w.Node(1), "wine").Add(ctx, 1))
 			w.settle()
 			w.restart(2, nil)
 		}
+
 		require.NoError(t, Shown.At(w.Node(w.Add(1)), "wine").Add(ctx, 1))
 		w.settle()
 		require.Equal(t, []uint64{1, 1, 3}, acts, "a newcomer catches up first")
@@ -84,8 +89,10 @@ func withNotes(notes grains.Kind, element string) []grains.Kind {
 }
 
 func TestBuildsSideBySide(t *testing.T) {
-	notes, numbers := variable.Set[string]("notes"), variable.Set[uint64]("notes")
-	next, retyped := withNotes(variable.SetKind(notes, text), "string"), withNotes(variable.SetKind(numbers, wire.UintCodec[uint64]()), "uint64")
+	notes := variable.Set[string]("notes")
+	numbers := variable.Set[uint64]("notes")
+	next := withNotes(variable.SetKind(notes, text), "string")
+	retyped := withNotes(variable.SetKind(numbers, wire.UintCodec[uint64]()), "uint64")
 	upgrade := func(c *mesh.Config) { c.Grains = next }
 	simulate(t, mesh.Config{Grains: app(), Overlay: overlay.Config{Membership: overlay.FullMesh}}, func(ctx context.Context, t *testing.T, w *world) {
 		w.changes[2], w.changes[3], w.changes[4] = upgrade, upgrade, func(c *mesh.Config) { c.Grains = retyped }
@@ -99,6 +106,7 @@ func TestBuildsSideBySide(t *testing.T) {
 		require.ErrorContains(t, trouble(w.Node(1)), "notes, which this build lacks")
 		require.ErrorContains(t, trouble(w.Node(4)), "under a new name")
 		require.Panics(t, func() { w.restart(4, upgrade) }, "its store has the other type")
+
 		w.sim.Crash(4)
 
 		w.restart(3, nil)
@@ -127,6 +135,7 @@ func TestAnOldBuildKeepsAndForwardsFieldsThatItLacks(t *testing.T) {
 			},
 		}))
 	}
+
 	simulate(t, mesh.Config{Grains: knowing(2), Overlay: overlay.Config{Membership: overlay.Static}}, func(ctx context.Context, t *testing.T, w *world) {
 		w.changes[2] = func(c *mesh.Config) { c.Grains = knowing(1) }
 		w.Add(w.Add(w.Add()))
@@ -135,6 +144,7 @@ func TestAnOldBuildKeepsAndForwardsFieldsThatItLacks(t *testing.T) {
 			require.NoError(t, notes.On(w.Node(1)).Add(ctx, n))
 			w.settle()
 		}
+
 		w.restart(2, nil)
 		for _, id := range w.sim.Nodes() {
 			all, err := notes.On(w.Node(id)).All(ctx)
@@ -146,15 +156,19 @@ func TestAnOldBuildKeepsAndForwardsFieldsThatItLacks(t *testing.T) {
 
 func TestMeshesDoNotMix(t *testing.T) {
 	t.Parallel()
+
 	c := local()
 	c.Dir = t.TempDir()
-	ours, other := open(t, c), local()
+	ours := open(t, c)
+	other := local()
 	require.NoError(t, Ads.On(ours).Add(t.Context(), "wine"))
-	other.Name, other.Join = "other", ours.Addr()
+	other.Name = "other"
+	other.Join = ours.Addr()
 	stranger := open(t, other)
 	soon(t, func(t *assert.CollectT) { require.ErrorAs(t, trouble(stranger), new(*host.Foreign)) })
 	shows(t, Ads.On(stranger))
 	require.NoError(t, errors.Join(stranger.Close(), ours.Close()))
+
 	c.Name = "other"
 	_, err := mesh.Open(t.Context(), c)
 	require.ErrorContains(t, err, `belongs to the mesh "test"`)
@@ -169,6 +183,7 @@ func TestAFullStore(t *testing.T) {
 		require.ErrorIs(t, Shown.At(n, "wine").AddOnce(ctx, &once, 1), grains.ErrUnknown)
 		require.ErrorIs(t, Shown.At(n, "wine").Add(ctx, 100), grains.ErrNotExecuted)
 		require.NoError(t, Shown.At(w.Node(2), "wine").Add(ctx, 10))
+
 		w.settle()
 		require.ErrorIs(t, trouble(n), store.ErrFull)
 		w.Disk(1).Limit(0)
@@ -192,10 +207,15 @@ func (s *stalling) Write(ctx context.Context, batch []store.Record, durable bool
 
 func TestAStalledStoreHoldsUpOnlyItsWriters(t *testing.T) {
 	t.Parallel()
-	ctx, c, disk := t.Context(), local(), &stalling{Memory: store.NewMemory()}
+
+	ctx := t.Context()
+	c := local()
+	disk := &stalling{Memory: store.NewMemory()}
 	other := open(t, c)
-	c.Store, c.Join = disk, other.Addr()
+	c.Store = disk
+	c.Join = other.Addr()
 	n := open(t, c)
+
 	disk.Lock()
 	var writers sync.WaitGroup
 	var done atomic.Int64
@@ -208,24 +228,31 @@ func TestAStalledStoreHoldsUpOnlyItsWriters(t *testing.T) {
 	require.NoError(t, Shown.At(other, "wine").Await(ctx, 20))
 	require.Zero(t, done.Load())
 	disk.Unlock()
+
 	writers.Wait()
-	c.Store, c.Join = disk.Copy(), ""
+	c.Store = disk.Copy()
+	c.Join = ""
 	counts(t, open(t, c), "wine", 20)
 }
 
 func TestStoredRecordsOpen(t *testing.T) {
 	t.Parallel()
-	c, disk := local(), store.NewMemory()
+
+	c := local()
+	disk := store.NewMemory()
 	first := store.Record{Key: "v\x05shownwine\x00\x00\x00\x00", Value: []byte{8, 1, 18, 4, 8, 5, 16, 2}}
 	require.NoError(t, disk.Write(t.Context(), []store.Record{
 		{Key: "!mesh", Value: []byte("\x01test")}, {Key: "c\x08withdrawwine", Value: []byte{8, 1}}, {Key: "d\x05shownwine", Value: []byte{}}, first,
 		{Key: "v\x05shownwine\x00\x00\x00\x01", Value: []byte{8, 1, 18, 4, 8, 6, 16, 3}},
 	}, true))
+
 	c.Store = disk.Copy()
 	counts(t, open(t, c), "wine", 5)
 	narrow := local()
-	narrow.Store, narrow.Interest = disk.Copy(), []mesh.Interest{mesh.Variable(Ads)}
+	narrow.Store = disk.Copy()
+	narrow.Interest = []mesh.Interest{mesh.Variable(Ads)}
 	require.Zero(t, open(t, narrow).Status().Undelivered)
+
 	for says, damage := range map[string]store.Record{
 		"is damaged": {Key: first.Key}, "no node of a mesh": {Key: "!mesh"}, "newer release": {Key: "!mesh", Value: []byte("\x02test")},
 		"does not fit": {Key: first.Key, Value: []byte{9}},
@@ -239,6 +266,7 @@ func TestStoredRecordsOpen(t *testing.T) {
 
 func TestABadProcessHoldsUpOnlyItsKey(t *testing.T) {
 	t.Parallel()
+
 	var mended atomic.Bool
 	n := open(t, local(dataflow.ForEach("bad", Favorites, func(ctx context.Context, t *dataflow.Turn, user string) error {
 		switch {
@@ -247,16 +275,20 @@ func TestABadProcessHoldsUpOnlyItsKey(t *testing.T) {
 		case user == "panics" && !mended.Load():
 			panic("corked")
 		}
+
 		return Ads.On(t).Add(ctx, user)
 	}).Kind()))
+
 	for i := range 20 {
 		require.NoError(t, Favorites.At(n, fmt.Sprint("hangs", i)).Add(t.Context(), "x"))
 	}
+
 	require.NoError(t, errors.Join(Favorites.At(n, "panics").Add(t.Context(), "x"), Favorites.At(n, "good").Add(t.Context(), "x")))
 	soon(t, func(t *assert.CollectT) {
 		shows(t, Ads.On(n), "good")
 		require.ErrorContains(t, trouble(n), "corked")
 	})
+
 	mended.Store(true)
 	soon(t, func(t *assert.CollectT) {
 		shows(t, Ads.On(n), "good", "panics")
@@ -274,17 +306,21 @@ func TestAProcessThatFeedsItselfIsPaced(t *testing.T) {
 }
 
 func TestLimitsAndWhatNeedsSilos(t *testing.T) {
-	budget, old := variable.BoundedCounter("budget"), variable.Set[string]("old")
+	budget := variable.BoundedCounter("budget")
+	old := variable.Set[string]("old")
 	kinds := app(variable.BoundedCounterKind(budget), variable.SetKind(old, text), dataflow.Move("move", old, Ads, strings.ToLower).Kind())
 	simulate(t, mesh.Config{Grains: kinds}, func(ctx context.Context, t *testing.T, w *world) {
 		w.Grow(2)
-		n, key, element := w.Node(1), strings.Repeat("k", mesh.MaxKey), strings.Repeat("e", mesh.MaxChange-16)
+		n := w.Node(1)
+		key := strings.Repeat("k", mesh.MaxKey)
+		element := strings.Repeat("e", mesh.MaxChange-16)
 		require.NoError(t, Favorites.At(n, key).Add(ctx, element))
 		require.ErrorIs(t, Favorites.At(n, key+"k").Add(ctx, "x"), grains.ErrTooLarge)
 		require.ErrorIs(t, Favorites.At(n, key).Add(ctx, element+key), grains.ErrTooLarge)
 		require.ErrorIs(t, budget.On(n).Add(ctx, 1), mesh.ErrUnsupported)
 		require.ErrorIs(t, Ads.On(n).Add(variable.WithLevel(ctx, variable.Majority), "x"), mesh.ErrUnsupported)
 		require.ErrorIs(t, Ads.On(n).Add(variable.WithSession(ctx, new(variable.Session)), "x"), mesh.ErrUnsupported)
+
 		w.settle()
 		require.ErrorContains(t, trouble(n), "or moves")
 		w.restart(2, nil)
@@ -318,6 +354,7 @@ func TestTheStoreGrowsWithWhatLivesAndWithRunsThatWrite(t *testing.T) {
 		for i := range 2000 {
 			require.NoError(t, Ads.On(w.Node(1)).Change(ctx, []string{fmt.Sprint(i + 1)}, []string{fmt.Sprint(i)}))
 		}
+
 		require.Less(t, w.Disk(1).Size(), 100)
 		const runs = 200
 		for range runs {
@@ -325,10 +362,12 @@ func TestTheStoreGrowsWithWhatLivesAndWithRunsThatWrite(t *testing.T) {
 			n := w.Node(1)
 			require.NoError(t, errors.Join(Shown.At(n, "wine").Add(ctx, 1), Ads.On(n).Add(ctx, "x"), Ads.On(n).Remove(ctx, "x")))
 		}
+
 		counts(t, w.Node(1), "wine", runs)
 		for _, id := range []wire.ID{wire.NewID("shown", "wine"), wire.NewID("ads", "")} {
 			require.NoError(t, wire.Of(w.Node(1)).Read(ctx, id, func(o wire.Object) { assert.Less(t, len(o.State()), 17*runs, id) }))
 		}
+
 		require.Less(t, w.Disk(1).Size(), 2*2*17*runs)
 	})
 }
@@ -340,6 +379,7 @@ func TestAnAmountBeyondTheRowIsRefused(t *testing.T) {
 		n := w.Node(1)
 		require.NoError(t, Shown.At(n, "ad").Add(ctx, half))
 		require.ErrorIs(t, Shown.At(n, "ad").Add(ctx, half), grains.ErrTooLarge)
+
 		counts(t, n, "ad", half)
 	})
 }

@@ -31,13 +31,16 @@ func local(more ...grains.Kind) mesh.Config {
 
 func open(t *testing.T, c mesh.Config) *mesh.Node {
 	t.Helper()
+
 	n, err := mesh.Open(t.Context(), c)
 	require.NoError(t, err)
+
 	t.Cleanup(func() {
 		if err := n.Close(); c.Dir != "" || !errors.Is(err, mesh.ErrUndelivered) { // the last node takes the data with it
 			require.NoError(t, err)
 		}
 	})
+
 	return n
 }
 
@@ -50,20 +53,29 @@ func trouble(n *mesh.Node) error { return errors.Join(n.Status().Troubles...) }
 
 func TestEachMembershipOverTLS(t *testing.T) {
 	t.Parallel()
+
 	ca, err := certtest.New(t.TempDir())
 	require.NoError(t, err)
 	cert, key, err := ca.Issue("node", host.CertificateName)
 	require.NoError(t, err)
+
 	for _, m := range []overlay.Membership{overlay.HyParView, overlay.FullMesh, overlay.ClientServer, overlay.Static} {
 		t.Run(m.String(), func(t *testing.T) {
 			t.Parallel()
-			ctx, c := t.Context(), local(Withdraw.Kind(), Recommend.Kind())
-			c.TLS, c.Overlay.Membership = mesh.TLS{Cert: cert, Key: key, CA: ca.File}, m
+
+			ctx := t.Context()
+			c := local(Withdraw.Kind(), Recommend.Kind())
+			c.TLS = mesh.TLS{Cert: cert, Key: key, CA: ca.File}
+			c.Overlay.Membership = m
 			first := open(t, c)
 			require.NoError(t, Ads.On(first).Add(ctx, "wine", "beer"))
-			if c.Join = first.Addr(); m == overlay.ClientServer {
-				c.Overlay.Client, c.Listen = true, ""
+
+			c.Join = first.Addr()
+			if m == overlay.ClientServer {
+				c.Overlay.Client = true
+				c.Listen = ""
 			}
+
 			second := open(t, c)
 			require.NoError(t, second.Sync(ctx))
 			shows(t, dataflow.On(second, Loud), "WINE", "BEER")
@@ -74,6 +86,7 @@ func TestEachMembershipOverTLS(t *testing.T) {
 				require.NoError(t, Shown.At(n, "wine").Add(ctx, 1))
 				require.NoError(t, Favorites.At(n, fmt.Sprint("user", i)).Add(ctx, fmt.Sprint("wine", i)))
 			}
+
 			for _, n := range nodes {
 				require.NoError(t, Shown.At(n, "wine").Await(ctx, variable.AtLeast(3)))
 				soon(t, func(t *assert.CollectT) {
@@ -87,6 +100,7 @@ func TestEachMembershipOverTLS(t *testing.T) {
 			require.ErrorIs(t, err, store.ErrInUse)
 			require.NoError(t, third.Close())
 			require.ErrorIs(t, Ads.On(third).Add(ctx, "late"), mesh.ErrClosed)
+
 			third = open(t, c) // at another address
 			counts(t, third, "wine", 3)
 			require.NoError(t, Shown.At(third, "wine").Add(ctx, 1))
@@ -100,16 +114,22 @@ func TestEachMembershipOverTLS(t *testing.T) {
 
 func TestNodesFindEachOtherByDiscovery(t *testing.T) {
 	t.Parallel()
-	ctx, c, file := t.Context(), local(), discovery.File{Path: filepath.Join(t.TempDir(), "nodes")}
+
+	ctx := t.Context()
+	c := local()
+	file := discovery.File{Path: filepath.Join(t.TempDir(), "nodes")}
 	c.Join = file.String()
+
 	var nodes []*mesh.Node
 	for i := range 9 {
 		nodes = append(nodes, open(t, c))
 		require.NoError(t, Shown.At(nodes[i], "wine").Add(ctx, 1))
 	}
+
 	for _, n := range nodes {
 		require.NoError(t, Shown.At(n, "wine").Await(ctx, variable.AtLeast(9)))
 	}
+
 	require.NoError(t, nodes[0].Close())
 	seeds, err := file.Seeds(ctx)
 	require.NoError(t, err)
@@ -118,14 +138,18 @@ func TestNodesFindEachOtherByDiscovery(t *testing.T) {
 
 func TestCloseHandsOverTheWritesOfOthers(t *testing.T) {
 	t.Parallel()
-	ctx, c := t.Context(), local()
-	c.Overlay.Membership, c.Period = overlay.Static, 250*time.Millisecond
+
+	ctx := t.Context()
+	c := local()
+	c.Overlay.Membership = overlay.Static
+	c.Period = 250 * time.Millisecond
 	between := open(t, c)
 	c.Join = between.Addr()
 	writer, reader := open(t, c), open(t, c)
 	require.NoError(t, errors.Join(writer.Sync(ctx), reader.Sync(ctx)))
 	require.NoError(t, Ads.On(writer).Add(ctx, "wine"))
 	require.NoError(t, errors.Join(writer.Sync(ctx), writer.Close(), between.Close()))
+
 	soon(t, func(t *assert.CollectT) { shows(t, Ads.On(reader), "wine") })
 }
 
@@ -138,23 +162,31 @@ func TestNodesBetweenForwardWhatTheyDoNotHold(t *testing.T) {
 	simulate(t, c, func(ctx context.Context, t *testing.T, w *world) {
 		w.changes[2], w.changes[3] = wants(mesh.Variable(Ads)), wants(mesh.Prefix(Favorites, "a"), mesh.Key(Favorites, "bo"))
 		w.Add(w.Add(w.Add()))
-		wide, between, far, empty := w.Node(1), w.Node(2), w.Node(3), w.Disk(2).Size()
+		wide := w.Node(1)
+		between := w.Node(2)
+		far := w.Node(3)
+		empty := w.Disk(2).Size()
+
 		for _, user := range []string{"al", "bo", "bob"} {
 			require.NoError(t, Favorites.At(wide, user).Add(ctx, "merlot"))
 		}
+
 		require.NoError(t, Favorites.At(far, "ann").Add(ctx, "rioja"))
 		w.settle()
 		shows(t, Tips.At(wide, "bob"), "rioja")
+
 		var keys []string
 		for key, err := range Favorites.Keys(ctx, far) {
 			require.NoError(t, err)
 			keys = append(keys, key)
 		}
+
 		require.Equal(t, []string{"al", "ann", "bo"}, keys)
 		require.Equal(t, 3, between.Status().Forwarded)
 		require.Equal(t, empty, w.Disk(2).Size())
 		require.Equal(t, []string{"recommend"}, far.Status().Skipped)
 		require.ErrorIs(t, Favorites.At(between, "al").Add(ctx, "x"), mesh.ErrNoInterest)
+
 		_, err := dataflow.On(far, Liked).Len(ctx)
 		require.ErrorIs(t, err, mesh.ErrNoInterest)
 
@@ -172,6 +204,7 @@ func TestNodesThatHoldAllFindEachOther(t *testing.T) {
 		w.settle()
 		shows(t, Ads.On(w.Node(10)), "wine")
 		shows(t, Ads.On(w.Node(30)), "wine")
+
 		for _, id := range w.sim.Nodes() {
 			require.Zero(t, w.Node(id).Status().Forwarded)
 		}
@@ -183,7 +216,8 @@ func TestInterestChangesWhileANodeRuns(t *testing.T) {
 		w.changes[2] = wants(mesh.Variable(Ads))
 		w.Grow(2)
 		n := w.Node(1)
-		empty, ended := w.Disk(1).Size(), make(chan error, 2)
+		empty := w.Disk(1).Size()
+		ended := make(chan error, 2)
 		require.NoError(t, Favorites.At(n, "al").Add(ctx, "merlot"))
 		go func() { ended <- Shown.At(n, "wine").Await(ctx, 1) }()
 		go func() {
@@ -223,14 +257,17 @@ func TestAWatchOutlastsSilence(t *testing.T) {
 				seen <- fmt.Sprint(c.Added, c.Removed, errors.Is(err, mesh.ErrClosed))
 			}
 		}()
+
 		require.Equal(t, "[] [] false", <-seen)
 		require.NoError(t, Ads.On(w.Node(1)).Add(ctx, "a"))
 		w.settle()
 		require.Equal(t, "[a] [] false", <-seen)
+
 		w.sim.RunFor(5 * time.Minute)
 		require.NoError(t, Ads.On(w.Node(1)).Change(ctx, []string{"b"}, []string{"a"}))
 		w.settle()
 		require.Equal(t, "[b] [a] false", <-seen)
+
 		w.Close()
 		require.Equal(t, "[] [] true", <-seen)
 	})
@@ -249,19 +286,24 @@ func TestProcessesOfAllNodesAgreeAndComeToRest(t *testing.T) {
 				require.NoError(t, Favorites.At(w.Node(id), "bo").Add(ctx, "rioja"))
 				last[id] = fmt.Sprint(i)
 			}
+
 			w.sim.RunFor(time.Second)
 		}
+
 		w.sim.Calm()
 		w.settle()
 		w.settle()
+
 		var wines []string
 		for _, wine := range last {
 			wines = append(wines, wine)
 		}
+
 		before := w.Node(1).Status().Changes
 		w.Grow(1) // it must not write the results of its empty inputs
 		w.settle()
 		require.Equal(t, before, w.Node(1).Status().Changes)
+
 		for _, id := range w.sim.Nodes() {
 			shows(t, Tips.At(w.Node(id), "al"), "rioja")
 			shows(t, Tips.At(w.Node(id), "bo"), wines...)

@@ -50,21 +50,28 @@ func (w *network) Start(period time.Duration, event func(overlay.Event), tick fu
 		Name: "mesh " + c.Name, Overlay: c.Overlay, Listen: c.Listen, Advertise: c.Advertise, TLS: c.TLS, TrustNetwork: c.TrustNetwork,
 		OnEvent: event, Logger: c.Logger,
 	}
+
 	var source discovery.Source
 	if c.Join != "" {
-		if source, err = discovery.Parse(c.Join); err != nil {
+		source, err = discovery.Parse(c.Join)
+		if err != nil {
 			return nil, 0, &ConfigError{"Join", "is wrong: " + err.Error()}
 		}
 	}
+
 	if list, fixed := source.(discovery.Static); fixed {
-		cfg.Join, w.contacts, source = list, list, nil
+		cfg.Join = list
+		w.contacts = list
+		source = nil
 	}
+
 	w.node, err = host.Start(cfg)
 	if wrong, ok := errors.AsType[*overlay.ConfigError](err); ok {
 		return nil, 0, &ConfigError{wrong.Field, wrong.Problem}
 	} else if err != nil {
 		return nil, 0, err
 	}
+
 	var ctx context.Context
 	ctx, w.cancel = context.WithCancel(context.Background())
 	w.running.Go(func() {
@@ -72,13 +79,16 @@ func (w *network) Start(period time.Duration, event func(overlay.Event), tick fu
 			tick()
 		}
 	})
+
 	if source != nil {
 		w.running.Go(func() { w.watch(ctx, source) })
 		w.running.Go(func() { w.redraw(ctx) })
 	}
+
 	if to, takes := source.(discovery.Announcer); takes && !c.Overlay.Client {
 		w.running.Go(func() { w.announce(ctx, to) })
 	}
+
 	return w.node, machine.Incarnation(time.Now().UnixMilli()), nil
 }
 
@@ -103,8 +113,10 @@ func (w *network) watch(ctx context.Context, source discovery.Source) {
 		if errors.Is(err, discovery.ErrNone) { // this node may be the first
 			err = nil
 		}
+
 		w.mu.Lock()
-		if w.note(&w.finding, err); err == nil {
+		w.note(&w.finding, err)
+		if err == nil {
 			w.seeds = slices.DeleteFunc(seeds, func(addr string) bool { return addr == w.node.Self().Addr })
 			slices.Sort(w.seeds)
 			w.join(w.contacts)
@@ -129,25 +141,31 @@ func (w *network) redraw(ctx context.Context) {
 func (w *network) join(preferred []string) {
 	chosen := slices.Clone(w.seeds)
 	if len(chosen) > commonContacts+randomContacts && w.config.Overlay.Membership != overlay.Static {
-		rest, front := chosen[commonContacts:], 0
+		rest := chosen[commonContacts:]
+		front := 0
 		rand.Shuffle(len(rest), func(i, j int) { rest[i], rest[j] = rest[j], rest[i] })
+
 		for i, addr := range rest {
 			if slices.Contains(preferred, addr) {
 				rest[front], rest[i] = addr, rest[front]
 				front++
 			}
 		}
+
 		chosen = chosen[:commonContacts+randomContacts]
 	}
+
 	for _, addr := range w.contacts {
 		if !slices.Contains(chosen, addr) {
 			w.node.Forget(addr)
 		}
 	}
+
 	var err error
 	for _, addr := range chosen {
 		err = errors.Join(err, w.node.Join(overlay.Peer{Addr: addr}))
 	}
+
 	w.contacts = chosen
 	w.note(&w.joining, err)
 }
@@ -159,15 +177,18 @@ func (w *network) announce(ctx context.Context, to discovery.Announcer) {
 		w.mu.Lock()
 		w.note(&w.announcing, err)
 		w.mu.Unlock()
+
 		if err != nil {
 			backoff.Sleep(ctx, pause)
 			continue
 		}
+
 		<-ctx.Done()
 		last, cancel := context.WithTimeout(context.Background(), withdrawTime)
 		if err := withdraw(last); err != nil {
 			w.config.Logger.Warn("mesh: the node's address stays announced", "error", err)
 		}
+
 		cancel()
 	}
 }
@@ -175,6 +196,7 @@ func (w *network) announce(ctx context.Context, to discovery.Announcer) {
 func (w *network) Troubles() []error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	all := []error{w.finding, w.joining, w.announcing}
 	if w.config.Join != "" {
 		over, cancel := context.WithTimeout(context.Background(), 0) // so that Joined does not wait
@@ -183,5 +205,6 @@ func (w *network) Troubles() []error {
 			all = append(all, fmt.Errorf("the node's writes reach nobody: %w", err))
 		}
 	}
+
 	return slices.DeleteFunc(all, func(err error) bool { return err == nil })
 }

@@ -90,43 +90,55 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 func OpenIn(ctx context.Context, c Config, w seam.World) (_ *Node, err error) {
 	n := &Node{config: c.withDefaults(), world: w, storing: make(chan struct{}, 1), whole: map[string]uint64{}, ticked: w.Now()}
 	n.place, n.incarnationID, n.close = wire.NewPlace(engine{n: n}), fmt.Sprint(w.Random()), sync.OnceValue(n.shutDown)
+
 	// Trails are named by counting from a random number, which is halved so that the count cannot overflow.
-	n.trails.last, n.stats.LastNews = w.Random()>>1, map[string]time.Time{}
+	n.trails.last = w.Random() >> 1
+	n.stats.LastNews = map[string]time.Time{}
 	if err := n.config.check(); err != nil {
 		return nil, err
 	}
-	if n.build, err = newBuild(c.Grains); err != nil {
+
+	n.build, err = newBuild(c.Grains)
+	if err != nil {
 		return nil, err
 	}
+
 	scope, err := n.scopeOf(c.Interest)
 	if err != nil {
 		return nil, err
 	}
+
 	n.life, n.end = context.WithCancel(context.Background())
 	n.views = derive.NewViews((*sources)(n), n.kinds, n.lacking)
 	stored, err := n.openStore(ctx, scope)
 	if err == nil {
 		err = n.start(scope, stored)
 	}
+
 	if err != nil {
 		n.end()
 		return nil, errors.Join(err, n.journal.close())
 	}
+
 	return n, nil
 }
 
 func (n *Node) start(scope spread.Scope, stored []storedVariable) error {
 	n.mu.Lock() // events wait for the machine
 	defer n.mu.Unlock()
+
 	o, incarnation, err := n.world.Start(n.config.Period, n.handle, n.tick)
 	if err != nil {
 		return err
 	}
-	n.overlay, n.links = o, map[machine.NodeID]int{}
+
+	n.overlay = o
+	n.links = map[machine.NodeID]int{}
 	n.machine = spread.New(spread.Config{
 		Self: o.Self().ID, Incarnation: incarnation, Kinds: n.variables, Mode: n.config.Mode, Random: n.world.Random, Fits: n.fits,
 		Entries: n.config.Entries,
 	})
+
 	n.scheduler.open(n, n.config.Join == "" && len(stored) == 0)
 	return n.applyInterest(scope, stored) // cannot fail: the machine is empty
 }
@@ -135,10 +147,12 @@ func (n *Node) start(scope spread.Scope, stored []storedVariable) error {
 func (n *Node) locked(f func() error) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	if n.closed {
 		return ErrClosed
 	}
 	defer n.applyPending()
+
 	return f()
 }
 
@@ -161,6 +175,7 @@ func (n *Node) applyEffects(e spread.Effects) {
 		n.stats.Entries += int64(s.Entries)
 		_ = n.overlay.Send(overlay.Peer{ID: s.To}, s.Frame) // a link that has just ended loses it
 	}
+
 	for _, c := range e.Changes {
 		n.stats.Changes++
 		n.journal.add(c.ID, n.machine.State(c.ID), c.Novelty)
@@ -168,6 +183,7 @@ func (n *Node) applyEffects(e spread.Effects) {
 		n.views.VariableChanged(c.ID)
 		n.scheduler.changed(c.ID)
 	}
+
 	// The sender drops its copy when it gets the receipt. So with a store, the receipt waits for the next flush.
 	for _, r := range e.Receipts {
 		if j := &n.journal; j.store == nil {
@@ -176,17 +192,21 @@ func (n *Node) applyEffects(e spread.Effects) {
 			j.receipts = append(j.receipts, r)
 		}
 	}
+
 	// A stranded variable is stored as dormant and undelivered, so that the next Open delivers it.
 	for _, s := range e.Stranded {
 		n.journal.rewrite(s.ID, s.State)
 		n.journal.setDelivered(s.ID, false)
 	}
+
 	for _, id := range e.Delivered {
 		n.journal.setDelivered(id, true)
 	}
+
 	for _, err := range e.Failures {
 		n.config.Logger.Warn("mesh: a link begins anew", "error", err)
 	}
+
 	if passed := n.machine.Passed(); passed != n.passed {
 		n.passed = passed
 		n.progress.raise()
@@ -203,7 +223,8 @@ func (n *Node) handle(e overlay.Event) {
 			n.joined = true
 			n.machine.Up(e.Peer.ID)
 		case overlay.Down:
-			if n.links[e.Peer.ID]--; n.links[e.Peer.ID] == 0 {
+			n.links[e.Peer.ID]--
+			if n.links[e.Peer.ID] == 0 {
 				delete(n.links, e.Peer.ID)
 				n.machine.Down(e.Peer.ID)
 				n.progress.raise()
@@ -215,10 +236,13 @@ func (n *Node) handle(e overlay.Event) {
 			for _, c := range effects.Changes {
 				n.stats.LastNews[c.ID.Kind()] = n.world.Now()
 			}
+
 			n.applyEffects(effects)
 		}
+
 		return nil
 	})
+
 	n.scheduler.dispatch()
 }
 
@@ -230,8 +254,10 @@ func (n *Node) tick() {
 		n.trails.expire(n.ticked)
 		n.scheduler.tick()
 		n.logTroubles()
+
 		return nil
 	})
+
 	n.scheduler.dispatch()
 	n.storeSoon()
 	n.joinWidthGroup()
@@ -244,13 +270,16 @@ func (n *Node) joinWidthGroup() {
 	if n.config.Overlay.Membership != overlay.HyParView {
 		return
 	}
+
 	n.mu.Lock()
 	width, narrower := n.machine.Width()
 	n.mu.Unlock()
+
 	// The group's number is the width. widthGroup is Everybody, which is 0, while the node is in no such group.
 	if group := overlay.Group(width); group != n.widthGroup && (narrower || n.widthGroup != overlay.Everybody) {
 		// Neither has an effect on Everybody, and both fail only after Close.
-		_, _ = n.overlay.Unsubscribe(n.widthGroup), n.overlay.Subscribe(group)
+		_ = n.overlay.Unsubscribe(n.widthGroup)
+		_ = n.overlay.Subscribe(group)
 		n.widthGroup = group
 	}
 }
@@ -261,6 +290,7 @@ func (n *Node) spawn(blocks bool, work func()) {
 		defer n.running.Done()
 		work()
 	}
+
 	if n.world.Simulated() && !blocks {
 		done()
 	} else {
@@ -292,21 +322,27 @@ func (n *Node) sync(ctx context.Context, needless func() bool) error {
 	var barrier uint64
 	err := n.locked(func() error {
 		// Hurry sends without waiting for a tick. A simulated node sends only in handle and tick.
-		if barrier = n.machine.Barrier(); !n.world.Simulated() {
+		barrier = n.machine.Barrier()
+		if !n.world.Simulated() {
 			n.machine.Hurry()
 		}
 		return nil
 	})
+
 	for err == nil {
 		n.mu.Lock()
 		synced := n.passed >= barrier && !n.machine.Delivering()
-		done, next := synced || needless(), n.progress.next()
+		done := synced || needless()
+		next := n.progress.next()
 		n.mu.Unlock()
+
 		if done {
 			return nil
 		}
+
 		err = n.wait(ctx, next)
 	}
+
 	return fmt.Errorf("mesh: waiting for the neighbours: %w", errors.Join(append([]error{err}, n.world.Troubles()...)...))
 }
 
@@ -334,19 +370,23 @@ func (n *Node) shutDown() error {
 		n.mu.Lock()
 		n.machine.HandOver()
 		n.mu.Unlock()
+
 		ctx, cancel := context.WithTimeout(n.life, handOverTime)
 		_ = n.sync(ctx, n.alone) // as far as it gets
 		cancel()
 	}
+
 	var undelivered error
 	if n.journal.store == nil {
 		undelivered = n.leave()
 	}
+
 	n.mu.Lock()
 	n.machine.Stop()
 	n.applyPending()
 	n.closed = true
 	n.mu.Unlock()
+
 	n.end()
 	n.views.Close()
 	n.world.Stop()
@@ -354,6 +394,7 @@ func (n *Node) shutDown() error {
 		n.running.Wait()
 		return nil
 	})
+
 	return errors.Join(undelivered, ended, inTime("the store is still open: check its disk", func() error {
 		n.storing <- struct{}{} // for good
 		return errors.Join(n.flush(), n.journal.close())
@@ -364,6 +405,7 @@ func (n *Node) shutDown() error {
 func inTime(problem string, f func() error) error {
 	done := make(chan error, 1) // one: f may return when nobody waits
 	go func() { done <- f() }()
+
 	select {
 	case err := <-done:
 		return err

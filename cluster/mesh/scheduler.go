@@ -101,6 +101,7 @@ func (s *scheduler) open(n *Node, founder bool) {
 			s.processes = append(s.processes, &process{name: k.Name(), kind: kind, jobs: map[string]*job{}, running: jobs{}, failing: jobs{}, lacking: jobs{}})
 		}
 	}
+
 	if !founder {
 		s.catchUp()
 	}
@@ -115,9 +116,11 @@ func (s *scheduler) interestChanged() {
 				s.want(j, s.now)
 			}
 		}
+
 		if p.kind.Of == "" {
 			s.runFor(p, "")
 		}
+
 		for _, id := range s.n.machine.IDs(s.n.interestIn(p.kind.Of)) {
 			s.runFor(p, id.Key())
 		}
@@ -130,11 +133,13 @@ func (s *scheduler) dropUnwanted(j *job) bool {
 	if _, runs := p.running[j]; runs || p.kind.Of == "" || s.n.machine.Interest().Has(wire.NewID(p.kind.Of, j.key)) {
 		return false
 	}
+
 	s.forgetReads(j)
 	delete(p.jobs, j.key)
 	delete(p.failing, j)
 	delete(p.lacking, j)
 	delete(s.delayed, j)
+
 	return true
 }
 
@@ -156,12 +161,15 @@ func (s *scheduler) changed(id wire.ID) {
 			s.runFor(p, id.Key())
 		}
 	}
+
 	for _, j := range s.readers[dependency{id: id}].sorted() {
 		s.want(j, s.now)
 	}
+
 	for _, j := range s.readers[onKind(id.Kind())].sorted() {
 		s.want(j, j.began+j.p.kind.Round)
 	}
+
 	delete(s.readers, onKind(id.Kind())) // they will run, so further changes need not visit them
 }
 
@@ -169,15 +177,19 @@ func (s *scheduler) changed(id wire.ID) {
 // Otherwise the job goes into its process's queue if it may run now, or into delayed, which each tick looks through.
 func (s *scheduler) want(j *job, at time.Duration) {
 	if !j.wanted || at < j.due {
-		j.wanted, j.due = true, at
+		j.wanted = true
+		j.due = at
 	}
+
 	if _, runs := j.p.running[j]; runs || j.queued {
 		return
 	}
+
 	if tooOften := j.began == s.now && j.runs >= runsPerTick; tooOften || max(j.due, j.retry) > s.now {
 		s.delayed[j] = struct{}{}
 		return
 	}
+
 	delete(s.delayed, j)
 	j.queued, j.p.queue = true, append(j.p.queue, j)
 }
@@ -191,10 +203,12 @@ func (s *scheduler) tick() {
 			s.barrier = 0
 		}
 	}
+
 	for _, p := range s.processes {
 		// Runs that go on from earlier ticks no longer count, so that slow keys do not hold up the others.
 		p.workers = 0
 	}
+
 	for _, j := range s.delayed.sorted() {
 		s.want(j, j.due)
 	}
@@ -203,7 +217,8 @@ func (s *scheduler) tick() {
 // catchUp holds back all runs until the node has compared its variables with its neighbours.
 func (s *scheduler) catchUp() {
 	if len(s.processes) > 0 {
-		s.barrier, s.waitingSince = s.n.machine.Barrier(), s.now
+		s.barrier = s.n.machine.Barrier()
+		s.waitingSince = s.now
 	}
 }
 
@@ -219,10 +234,12 @@ func (s *scheduler) depend(j *job, d dependency) {
 
 func (s *scheduler) forgetReads(j *job) {
 	for _, d := range j.reads {
-		if delete(s.readers[d], j); len(s.readers[d]) == 0 {
+		delete(s.readers[d], j)
+		if len(s.readers[d]) == 0 {
 			delete(s.readers, d)
 		}
 	}
+
 	j.reads = nil
 }
 
@@ -234,6 +251,7 @@ func (s *scheduler) dispatch() {
 			if first == nil {
 				break
 			}
+
 			s.n.spawn(p.kind.Stays, func() {
 				for t := first; t != nil; {
 					t = s.finish(t, t.run())
@@ -247,12 +265,14 @@ func (s *scheduler) dispatch() {
 func (s *scheduler) startWorker(p *process) (t *turn) {
 	s.n.mu.Lock()
 	defer s.n.mu.Unlock()
+
 	if p.workers < maxWorkers {
 		t = s.begin(p)
 	}
 	if t != nil {
 		s.n.running.Add(1)
 	}
+
 	return t
 }
 
@@ -260,23 +280,33 @@ func (s *scheduler) startWorker(p *process) (t *turn) {
 func (s *scheduler) begin(p *process) *turn {
 	for len(p.queue) > 0 && !s.n.closed && !s.n.machine.Leaving() && s.n.passed >= s.barrier {
 		j := p.queue[0]
+
 		// Skip a job that dropUnwanted has ended while it was queued.
-		if p.queue[0], p.queue = nil, p.queue[1:]; p.jobs[j.key] != j {
+		p.queue[0], p.queue = nil, p.queue[1:]
+		if p.jobs[j.key] != j {
 			continue
 		}
+
 		if j.began != s.now {
-			j.began, j.runs = s.now, 0
+			j.began = s.now
+			j.runs = 0
 		}
+
 		j.runs++
 		p.workers++
-		j.queued, j.wanted, p.running[j] = false, false, struct{}{}
+		j.queued = false
+		j.wanted = false
+		p.running[j] = struct{}{}
 		s.forgetReads(j)
 		delete(p.lacking, j)
+
 		if p.kind.Stays { // such a run goes on while all is well, so finish would never clear the failure
 			delete(p.failing, j)
 		}
+
 		return &turn{engine: engine{n: s.n, inProcess: true, detached: p.kind.Stays}, job: j}
 	}
+
 	return nil
 }
 
@@ -284,13 +314,20 @@ func (s *scheduler) begin(p *process) *turn {
 func (s *scheduler) finish(t *turn, err error) *turn {
 	s.n.mu.Lock()
 	defer s.n.mu.Unlock()
-	j, p := t.job, t.job.p
+
+	j := t.job
+	p := t.job.p
+
 	// A run that began before the last tick is no longer counted in workers.
-	if t.ended, j.err = true, err; j.began == s.now {
+	t.ended = true
+	j.err = err
+	if j.began == s.now {
 		p.workers--
 	}
+
 	delete(p.running, j)
 	delete(p.failing, j)
+
 	switch {
 	case err == nil:
 		j.failures = 0
@@ -298,15 +335,20 @@ func (s *scheduler) finish(t *turn, err error) *turn {
 		p.lacking[j] = struct{}{}
 	default:
 		j.retry = s.now + backoff.Doubled(s.n.config.Period, j.failures, longestPause)
-		j.wanted, j.due, p.failing[j] = true, j.retry, struct{}{}
+		j.wanted = true
+		j.due = j.retry
+		p.failing[j] = struct{}{}
 		j.failures++
 	}
+
 	if !s.dropUnwanted(j) && j.wanted {
 		s.want(j, j.due)
 	}
+
 	if p.workers >= maxWorkers {
 		return nil
 	}
+
 	return s.begin(p)
 }
 
@@ -314,8 +356,10 @@ func (s *scheduler) finish(t *turn, err error) *turn {
 func (s *scheduler) troubles() (all []error) {
 	for _, p := range s.processes {
 		if failing := p.failing.sorted(); len(failing) > 0 {
-			all = append(all, fmt.Errorf("process %s fails for key %.200q (%d in all), and is tried again: %w", p.name, failing[0].key, len(failing), failing[0].err))
+			all = append(all, fmt.Errorf("process %s fails for key %.200q (%d in all), and is tried again: %w",
+				p.name, failing[0].key, len(failing), failing[0].err))
 		}
+
 		for _, j := range p.running.sorted() {
 			if !p.kind.Stays && s.now-j.began > runTime+s.n.config.Period {
 				all = append(all, fmt.Errorf("process %s hangs for key %.200q: make it return when its context ends", p.name, j.key))
@@ -323,6 +367,7 @@ func (s *scheduler) troubles() (all []error) {
 			}
 		}
 	}
+
 	return all
 }
 
@@ -332,5 +377,6 @@ func (s *scheduler) skipped() (names []string) {
 			names = append(names, p.name)
 		}
 	}
+
 	return names
 }

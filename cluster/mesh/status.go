@@ -38,16 +38,22 @@ type Status struct {
 func (n *Node) Status() Status {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	s := n.stats
 	s.LastNews = maps.Clone(s.LastNews)
-	s.Self, s.Neighbours, s.Overlay = n.overlay.Self(), n.overlay.Neighbours(overlay.Everybody), n.overlay.Stats()
+	s.Self = n.overlay.Self()
+	s.Neighbours = n.overlay.Neighbours(overlay.Everybody)
+	s.Overlay = n.overlay.Stats()
 	s.Held, s.Forwarded = n.machine.Count()
 	s.Undelivered = n.machine.Undelivered()
 	s.Dormant = len(n.journal.outside(n.machine.Interest()))
-	s.Troubles, s.Skipped = append(n.world.Troubles(), n.troubles()...), n.scheduler.skipped()
+	s.Troubles = append(n.world.Troubles(), n.troubles()...)
+	s.Skipped = n.scheduler.skipped()
+
 	if n.closed {
 		s.Troubles = []error{ErrClosed}
 	}
+
 	return s
 }
 
@@ -62,7 +68,8 @@ func (n *Node) logTroubles() {
 	before := n.logged
 	n.logged = map[string]bool{}
 	for _, err := range n.troubles() {
-		if n.logged[err.Error()] = true; !before[err.Error()] {
+		n.logged[err.Error()] = true
+		if !before[err.Error()] {
 			n.config.Logger.Warn("mesh: the node has a trouble", "error", err)
 		}
 	}

@@ -42,6 +42,7 @@ func (n *Node) load(ctx context.Context, wanted func(id wire.ID, delivered bool)
 		schemas: map[string][]byte{}, fitting: map[string]bool{}, crossings: map[wire.ID][]byte{},
 		logs: map[wire.ID]extent{}, states: map[wire.ID]wire.Object{}, delivered: map[wire.ID]bool{},
 	}
+
 	return c, n.journal.store.Load(ctx, func(key string, value []byte) error {
 		switch {
 		case !c.headed:
@@ -65,6 +66,7 @@ func (n *Node) load(ctx context.Context, wanted func(id wire.ID, delivered bool)
 				return c.addDelta(n.build, id, value, wanted(id, c.delivered[id]))
 			}
 		}
+
 		return &store.DamagedError{Dir: n.config.Dir, Cause: fmt.Errorf("the record %.80q is unknown, or the one before it is missing", key)}
 	})
 }
@@ -78,6 +80,7 @@ func (n *Node) checkHead(key, head string) error {
 	case name != n.config.Name:
 		return &ConfigError{"Name", fmt.Sprintf("is %q, and the store belongs to the mesh %q: use that name, or another directory", n.config.Name, name)}
 	}
+
 	return nil
 }
 
@@ -85,11 +88,13 @@ func (n *Node) checkHead(key, head string) error {
 // kind it checks the kind's schema.
 func (c *contents) addDelta(b build, id wire.ID, delta []byte, wanted bool) error {
 	e := c.logs[id]
-	if e.records++; e.records == 1 {
+	e.records++
+	if e.records == 1 {
 		e.first = len(delta)
 	} else {
 		e.rest += len(delta) + recordCost
 	}
+
 	c.logs[id] = e
 	if kind := id.Kind(); !c.fitting[kind] {
 		if err := b.fits(kind, c.schemas[kind]); err != nil {
@@ -97,16 +102,20 @@ func (c *contents) addDelta(b build, id wire.ID, delta []byte, wanted bool) erro
 		}
 		c.fitting[kind] = true
 	}
+
 	if !wanted {
 		return nil
 	}
+
 	if e.records == 1 {
 		c.states[id] = b.variables[id.Kind()].Lattice.New()
 		c.variables = append(c.variables, storedVariable{id, c.states[id]})
 	}
+
 	if _, err := c.states[id].Join(delta); err != nil {
 		return &ConfigError{"Grains", fmt.Sprintf("does not fit the store: %v. Start the build that has written it", named(id, err))}
 	}
+
 	return nil
 }
 
@@ -114,15 +123,20 @@ func (c *contents) addDelta(b build, id wire.ID, delta []byte, wanted bool) erro
 // scope, and those that are still to be delivered.
 func (n *Node) openStore(ctx context.Context, scope spread.Scope) (_ []storedVariable, err error) {
 	j := &n.journal
-	j.store, j.crossings = n.config.Store, map[wire.ID][]byte{}
+	j.store = n.config.Store
+	j.crossings = map[wire.ID][]byte{}
+
 	if n.config.Dir != "" {
-		if j.store, err = store.Open(ctx, n.config.Dir); err != nil {
+		j.store, err = store.Open(ctx, n.config.Dir)
+		if err != nil {
 			return nil, fmt.Errorf("mesh: %w", err)
 		}
 	}
+
 	if j.store == nil {
 		return nil, nil
 	}
+
 	c, err := n.load(ctx, func(id wire.ID, delivered bool) bool {
 		_, known := n.variables[id.Kind()]
 		return scope.Has(id) || known && !delivered
@@ -130,15 +144,21 @@ func (n *Node) openStore(ctx context.Context, scope spread.Scope) (_ []storedVar
 	if err != nil {
 		return nil, err
 	}
-	j.logs, j.crossings, j.delivered = c.logs, c.crossings, c.delivered
+
+	j.logs = c.logs
+	j.crossings = c.crossings
+	j.delivered = c.delivered
+
 	if !c.headed {
 		j.records = append(j.records, store.Record{Key: headKey, Value: []byte(storeFormat + n.config.Name)})
 	}
+
 	for name, kind := range n.variables {
 		if kind.Schema != nil && !bytes.Equal(kind.Schema, c.schemas[name]) {
 			j.records = append(j.records, store.Record{Key: schemaPrefix + name, Value: kind.Schema})
 		}
 	}
+
 	return c.variables, n.flush()
 }
 
@@ -148,13 +168,16 @@ func (n *Node) loadDormant(ctx context.Context, scope spread.Scope) ([]storedVar
 	held := n.machine.Interest()
 	dormant := n.journal.outside(held)
 	n.mu.Unlock()
+
 	if !slices.ContainsFunc(dormant, scope.Has) {
 		return nil, nil
 	}
+
 	// The last changes of a dormant variable may still be in the journal's buffer.
 	if err := n.flush(); err != nil {
 		return nil, err
 	}
+
 	c, err := n.load(ctx, func(id wire.ID, _ bool) bool { return scope.Has(id) && !held.Has(id) })
 	return c.variables, err
 }
@@ -169,26 +192,34 @@ func (n *Node) withStore(ctx context.Context, f func() error) error {
 		return ErrClosed
 	}
 	defer func() { <-n.storing }()
+
 	if err := f(); err != nil {
 		return err
 	}
+
 	return n.flush()
 }
 
 // changeStore is withStore for a caller who must not wait beyond ctx. A write of the store cannot be cancelled, so the work
 // has a goroutine of its own, and may outlast the call.
 func (n *Node) changeStore(ctx context.Context, f func() error) error {
-	if err := n.locked(func() error { n.running.Add(1); return nil }); err != nil {
+	if err := n.locked(func() error {
+		n.running.Add(1)
+		return nil
+	}); err != nil {
 		return err
 	}
+
 	c := commit{done: make(chan struct{})}
 	n.spawn(false, func() {
 		defer close(c.done)
 		c.err = n.withStore(ctx, f)
 	})
+
 	if err := n.wait(ctx, c.done); err != nil {
 		return err
 	}
+
 	return c.err
 }
 
@@ -197,26 +228,35 @@ func (n *Node) changeStore(ctx context.Context, f func() error) error {
 func (n *Node) flush() (err error) {
 	j := &n.journal
 	n.mu.Lock()
-	batch, waiting, receipts := j.take(), j.next, j.receipts
+	batch := j.take()
+	waiting := j.next
+	receipts := j.receipts
 	j.next, j.receipts, j.began = nil, nil, n.ticked
 	n.mu.Unlock()
+
 	if len(batch) > 0 {
 		// true: wait until the batch is on the disk.
 		err = j.store.Write(context.Background(), batch, true)
 	}
+
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if j.failure, j.began = err, (time.Time{}); err != nil {
+
+	j.failure = err
+	j.began = (time.Time{})
+	if err != nil {
 		j.records = append(batch, j.records...)
 	} else {
 		for _, r := range receipts {
 			n.machine.Confirm(r)
 		}
 	}
+
 	if waiting != nil {
 		waiting.err = err
 		close(waiting.done)
 	}
+
 	return err
 }
 
@@ -230,13 +270,16 @@ func (n *Node) storeSoon() {
 		n.running.Add(1)
 	}
 	n.mu.Unlock()
+
 	if !start {
 		return
 	}
+
 	n.spawn(false, func() {
 		for again := true; again; {
 			_ = n.withStore(n.life, func() error { return nil }) // the journal keeps the error
 			n.mu.Lock()
+
 			// Go on only if somebody waits for a commit. Other changes wait for the next tick.
 			again = j.next != nil && !n.closed
 			j.busy = again
@@ -250,10 +293,12 @@ func (n *Node) await(ctx context.Context, c *commit) error {
 	if c == nil {
 		return nil
 	}
+
 	n.storeSoon()
 	if err := n.wait(ctx, c.done); err != nil {
 		return err
 	}
+
 	return c.err
 }
 
@@ -266,6 +311,7 @@ func (n *Node) Prune(ctx context.Context) error {
 			if err := ctx.Err(); err != nil { // changeStore may have returned to its caller already
 				return err
 			}
+
 			n.machine.Abandon()
 			j, held := &n.journal, n.machine.Interest()
 			for _, id := range j.outside(held) {
@@ -274,11 +320,13 @@ func (n *Node) Prune(ctx context.Context) error {
 				delete(j.logs, id)
 				delete(j.dirty, id)
 			}
+
 			for id := range j.crossings {
 				if p := n.kinds[id.Kind()].Process(); p == nil || !held.Has(wire.NewID(p.Of, id.Key())) {
 					j.setCrossing(id, nil)
 				}
 			}
+
 			return nil
 		})
 	})

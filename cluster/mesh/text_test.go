@@ -23,6 +23,7 @@ func TestTextsMerge(t *testing.T) {
 		require.NoError(t, errors.Join(one.Splice(ctx, 1, 0, "a"), two.Splice(ctx, 1, 1, "x"), one.Splice(ctx, 2, 0, "b"), two.Splice(ctx, 2, 0, "y")))
 		w.Add(1)
 		w.sim.RunFor(10 * time.Second)
+
 		texts := map[string]bool{}
 		for _, id := range w.sim.Nodes() {
 			text, err := essay.On(w.Node(id)).Value(ctx)
@@ -30,6 +31,7 @@ func TestTextsMerge(t *testing.T) {
 			require.Contains(t, []string{"[abxy]", "[xyab]"}, text)
 			texts[text] = true
 		}
+
 		require.Len(t, texts, 1)
 	})
 }

@@ -43,15 +43,21 @@ func (ts *trails) pull(id wire.ID, at *wire.Tail) (known bool) {
 		if ts.byID == nil {
 			ts.byID = map[wire.ID]*trail{}
 		}
+
 		ts.last++
 		t = &trail{name: ts.last}
 		ts.byID[id] = t
 	}
-	at.Novelties, t.pulled = nil, true
-	if known = at.Trail == t.name && t.first <= at.Number && at.Number <= t.end; known {
+
+	at.Novelties = nil
+	t.pulled = true
+	known = at.Trail == t.name && t.first <= at.Number && at.Number <= t.end
+	if known {
 		at.Novelties = slices.Clone(t.novelties[at.Number-t.first:])
 	}
-	at.Trail, at.Number = t.name, t.end
+
+	at.Trail = t.name
+	at.Number = t.end
 	return known
 }
 
@@ -60,10 +66,15 @@ func (ts *trails) add(id wire.ID, novelty []byte) {
 	if t == nil {
 		return
 	}
-	t.novelties, t.bytes, t.end = append(t.novelties, novelty), t.bytes+cap(novelty), t.end+1
+
+	t.novelties = append(t.novelties, novelty)
+	t.bytes = t.bytes + cap(novelty)
+	t.end = t.end + 1
+
 	for t.bytes > trailBytes {
 		t.dropFirst()
 	}
+
 	t.changed.raise()
 }
 
@@ -78,15 +89,19 @@ func (ts *trails) expire(now time.Time) {
 	if now.Sub(ts.swept) < trailTime {
 		return
 	}
+
 	ts.swept = now
 	for id, t := range ts.byID {
 		for t.first < t.old {
 			t.dropFirst()
 		}
+
 		if !t.pulled {
 			delete(ts.byID, id)
 		}
-		t.old, t.pulled = t.end, false
+
+		t.old = t.end
+		t.pulled = false
 		t.changed.raise() // whoever still waits pulls again
 	}
 }

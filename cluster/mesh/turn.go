@@ -25,19 +25,23 @@ type turn struct {
 }
 
 func (t *turn) run() (err error) {
-	ctx, kind := t.n.life, t.job.p.kind
+	ctx := t.n.life
+	kind := t.job.p.kind
 	if !kind.Stays {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, runTime)
 		defer cancel()
 	}
+
 	defer func() {
 		if p := recover(); p != nil {
-			if err = fmt.Errorf("it panicked: %v", p); t.job.failures == 0 {
+			err = fmt.Errorf("it panicked: %v", p)
+			if t.job.failures == 0 {
 				t.n.config.Logger.Error("mesh: a process has panicked", "process", t.job.p.name, "panic", p, "stack", string(debug.Stack()))
 			}
 		}
 	}()
+
 	return kind.Run(ctx, t, t.job.key)
 }
 
@@ -64,6 +68,7 @@ func (t *turn) Read(ctx context.Context, id wire.ID, use func(wire.Object)) erro
 	if err := t.locked(func(s *scheduler) { s.depend(t.job, dependency{id: id}) }); err != nil {
 		return err
 	}
+
 	return t.engine.Read(ctx, id, use)
 }
 
@@ -93,6 +98,7 @@ func (t *turn) Follow(ctx context.Context, view string) (wire.Followed, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	return t.engine.Follow(ctx, view)
 }
 
@@ -122,6 +128,7 @@ func (t *turn) Save(ctx context.Context, record []byte) error {
 	if err != nil {
 		return err
 	}
+
 	return t.n.await(ctx, stored)
 }
 
@@ -149,6 +156,7 @@ func (s *scheduler) outdated(v *shared) bool {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -160,7 +168,8 @@ func (t *turn) Shared(ctx context.Context, name string, compute func(context.Con
 	p := t.job.p
 	var v *shared
 	err = t.locked(func(s *scheduler) {
-		if v = p.shared[name]; v == nil || s.outdated(v) && s.now >= v.made+p.kind.Round {
+		v = p.shared[name]
+		if v == nil || s.outdated(v) && s.now >= v.made+p.kind.Round {
 			v = &shared{made: s.now, versions: map[string]uint64{}}
 			v.value = sync.OnceValues(func() (any, error) { return compute(ctx, sharedTurn{t.engine, v}) })
 			p.shared[name] = v
@@ -169,12 +178,14 @@ func (t *turn) Shared(ctx context.Context, name string, compute func(context.Con
 	if err != nil {
 		return nil, err
 	}
+
 	failed := true // also by a panic
 	defer func() {
 		_ = t.locked(func(s *scheduler) {
 			for kind := range v.versions {
 				s.depend(t.job, onKind(kind))
 			}
+
 			if failed {
 				delete(p.shared, name)
 			} else if s.outdated(v) {
@@ -182,6 +193,7 @@ func (t *turn) Shared(ctx context.Context, name string, compute func(context.Con
 			}
 		})
 	}()
+
 	value, err = v.value()
 	failed = err != nil
 	return value, err
@@ -209,5 +221,6 @@ func (t sharedTurn) Follow(ctx context.Context, view string) (wire.Followed, err
 		}
 	}
 	t.n.mu.Unlock()
+
 	return t.engine.Follow(ctx, view)
 }

@@ -77,10 +77,12 @@ func (c *contents) setError(err error) {
 func (c *contents) change(at wire.Frontier, reset bool, do func(wire.Materialized) (born, died any, err error)) (changed bool, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	born, died, err := do(c.elements)
 	if err != nil {
 		return false, err
 	}
+
 	c.watchers.Tell(born, died, reset || at.Ingress != c.frontier.Ingress)
 	c.frontier = at
 	return follow.Len(born)+follow.Len(died) > 0, nil
@@ -90,6 +92,7 @@ func (c *contents) change(at wire.Frontier, reset bool, do func(wire.Materialize
 func (c *contents) encoded(kind *wire.NodeKind) iter.Seq[string] {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
+
 	all := c.elements.All()
 	return func(yield func(string) bool) {
 		for elem := range kind.Encode(all) {

@@ -62,9 +62,13 @@ func (c *Copies) restart(v *view) {
 	if v.follower != nil {
 		v.follower.stop()
 	}
-	if v.follower, v.lastErr = nil, nil; v.gone != nil || c.link == nil {
+
+	v.follower = nil
+	v.lastErr = nil
+	if v.gone != nil || c.link == nil {
 		return
 	}
+
 	f := &follower{copies: c, view: v, link: c.link}
 	f.ctx, f.stop = context.WithCancel(c.link.ctx)
 	v.follower = f
@@ -73,17 +77,23 @@ func (c *Copies) restart(v *view) {
 
 func (f *follower) run() {
 	defer f.leave()
+
 	for wait := firstPause; ; wait = backoff.Next(wait, longestPause) {
 		began := time.Now()
 		err := f.follow()
-		if f.locked(func() error { f.failed(err); return nil }) != nil {
+		if f.locked(func() error {
+			f.failed(err)
+			return nil
+		}) != nil {
 			return
 		}
+
 		if errors.Is(err, errBehind) || time.Since(began) > longestPause {
 			wait = firstPause
 		} else if errors.As(err, new(*wire.OperatorError)) {
 			wait = min(wait, failurePause)
 		}
+
 		if !backoff.Sleep(f.ctx, wait/2+rand.N(wait/2)) {
 			return
 		}
@@ -94,9 +104,11 @@ func (f *follower) run() {
 func (f *follower) locked(do func() error) error {
 	f.copies.lock()
 	defer f.copies.unlock()
+
 	if err := f.ctx.Err(); err != nil {
 		return err
 	}
+
 	return do()
 }
 
@@ -131,17 +143,22 @@ func request(ctx context.Context, l *link, class session.Class, m *exchange.Mess
 
 // ask makes a request of the present subscription. An answer that says Behind is errBehind.
 func (f *follower) ask(class session.Class, m *exchange.Message) (*exchange.Message, error) {
-	m.View, m.Subscription = f.view.name, f.subscription
+	m.View = f.view.name
+	m.Subscription = f.subscription
 	answer, err := request(f.ctx, f.link, class, m)
 	if err == nil && answer.Behind {
 		return nil, errBehind
 	}
+
 	return answer, err
 }
 
 // named makes m a request that says which build of the view is meant.
 func (v *view) named(m exchange.Message) *exchange.Message {
-	m.View, m.Fingerprint, m.Code, m.Builds = v.name, v.build.Fingerprint, v.build.Code, true
+	m.View = v.name
+	m.Fingerprint = v.build.Fingerprint
+	m.Code = v.build.Code
+	m.Builds = true
 	return &m
 }
 
@@ -150,12 +167,15 @@ func (f *follower) follow() error {
 	var old *contents
 	err := f.locked(func() error {
 		f.copies.subscription++
-		f.subscription, f.lost, old = f.copies.subscription, make(chan error, 1), f.view.contents
+		f.subscription = f.copies.subscription
+		f.lost = make(chan error, 1)
+		old = f.view.contents
 		return nil
 	})
 	if err != nil {
 		return err
 	}
+
 	opened, err := f.ask(session.Changes, f.view.named(exchange.Message{Type: exchange.Open}))
 	if err != nil {
 		return refused(f.view.name, err)
@@ -163,19 +183,26 @@ func (f *follower) follow() error {
 	if opened.Failure != nil {
 		return opened.Failure
 	}
-	if err := f.locked(func() error { f.seed = opened.Seed; return nil }); err != nil {
+
+	if err := f.locked(func() error {
+		f.seed = opened.Seed
+		return nil
+	}); err != nil {
 		return err
 	}
+
 	version, err := f.compare(old, opened)
 	if errors.Is(err, errBehind) || errors.Is(err, errDiffers) {
 		version, err = f.fetch(opened)
 	}
+
 	if err != nil {
 		return err
 	}
 	if _, err := f.ask(session.Changes, &exchange.Message{Type: exchange.Listen, State: exchange.State{Version: version}}); err != nil {
 		return err
 	}
+
 	select {
 	case err := <-f.lost:
 		return err
@@ -189,11 +216,17 @@ func (f *follower) compare(old *contents, opened *exchange.Message) (version uin
 	if old == nil {
 		return 0, errBehind
 	}
+
 	var same bool
-	_ = f.locked(func() error { same = old.hashed && old.seed == f.seed && old.whole == opened.Whole; return nil })
+	_ = f.locked(func() error {
+		same = old.hashed && old.seed == f.seed && old.whole == opened.Whole
+		return nil
+	})
+
 	if same {
 		return opened.Version, f.locked(func() error { return f.apply(opened) })
 	}
+
 	var whole exchange.Whole
 	var table exchange.Encoder
 	elems := old.encoded(f.view.kind)
@@ -202,28 +235,35 @@ func (f *follower) compare(old *contents, opened *exchange.Message) (version uin
 		table.Add(name)
 		whole.Add(part, +1)
 	}
+
 	answer := opened
 	if whole != opened.Whole {
-		if answer, err = f.sendCells(&table, whole, opened); err != nil {
+		answer, err = f.sendCells(&table, whole, opened)
+		if err != nil {
 			return 0, err
 		}
 	}
+
 	// The silo knows only the names of the elements that it lacks. Find them, and remove them in the same batch.
 	if len(answer.Drop) > 0 {
 		drop := make(map[uint64]bool, len(answer.Drop))
 		for _, name := range answer.Drop {
 			drop[name] = true
 		}
+
 		var died []flow.Weighted[string]
 		for elem := range elems {
 			if name, _ := f.seed.Hash(elem); drop[name] {
 				died = append(died, flow.Weighted[string]{Elem: elem, Weight: -1})
 			}
 		}
-		if answer.Batch, err = follow.Sum([][]byte{answer.Batch, flow.AppendBatch(nil, died, follow.Opaque)}); err != nil {
+
+		answer.Batch, err = follow.Sum([][]byte{answer.Batch, flow.AppendBatch(nil, died, follow.Opaque)})
+		if err != nil {
 			return 0, err
 		}
 	}
+
 	return answer.Version, f.locked(func() error {
 		old.whole, old.seed, old.hashed = whole, f.seed, true
 		return f.apply(answer)
@@ -237,18 +277,23 @@ func (f *follower) sendCells(table *exchange.Encoder, whole exchange.Whole, open
 	if least > opened.Want {
 		return nil, errBehind
 	}
+
 	// About 1.4 cells are needed for each element that differs.
 	for want := min(exchange.FirstCells+least*3/2, opened.Want); want > 0; want = answer.Want {
 		if want > exchange.MaxCells || int(want) <= table.Made() {
 			return nil, errDiffers
 		}
-		if answer, err = f.ask(session.Changes, &exchange.Message{Type: exchange.Compare, Cells: table.Upto(int(want))}); err != nil {
+
+		answer, err = f.ask(session.Changes, &exchange.Message{Type: exchange.Compare, Cells: table.Upto(int(want))})
+		if err != nil {
 			return nil, err
 		}
 	}
+
 	if answer == nil {
 		return nil, errBehind
 	}
+
 	return answer, nil
 }
 
@@ -259,34 +304,42 @@ func (f *follower) fetch(opened *exchange.Message) (version uint64, err error) {
 	last := &exchange.Message{}
 	take := func(m *exchange.Message) (err error) {
 		m.Version = last.Version
-		if last, err = f.ask(session.Bulk, m); err == nil {
+		last, err = f.ask(session.Bulk, m)
+		if err == nil {
 			batches = append(batches, last.Batch)
 			whole, err = whole.After(f.seed, last.Batch)
 		}
+
 		return err
 	}
+
 	for part := uint64(0); err == nil && (part == 0 || last.More); part++ {
 		err = take(&exchange.Message{Type: exchange.Piece, Part: part})
 	}
+
 	// The silo shares snapshots among sessions, so this one may be older than the copy that readers have seen.
 	for err == nil && last.Version < opened.Version {
 		from := last.Version
-		if err = take(&exchange.Message{Type: exchange.Since}); err == nil && last.Version <= from {
+		err = take(&exchange.Message{Type: exchange.Since})
+		if err == nil && last.Version <= from {
 			err = errDiffers
 		}
 	}
+
 	if err != nil {
 		return 0, err
 	}
 	if whole != last.Whole {
 		return 0, errDiffers
 	}
+
 	return last.Version, f.locked(func() error { return f.replace(batches, last) })
 }
 
 // replace makes the copy what the batches say. The caller holds the lock.
 func (f *follower) replace(batches [][]byte, last *exchange.Message) error {
-	v, changed := f.view, true
+	v := f.view
+	changed := true
 	var err error
 	if v.contents != nil {
 		changed, err = v.contents.change(last.Frontier, false, func(m wire.Materialized) (any, any, error) { return m.Replace(batches) })
@@ -296,16 +349,20 @@ func (f *follower) replace(batches [][]byte, last *exchange.Message) error {
 		for i := 0; i < len(batches) && err == nil; i++ {
 			_, _, err = first.elements.Apply(batches[i])
 		}
+
 		if err == nil {
 			v.contents = first
 		}
 	}
+
 	if err != nil {
 		return undecodable(err)
 	}
+
 	v.contents.whole, v.contents.seed, v.contents.hashed = last.Whole, f.seed, true
 	f.copies.saveSnapshot(v, batches)
 	f.confirm(last, changed)
+
 	return nil
 }
 
@@ -316,13 +373,16 @@ func (f *follower) apply(m *exchange.Message) error {
 	if err != nil || whole != m.Whole {
 		return errDiffers
 	}
+
 	changed, err := v.contents.change(m.Frontier, m.Reset, func(to wire.Materialized) (any, any, error) { return to.Apply(m.Batch) })
 	if err != nil {
 		return undecodable(err)
 	}
+
 	v.contents.whole = whole
 	f.copies.saveChange(v, m.Batch)
 	f.confirm(m, changed)
+
 	return nil
 }
 
@@ -332,18 +392,24 @@ func undecodable(err error) error {
 
 // confirm notes that the copy is the silo's now. The caller holds the lock.
 func (f *follower) confirm(m *exchange.Message, changed bool) {
-	c, v := f.copies, f.view
+	c := f.copies
+	v := f.view
+
 	// A copy that was too old to show appears again, which is a change for readers.
 	if changed || !c.shows(v) {
 		c.changed = append(c.changed, v.name)
 	}
-	v.confirmed, v.lastErr = c.config.Now(), nil
+
+	v.confirmed = c.config.Now()
+	v.lastErr = nil
 	c.saveConfirmed(v)
+
 	if m.Failure != nil {
 		c.fail(v, m.Failure)
 	} else {
 		c.fail(v, nil)
 	}
+
 	f.listening = true
 	c.announce()
 }
@@ -354,12 +420,15 @@ func (c *Copies) notified(l *link, b []byte) error {
 	if err != nil {
 		return err
 	}
+
 	c.lock()
 	defer c.unlock()
+
 	v := c.views[m.View]
 	if v == nil || v.follower == nil || v.follower.link != l || v.follower.subscription != m.Subscription {
 		return nil
 	}
+
 	f := v.follower
 	switch {
 	case m.Denied != "":
@@ -370,6 +439,7 @@ func (c *Copies) notified(l *link, b []byte) error {
 	default:
 		err = f.apply(m)
 	}
+
 	if err != nil {
 		f.listening = false
 		select {
@@ -377,6 +447,7 @@ func (c *Copies) notified(l *link, b []byte) error {
 		default:
 		}
 	}
+
 	return nil
 }
 
@@ -386,18 +457,25 @@ func (c *Copies) page(ctx context.Context, node string, q *wire.Query) error {
 	if err != nil {
 		return err
 	}
+
 	l, err := c.online(ctx, node)
 	if err != nil {
 		return err
 	}
+
 	answer, err := request(ctx, l, session.Calls, v.named(exchange.Message{Type: exchange.Page, Batch: q.From, More: q.After, Want: uint64(q.Size)}))
 	if err == nil && answer.Failure != nil {
 		err = answer.Failure
 	}
+
 	if err != nil {
 		return fmt.Errorf("a page of view %s: %w", node, refused(node, err))
 	}
-	q.Entries, q.Total, q.More = answer.Entries, int(answer.Want), answer.More
+
+	q.Entries = answer.Entries
+	q.Total = int(answer.Want)
+	q.More = answer.More
+
 	return nil
 }
 
@@ -405,6 +483,7 @@ func (c *Copies) page(ctx context.Context, node string, q *wire.Query) error {
 func (c *Copies) online(ctx context.Context, node string) (*link, error) {
 	c.lock()
 	defer c.unlock()
+
 	for c.link == nil {
 		if c.closed {
 			return nil, ErrClosed
@@ -413,5 +492,6 @@ func (c *Copies) online(ctx context.Context, node string) (*link, error) {
 			return nil, err
 		}
 	}
+
 	return c.link, nil
 }

@@ -54,6 +54,7 @@ func (c Config) withDefaults() Config {
 	if c.NotHeld == nil {
 		c.NotHeld = session.ErrOffline
 	}
+
 	return c
 }
 
@@ -113,6 +114,7 @@ func (c *Copies) unlock() {
 	changed := c.changed
 	c.changed = nil
 	c.mu.Unlock()
+
 	for _, node := range changed {
 		c.config.Changed(node)
 	}
@@ -130,6 +132,7 @@ func (c *Copies) newView(node string) (*view, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	return &view{name: node, kind: kind, build: follow.BuildOf(c.config.Kinds, whole)}, nil
 }
 
@@ -139,18 +142,24 @@ func (c *Copies) Attach(s *session.Session) (detach func()) {
 	l := &link{session: s}
 	l.ctx, l.end = context.WithCancel(s.Context())
 	s.HandleNotify(session.ServiceViewChanges, func(b []byte) error { return c.notified(l, b) })
+
 	detach = func() {
 		c.lock()
 		defer c.unlock()
-		if l.end(); c.link == l {
+
+		l.end()
+		if c.link == l {
 			c.relink(nil)
 		}
 	}
+
 	c.lock()
 	defer c.unlock()
+
 	if !c.closed {
 		c.relink(l)
 	}
+
 	context.AfterFunc(l.ctx, detach)
 	return detach
 }
@@ -160,12 +169,14 @@ func (c *Copies) relink(l *link) {
 	if c.link != nil {
 		c.link.end()
 	}
+
 	c.link = l
 	for _, v := range c.views {
 		// Without the old session, nobody would report the end of a failure. The copy is a state that the view has had, so show it.
 		c.fail(v, nil)
 		c.restart(v)
 	}
+
 	c.announce()
 }
 
@@ -178,9 +189,11 @@ func (c *Copies) Follow(ctx context.Context, node string) (wire.Followed, error)
 	if q := wire.QueryOf(ctx); q != nil {
 		return nil, c.page(ctx, node, q)
 	}
+
 	node = wire.Following(ctx, node)
 	c.lock()
 	defer c.unlock()
+
 	earlier := c.views[node]
 	v, err := c.hold(node)
 	for err == nil {
@@ -197,11 +210,14 @@ func (c *Copies) Follow(ctx context.Context, node string) (wire.Followed, error)
 			if v.follower != nil && v.follower.listening { // the silo has been silent for longer than Keep
 				c.restart(v)
 			}
-			if err = c.wait(ctx, node); err != nil && v.lastErr != nil {
+
+			err = c.wait(ctx, node)
+			if err != nil && v.lastErr != nil {
 				err = fmt.Errorf("%w; at last: %w", err, v.lastErr)
 			}
 		}
 	}
+
 	return nil, err
 }
 
@@ -220,6 +236,7 @@ func refused(name string, err error) error {
 	case errors.Is(err, wire.ErrIncompatible):
 		return &wire.BuildError{View: node}
 	}
+
 	return err
 }
 
@@ -230,13 +247,16 @@ func (c *Copies) hold(node string) (*view, error) {
 	if v := c.views[node]; v != nil {
 		return v, nil
 	}
+
 	v, err := c.newView(node)
 	if err != nil {
 		return nil, err
 	}
+
 	c.views[node] = v
 	c.saveHead(v)
 	c.restart(v)
+
 	return v, nil
 }
 
@@ -247,14 +267,17 @@ func (c *Copies) shows(v *view) bool {
 
 // wait waits for news, and tries to get a session if there is none. It gives up the lock meanwhile.
 func (c *Copies) wait(ctx context.Context, node string) error {
-	news, offline := c.news, c.link == nil
+	news := c.news
+	offline := c.link == nil
 	c.unlock()
 	defer c.lock()
+
 	if offline && c.config.Contact != nil {
 		if err := c.config.Contact(ctx); err != nil {
 			return fmt.Errorf("view %s: %w: %w", node, c.config.NotHeld, err)
 		}
 	}
+
 	select {
 	case <-news:
 		return nil
@@ -291,7 +314,9 @@ func (c *Copies) drop(v *view, why error) {
 		v.contents.setError(why)
 		c.changed = append(c.changed, v.name)
 	}
-	v.contents, v.failure = nil, nil
+
+	v.contents = nil
+	v.failure = nil
 	c.deleteRecords(v, v.stored.next)
 }
 
@@ -300,12 +325,16 @@ func (c *Copies) fail(v *view, why error) {
 	if why != nil && !errors.As(why, new(*wire.BuildError)) {
 		why = fmt.Errorf("view %s: %w", v.name, why)
 	}
+
 	if why == nil && v.failure == nil || why != nil && v.failure != nil && why.Error() == v.failure.Error() {
 		return
 	}
-	if v.failure = why; v.contents != nil {
+
+	v.failure = why
+	if v.contents != nil {
 		v.contents.setError(why)
 	}
+
 	c.changed = append(c.changed, v.name)
 	c.announce()
 }
@@ -321,6 +350,7 @@ func (c *Copies) Held() []string {
 func (c *Copies) Clear() {
 	c.lock()
 	defer c.unlock()
+
 	for _, v := range c.views {
 		c.drop(v, fmt.Errorf("view %s: %w", v.name, ErrDropped))
 		c.restart(v)
@@ -332,11 +362,14 @@ func (c *Copies) Close() {
 	c.lock()
 	c.closed = true
 	c.relink(nil)
+
 	for _, v := range c.views {
-		if v.gone = ErrClosed; v.contents != nil {
+		v.gone = ErrClosed
+		if v.contents != nil {
 			v.contents.setError(ErrClosed)
 		}
 	}
+
 	clear(c.views)
 	c.unlock()
 	c.work.Wait()

@@ -109,6 +109,7 @@ func TestSnapshotReplacesACopyThatDiffersMuch(t *testing.T) {
 		require.NoError(w, err)
 		require.Len(w, changes, 3, "each snapshot is one change")
 		require.Len(w, changes[2].Born, 30_000)
+
 		w.device(1, d.saved()).shows(wines(3000, 36_000)...)
 	})
 }
@@ -124,9 +125,11 @@ func TestGuestsShareACopyAndSeeNothingOlderThanIt(t *testing.T) {
 		require.Len(w, changes, 1, "the first guest's snapshot is shown only with the change after it")
 		require.Len(w, changes[0].Born, 999)
 		require.Equal(w, 1, w.parts[0].Copies())
+
 		a.disconnect()
 		pass(10 * time.Second)
 		require.Equal(w, 1, w.parts[0].Copies())
+
 		b.disconnect()
 		pass(10 * time.Second)
 		require.Zero(w, w.parts[0].Copies())
@@ -137,10 +140,12 @@ func TestBusyViewSendsFewMessages(t *testing.T) {
 	inWorld(t, 1, func(w *world) {
 		d := w.device(1, nil).connect(0)
 		watched := d.watch()
+
 		for _, wine := range wines(0, 200) {
 			require.NoError(w, Shelves.At(w.cluster.Silo(0), "shelf").Add(w.Context(), wine))
 			pass(10 * time.Millisecond)
 		}
+
 		pass(time.Second)
 		d.shows(wines(0, 200)...)
 		changes, _ := watched()
@@ -163,17 +168,25 @@ func (s *stalling) Read(ctx context.Context) ([]byte, error) {
 
 func TestGuestThatIsTooSlowForTheLogCatchesUp(t *testing.T) {
 	inWorld(t, 1, func(w *world) {
-		d, link, gate := w.device(1, nil), &stalling{}, make(chan struct{})
-		d.session = w.dial(0, func(c session.Conn) session.Conn { link.Conn = c; return link })
+		d := w.device(1, nil)
+		link := &stalling{}
+		gate := make(chan struct{})
+		d.session = w.dial(0, func(c session.Conn) session.Conn {
+			link.Conn = c
+			return link
+		})
+
 		d.copies.Attach(d.session)
 		d.shows()
 		link.gate.Store(&gate)
+
 		var last []string
 		for _, wine := range wines(0, 60) { // 24 MB of changes
 			next := []string{strings.Repeat(wine, 9000)}
 			w.change(next, last)
 			last = next
 		}
+
 		close(gate)
 		pass(5 * time.Second)
 		d.shows(last...)
@@ -257,6 +270,7 @@ func TestOperatorErrorTravels(t *testing.T) {
 			require.ErrorAs(w, err, &failure)
 			require.Equal(w, "it is corked", failure.Panic)
 		}
+
 		late := w.device(1, nil).connect(0)
 		_, _ = late.read()
 		w.change([]string{"b"}, []string{"corked"})
@@ -273,10 +287,12 @@ func TestPages(t *testing.T) {
 		group := dataflow.In(wire.NewPlace(d), Sorted, "all")
 		_, err := group.Page(w.Context(), "", 2)
 		require.ErrorIs(w, err, errNotHeld)
+
 		d.connect(0)
 		page, err := group.Page(w.Context(), "", 2)
 		require.NoError(w, err)
 		require.Equal(w, []string{"a", "b"}, page.Items)
+
 		page, err = group.Page(w.Context(), page.Next, 2)
 		require.NoError(w, err)
 		require.Equal(w, dataflow.Page[string]{Items: []string{"c"}, Total: 3}, page)
@@ -293,6 +309,7 @@ func TestClearKeepsWhatIsAskedFor(t *testing.T) {
 		d.copies.Clear()
 		d = w.device(1, d.saved())
 		require.Equal(w, []string{"wines"}, d.copies.Held())
+
 		d.fails(errNotHeld)
 		d.connect(0).shows("a")
 		d.copies.Clear()
@@ -310,11 +327,14 @@ func TestSiloTakesOnlyTheCellsThatItWants(t *testing.T) {
 			if err != nil {
 				return nil, err
 			}
+
 			return exchange.Decode(b)
 		}
+
 		answer, err := ask(exchange.Message{Type: exchange.Piece})
 		require.NoError(w, err)
 		require.Equal(w, &exchange.Message{Behind: true}, answer, "nothing comes before Open")
+
 		for i, batches := range [][]int{{1}, {exchange.MaxCells + 1}, {64, 1}, {4096, 4096}} {
 			id := uint64(i + 1)
 			_, err := ask(exchange.Message{Type: exchange.Open, Subscription: id})
@@ -322,6 +342,7 @@ func TestSiloTakesOnlyTheCellsThatItWants(t *testing.T) {
 				require.NoError(w, err)
 				_, err = ask(exchange.Message{Type: exchange.Compare, Subscription: id, Cells: make([]exchange.Cell, n)})
 			}
+
 			require.ErrorIs(w, err, wire.ErrDecode, "%v", batches)
 		}
 	})
@@ -334,24 +355,30 @@ func TestWhatDoesNotLeadToTheSilosCopyIsNotShown(t *testing.T) {
 		d := w.device(1, nil).connect(0)
 		d.shows("a")
 		near, far := session.Pipe()
-		ours, silo := session.New(near, session.Config{}), session.New(far, session.Config{})
+		ours := session.New(near, session.Config{})
+		silo := session.New(far, session.Config{})
 		var pieces atomic.Int64
 		silo.Handle(session.ServiceViews, func(_ context.Context, b []byte) ([]byte, error) {
 			m, err := exchange.Decode(b)
 			answer := exchange.Message{State: exchange.State{Whole: exchange.Whole{Count: 1, Sum: 7}}}
-			if answer.Batch = exchange.Pieces(slices.Values([]string{"\x0a\x01b"}), 100)[0]; m.Type == exchange.Open {
-				answer.Want, answer.Batch = exchange.FirstCells, nil
+			answer.Batch = exchange.Pieces(slices.Values([]string{"\x0a\x01b"}), 100)[0]
+			if m.Type == exchange.Open {
+				answer.Want = exchange.FirstCells
+				answer.Batch = nil
 			} else if m.Type == exchange.Piece {
 				pieces.Add(1)
 			}
+
 			return answer.Encode(), err
 		})
+
 		d.session = ours
 		d.copies.Attach(ours)
 		ours.Start()
 		silo.Start()
 		pass(time.Second)
 		require.Positive(w, pieces.Load())
+
 		d.shows("a")
 		d.disconnect()
 	})

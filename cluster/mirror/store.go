@@ -112,7 +112,8 @@ func (c *Copies) saveConfirmed(v *view) {
 }
 
 func (c *Copies) saveRecord(v *view, flags byte, batch []byte) {
-	key, at := recordKey(v.name, v.stored.next), v.contents.Frontier()
+	key := recordKey(v.name, v.stored.next)
+	at := v.contents.Frontier()
 	b := append(make([]byte, 0, 1+recordHead+len(batch)+8), format, flags)
 	b = wire.Append64(wire.Append64(wire.Append64(b, v.code()), at.Ingress), at.Number)
 	c.save(key, withChecksum(key, append(b, batch...)))
@@ -124,7 +125,9 @@ func (c *Copies) saveSnapshot(v *view, batches [][]byte) {
 	if c.config.Save == nil {
 		return
 	}
-	first, size := v.stored.next, 0
+
+	first := v.stored.next
+	size := 0
 	for i, batch := range batches {
 		var flags byte
 		if i == 0 {
@@ -133,11 +136,15 @@ func (c *Copies) saveSnapshot(v *view, batches [][]byte) {
 		if i < len(batches)-1 {
 			flags |= flagMore
 		}
+
 		c.saveRecord(v, flags, batch)
 		size += len(batch) + recordCost
 	}
+
 	c.deleteRecords(v, first)
-	v.stored.snapshot, v.stored.log, v.stored.torn = size, 0, false
+	v.stored.snapshot = size
+	v.stored.log = 0
+	v.stored.torn = false
 }
 
 // saveChange stores a change that the copy has taken. When the changes outweigh their snapshot, it stores a new snapshot instead.
@@ -145,8 +152,10 @@ func (c *Copies) saveChange(v *view, batch []byte) {
 	if c.config.Save == nil || len(batch) == 0 {
 		return
 	}
+
 	s := &v.stored
-	if s.log += len(batch) + recordCost; s.torn || s.log > max(s.snapshot, leastLog) {
+	s.log += len(batch) + recordCost
+	if s.torn || s.log > max(s.snapshot, leastLog) {
 		c.saveSnapshot(v, exchange.Pieces(v.contents.encoded(v.kind), pieceSize))
 	} else {
 		c.saveRecord(v, 0, batch)
@@ -177,33 +186,42 @@ type loading struct {
 func (c *Copies) Load(key string, value []byte) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	rest, ours := strings.CutPrefix(key, keyPrefix)
 	if !ours || c.loading == nil {
 		return fmt.Errorf("mirror: cannot load the record %q: load only keys that begin with %q, and before the first use", key, keyPrefix)
 	}
+
 	slash := strings.LastIndex(rest, "/")
 	node, digits := rest[:max(0, slash)], rest[slash+1:]
 	number, err := strconv.ParseUint(digits, 16, 63)
 	if key != headKey(node) && (err != nil || key != recordKey(node, number)) {
 		node = "" // no view has this name
 	}
+
 	l := c.loading[node]
 	if l == nil {
 		l = &loading{}
 		l.view, _ = c.newView(node)
 		c.loading[node] = l
 	}
+
 	body, sound := verifyChecksum(key, value)
 	if l.view != nil && digits == "" {
-		if l.held = true; sound && len(body) == 8 {
+		l.held = true
+		if sound && len(body) == 8 {
 			l.view.confirmed = time.UnixMilli(int64(binary.LittleEndian.Uint64(body)))
 			l.view.stored.confirmed = l.view.confirmed
 		}
+
 		return nil
 	}
+
 	if l.view != nil && !(l.record(number, body) && sound) {
-		l.view.contents, l.part = nil, nil
+		l.view.contents = nil
+		l.part = nil
 	}
+
 	l.keys = append(l.keys, key)
 	return nil
 }
@@ -215,16 +233,24 @@ func (l *loading) record(number uint64, b []byte) bool {
 	v := l.view
 	follows := number == v.stored.next
 	v.stored.next = max(v.stored.next, number+1)
+
 	if len(b) < recordHead || !v.madeBy(binary.LittleEndian.Uint64(b[1:])) {
 		return false
 	}
-	flags, batch := b[0], b[recordHead:]
+
+	flags := b[0]
+	batch := b[recordHead:]
 	if !follows {
-		v.contents, l.part = nil, nil
+		v.contents = nil
+		l.part = nil
 	}
+
 	if flags&flagFirst != 0 {
-		l.part, l.size, l.partKey = newContents(v.kind, wire.Frontier{}), 0, len(l.keys)
+		l.part = newContents(v.kind, wire.Frontier{})
+		l.size = 0
+		l.partKey = len(l.keys)
 	}
+
 	to := cmp.Or(l.part, v.contents)
 	if to == nil {
 		return false
@@ -232,13 +258,21 @@ func (l *loading) record(number uint64, b []byte) bool {
 	if _, _, err := to.elements.Apply(batch); err != nil {
 		return false
 	}
+
 	to.frontier = wire.Frontier{Ingress: binary.LittleEndian.Uint64(b[9:]), Number: binary.LittleEndian.Uint64(b[17:])}
 	if l.part == nil {
 		v.stored.log += len(batch) + recordCost
-	} else if l.size += len(batch) + recordCost; flags&flagMore == 0 {
-		v.contents, v.stored.snapshot, v.stored.log = l.part, l.size, 0
-		l.part, l.fromKey = nil, l.partKey
+	} else {
+		l.size += len(batch) + recordCost
+		if flags&flagMore == 0 {
+			v.contents = l.part
+			v.stored.snapshot = l.size
+			v.stored.log = 0
+			l.part = nil
+			l.fromKey = l.partKey
+		}
 	}
+
 	return true
 }
 
@@ -246,16 +280,22 @@ func (l *loading) record(number uint64, b []byte) bool {
 func (c *Copies) finishLoading() {
 	for node, l := range c.loading {
 		// The first useless keys are deleted: those before the copy's snapshot, or all if there is no head or no copy.
-		v, useless := l.view, len(l.keys)
+		v := l.view
+		useless := len(l.keys)
 		if l.held {
-			if c.views[node] = v; v.contents != nil {
-				useless, v.stored.torn = l.fromKey, l.part != nil
+			c.views[node] = v
+			if v.contents != nil {
+				useless = l.fromKey
+				v.stored.torn = l.part != nil
 			}
+
 			v.stored.first = v.stored.next - uint64(len(l.keys)-useless)
 		}
+
 		for _, key := range l.keys[:useless] {
 			c.save(key, nil)
 		}
 	}
+
 	c.loading = nil
 }

@@ -27,11 +27,13 @@ func TestRestartFromWritesThatAreCutAnywhere(t *testing.T) {
 			states = append(states, state)
 			w.change(large(i+3), large(i))
 		}
+
 		final, _ := d.read()
 		states = append(states, final)
 		d.copies.Release("wines")
 
-		writes, reached := d.saved(), 0
+		writes := d.saved()
+		reached := 0
 		for cut := range len(writes) + 1 {
 			again := w.device(1, writes[:cut])
 			if got, err := again.read(); err != nil {
@@ -42,13 +44,16 @@ func TestRestartFromWritesThatAreCutAnywhere(t *testing.T) {
 				require.GreaterOrEqual(w, at, reached, "cut at %d", cut)
 				reached = at
 			}
+
 			// What it writes from there on is sound, and leaves nothing behind.
 			again.connect(0).shows(final...)
 			w.device(1, again.saved()).shows(final...)
 			again.copies.Release("wines")
 			require.Empty(w, records(again.saved()), "cut at %d", cut)
+
 			again.disconnect()
 		}
+
 		require.Equal(w, len(states)-1, reached)
 	})
 }
@@ -58,19 +63,24 @@ func TestStoringCostsWhatChanges(t *testing.T) {
 		w.change(wines(0, 1000), nil)
 		d := w.device(1, nil).connect(0)
 		d.shows(wines(0, 1000)...)
+
 		for i := 0; i < 2000; i += 20 {
 			w.change(wines(1000+i, 1020+i), wines(i, i+20))
 		}
+
 		written, kept := 0, 0
 		for _, w := range d.saved() {
 			written += len(w.value)
 		}
+
 		for _, value := range records(d.saved()) {
 			kept += len(value)
 		}
+
 		const item = 30
 		require.Less(w, written, (1000+2*4000)*item)
 		require.Less(w, kept, 2*1000*item+1000)
+
 		w.device(1, d.saved()).shows(wines(2000, 3000)...)
 	})
 }
@@ -84,12 +94,14 @@ func TestDamagedOrForeignCopyIsDropped(t *testing.T) {
 		stored := records(d.saved())
 		keys := slices.Sorted(maps.Keys(stored))
 		require.Len(w, keys, 4)
+
 		for i, key := range keys {
 			damaged := slices.Clone(stored[key])
 			damaged[len(damaged)-11] ^= 1 // in a change, the last byte of the element
 			again := w.device(1, append(d.saved(), write{key, damaged}))
 			again.fails(errNotHeld)
 			again.connect(0).shows("a", "b")
+
 			if i < len(keys)-1 {
 				w.device(1, append(d.saved(), write{key, nil})).fails(errNotHeld)
 			}
@@ -98,6 +110,7 @@ func TestDamagedOrForeignCopyIsDropped(t *testing.T) {
 		other := w.device(2, append(d.saved(), write{"wgone/", []byte{1}}, write{"wwines/x", []byte{1}}))
 		other.fails(errNotHeld)
 		require.Equal(w, keys[:1], slices.Collect(maps.Keys(records(other.saved()))))
+
 		other.connect(0).fails(wire.ErrIncompatible)
 		require.Error(w, other.copies.Load(keys[0], stored[keys[0]]), "it is in use")
 	})
@@ -108,13 +121,16 @@ func FuzzLoad(f *testing.F) {
 	f.Add("w/", []byte{}, false)
 	all := kinds(0)
 	delete(all, "shelves") // the fingerprint is 0 then
+
 	f.Fuzz(func(t *testing.T, key string, value []byte, seal bool) {
 		if seal {
 			value = wire.Append64(value, xxh3.HashSeed(value, xxh3.HashString(key)))
 		}
+
 		c := mirror.New(mirror.Config{Kinds: all, Save: func(string, []byte) {}})
 		require.NoError(t, c.Load("wwines/", nil))
 		require.Equal(t, strings.HasPrefix(key, "w"), c.Load(key, value) == nil)
+
 		c.Release("wines")
 		c.Close()
 	})

@@ -68,10 +68,12 @@ func inWorld(t *testing.T, silos int, test func(w *world)) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{T: t, cluster: graintest.Start(t, silos, kindList(1))}
 		w.answer(nil)
+
 		for i := range silos {
 			w.parts = append(w.parts, gateway.NewViews(wire.Of(w.cluster.Silo(i)), kinds(1)))
 			t.Cleanup(w.parts[i].Close)
 		}
+
 		test(w)
 	})
 }
@@ -114,15 +116,24 @@ func (w *world) dial(silo int, wrap func(session.Conn) session.Conn) *session.Se
 	if wrap != nil {
 		near = wrap(near)
 	}
+
 	config := session.Config{Silence: time.Hour}
-	ours, theirs := session.New(near, config), session.New(far, config)
+	ours := session.New(near, config)
+	theirs := session.New(far, config)
 	w.parts[silo].Attach(&gateway.Guest{
 		Principal: "alice", Session: theirs, Every: every,
 		AuthorizeRead: func(context.Context, wire.Reading) error { return *w.verdict.Load() },
 	})
+
 	ours.Start()
 	theirs.Start()
-	w.Cleanup(func() { ours.Close(nil); theirs.Close(nil); pass(2 * time.Second) })
+
+	w.Cleanup(func() {
+		ours.Close(nil)
+		theirs.Close(nil)
+		pass(2 * time.Second)
+	})
+
 	return ours
 }
 
@@ -149,10 +160,12 @@ const keep = 24 * time.Hour
 func records(writes []write) map[string][]byte {
 	all := map[string][]byte{}
 	for _, w := range writes {
-		if all[w.key] = w.value; w.value == nil {
+		all[w.key] = w.value
+		if w.value == nil {
 			delete(all, w.key)
 		}
 	}
+
 	return all
 }
 
@@ -171,10 +184,12 @@ func (w *world) device(fingerprint uint64, writes []write) *device {
 		},
 	})
 	w.Cleanup(d.copies.Close)
+
 	stored := records(writes)
 	for _, key := range slices.Sorted(maps.Keys(stored)) {
 		require.NoError(w, d.copies.Load(key, stored[key]))
 	}
+
 	return d
 }
 
@@ -239,12 +254,14 @@ func (d *device) watch() func() ([]dataflow.Change[string], error) {
 	go func() {
 		for c, err := range d.view().Watch(d.w.Context()) {
 			w.mu.Lock()
-			if w.err = err; err == nil {
+			w.err = err
+			if err == nil {
 				w.changes = append(w.changes, c)
 			}
 			w.mu.Unlock()
 		}
 	}()
+
 	pass(time.Second)
 	return func() ([]dataflow.Change[string], error) {
 		synctest.Wait()

@@ -24,6 +24,7 @@ func TestAllSendAtOnceWithoutDuplicates(t *testing.T) {
 	runEach(t, 1, 0, func(t *testing.T, w *world, _ overlay.Membership) {
 		const n, rounds = 20, 10
 		w.form(n)
+
 		send := func(pause time.Duration) (payloads int) {
 			before := w.Stats().Payloads
 			var texts []string
@@ -33,10 +34,12 @@ func TestAllSendAtOnceWithoutDuplicates(t *testing.T) {
 				}
 				w.Sim.RunFor(pause)
 			}
+
 			w.reach(w.Nodes(), 2*time.Second, texts...)
 			w.Sim.RunFor(2 * time.Second)
 			return w.Stats().Payloads - before
 		}
+
 		const least = rounds * n * (n - 1)
 		require.LessOrEqual(t, send(7*time.Millisecond), least*105/100, "while the trees are built")
 		send(300 * time.Millisecond)
@@ -55,6 +58,7 @@ func TestLossIsRepaired(t *testing.T) {
 			texts = append(texts, w.broadcast(w.random(), overlay.Everybody))
 			w.Sim.RunFor(100 * time.Millisecond)
 		}
+
 		w.reach(w.Nodes(), 30*time.Second, texts...)
 	})
 }
@@ -86,6 +90,7 @@ func TestIsolatedNodeCatchesUp(t *testing.T) {
 			texts = append(texts, w.broadcast(w.random(), overlay.Everybody), w.broadcast(w.Node(7), overlay.Everybody))
 			w.Sim.RunFor(time.Second)
 		}
+
 		require.Empty(t, w.Node(7).Neighbours(overlay.Everybody))
 		w.Sim.Heal()
 		w.reach(w.Nodes(), 5*time.Second, texts...)
@@ -109,6 +114,7 @@ func TestBurst(t *testing.T) {
 		for range 9000 { // more than one announcement holds
 			texts = append(texts, w.broadcast(w.Node(1), overlay.Everybody))
 		}
+
 		w.reach(w.Nodes(), 20*time.Second, texts...)
 	})
 }
@@ -119,6 +125,7 @@ func TestTreesFindShorterWays(t *testing.T) {
 		for n := w.Add(); n.ID() < 9; {
 			n = w.Add(n.ID())
 		}
+
 		hops := func() int {
 			text := w.broadcast(w.Node(1), overlay.Everybody)
 			w.Sim.RunFor(2 * time.Second)
@@ -126,9 +133,11 @@ func TestTreesFindShorterWays(t *testing.T) {
 		}
 		require.Equal(t, 8, hops())
 		require.NoError(t, w.Node(9).Join(peer(1)))
+
 		for range 4 {
 			hops()
 		}
+
 		require.Equal(t, 4, hops())
 	})
 }
@@ -159,13 +168,16 @@ func TestMemoryIsBounded(t *testing.T) {
 			} else {
 				texts = append(texts, text)
 			}
+
 			w.Sim.RunFor(50 * time.Millisecond)
 			require.LessOrEqual(t, w.Node(2).Stats().Retained, 10_000)
 		}
+
 		require.Greater(t, len(texts), 40)
 		require.Positive(t, refused)
 		w.reach(w.Nodes(), time.Second, texts...)
 		require.Equal(t, 4, w.Stats().Senders)
+
 		w.Sim.RunFor(80 * time.Second)
 		require.Zero(t, w.Stats().Retained+w.Stats().Senders)
 		w.reach(w.Nodes(), time.Second, w.broadcast(w.Node(1), overlay.Everybody))
@@ -183,10 +195,12 @@ func (w *world) subscribe(g overlay.Group, ids ...machine.NodeID) (nodes []*over
 			return overlay.Fault{}
 		}))
 	}
+
 	for _, id := range ids {
 		require.NoError(w.t, w.Node(id).Subscribe(g))
 		nodes = append(nodes, w.Node(id))
 	}
+
 	return nodes, carried
 }
 
@@ -200,12 +214,15 @@ func TestOnlySubscribersCarryAGroup(t *testing.T) {
 			for _, n := range nodes {
 				texts = append(texts, w.broadcast(n, g))
 			}
+
 			w.reach(nodes, 20*time.Second, texts...)
 			require.Len(t, w.got[texts[0]], len(ids))
+
 			for id := range carried {
 				require.True(t, slices.Contains(ids, id) || m == overlay.ClientServer && int(id) <= w.Servers, "%v carries group %d", id, g)
 			}
 		}
+
 		require.ErrorIs(t, w.Node(4).Broadcast(1, nil), overlay.ErrNotSubscribed)
 	})
 }
@@ -215,12 +232,15 @@ func TestGroupOutlivesItsMembers(t *testing.T) {
 		w.form(24)
 		nodes, _ := w.subscribe(1, 1, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23)
 		w.reach(nodes, 20*time.Second, w.broadcast(nodes[0], 1))
+
 		for _, n := range nodes[:4] {
 			w.Sim.Crash(n.ID())
 		}
+
 		for _, n := range nodes[4:10] {
 			require.NoError(t, n.Unsubscribe(1))
 		}
+
 		late, _ := w.subscribe(1, 5)
 		text := w.broadcast(nodes[11], 1)
 		w.reach(append(late, nodes[10:]...), 30*time.Second, text)
@@ -250,6 +270,7 @@ func TestSubscribingAgainDeliversNothingTwice(t *testing.T) {
 		w.Sim.RunFor(5 * time.Second)
 		require.NotContains(t, nodes[1].Neighbours(1), nodes[0].Self())
 		require.NoError(t, nodes[0].Subscribe(1))
+
 		w.reach(nodes, 10*time.Second, w.broadcast(nodes[0], 1), w.broadcast(nodes[1], 1))
 	})
 }
@@ -265,6 +286,7 @@ func TestServerThatCarriesAGroupAgainHasItsBroadcasts(t *testing.T) {
 		w.Sim.Cut(1, 2)
 		w.Sim.RunFor(10 * time.Second)
 		require.Zero(t, w.Node(1).Stats().Retained-w.Node(3).Stats().Retained, "the server keeps only the adverts that all keep")
+
 		w.Sim.Heal()
 		second, _ := w.subscribe(1, 3)
 		w.reach(second, 10*time.Second, text)
@@ -280,9 +302,11 @@ func TestHooks(t *testing.T) {
 			for _, r := range eventsOf[overlay.Received](w, 2) {
 				texts = append(texts, string(r.Payload))
 			}
+
 			clear(w.events)
 			return texts
 		}
+
 		for direction, n := range []*overlaytest.Node{overlay.Outgoing: w.Node(1), overlay.Incoming: w.Node(2)} {
 			hook := func(name string, f overlay.Fault) {
 				require.NoError(t, n.SetHook(name, func(d overlay.Direction, _ machine.NodeID, m overlay.Message) overlay.Fault {
@@ -292,18 +316,22 @@ func TestHooks(t *testing.T) {
 					return f
 				}))
 			}
+
 			send := func() []string {
 				require.NoError(t, w.Node(1).Send(peer(2), []byte("a")))
 				return received(100 * time.Millisecond)
 			}
+
 			hook("first", overlay.Fault{Drop: true})
 			require.Empty(t, send())
 			hook("first", overlay.Fault{Duplicates: 2})
 			require.Equal(t, []string{"a", "a", "a"}, send())
+
 			hook("first", overlay.Fault{Rewrite: &overlay.Message{Kind: 31}})
 			require.Empty(t, send())
 			hook("first", overlay.Fault{Rewrite: &overlay.Message{Kind: overlay.KindDirect, Payload: []byte("b")}})
 			require.Equal(t, []string{"b"}, send())
+
 			hook("second", overlay.Fault{Delay: 300 * time.Millisecond, Duplicates: 1})
 			require.Empty(t, send())
 			require.Empty(t, received(190*time.Millisecond))

@@ -42,6 +42,7 @@ func (m *Membership) UnmarshalText(text []byte) error {
 	if i < 0 {
 		return &ConfigError{"Membership", fmt.Sprintf("is %q: use one of %s", text, strings.Join(memberships, ", "))}
 	}
+
 	*m = Membership(i)
 	return nil
 }
@@ -103,6 +104,7 @@ func (c Config) WithDefaults() Config {
 	c.Graft = cmp.Or(c.Graft, c.Heartbeat/4)
 	c.Retain = cmp.Or(c.Retain, 60*c.Heartbeat)
 	c.RetainBytes = cmp.Or(c.RetainBytes, 16<<20)
+
 	return c
 }
 
@@ -129,6 +131,7 @@ func (c Config) Check() error {
 			return &ConfigError{rule.field, rule.problem}
 		}
 	}
+
 	return nil
 }
 

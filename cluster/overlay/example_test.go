@@ -28,6 +28,7 @@ func ExampleHook() {
 	if err == nil {
 		err = c.Node(1).Broadcast(overlay.Everybody, []byte("hello"))
 	}
+
 	s.RunFor(5 * time.Second)
 	fmt.Println(c.Stats().Delivered, err)
 	// Output: 20 <nil>

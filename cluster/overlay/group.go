@@ -38,6 +38,7 @@ func (m *Machine) group(id Group) *group {
 			return g
 		}
 	}
+
 	return nil
 }
 
@@ -69,6 +70,7 @@ func (m *Machine) subscribe(id Group) error {
 		}
 		g = m.addGroup(id)
 	}
+
 	g.subscribed = true
 	return nil
 }
@@ -79,9 +81,11 @@ func (m *Machine) relay(from Peer, msg *Message) *group {
 	if msg.Kind == KindRequest && msg.Client && m.cfg.Membership == ClientServer && !m.cfg.Client && len(m.groups) <= MaxGroups {
 		return m.addGroup(msg.Group)
 	}
+
 	if msg.Kind == KindRequest || msg.Kind == KindAccept || msg.Kind == KindHeartbeat {
 		m.send(from, Message{Kind: KindDisconnect, Group: msg.Group, Force: true})
 	}
+
 	return nil
 }
 
@@ -90,6 +94,7 @@ func (m *Machine) dropIfUnused(g *group) {
 	if g.subscribed || slices.ContainsFunc(g.links, func(l *link) bool { return l.client }) {
 		return
 	}
+
 	g.leave()
 	m.groups = slices.DeleteFunc(m.groups, func(other *group) bool { return other == g })
 	m.formerGroups.keep(g)
@@ -109,10 +114,12 @@ func (f *formerGroups) keep(g *group) {
 	if len(g.streams) == 0 {
 		return
 	}
+
 	seen := make(map[Sender]numbers, len(g.streams))
 	for sender, s := range g.streams {
 		seen[sender] = s.seen
 	}
+
 	*f = append((*f)[max(0, len(*f)+1-MaxGroups):], formerGroup{g.id, seen, g.m.now + streamRetains*g.m.cfg.Retain})
 }
 
@@ -134,12 +141,16 @@ const (
 func (h *hyParView) advertise(alone bool) {
 	m := h.g.m
 	if h.leader != m.self.ID {
-		h.advertIn, h.advertPause = 2, 0
+		h.advertIn = 2
+		h.advertPause = 0
 		return
 	}
-	if h.advertIn--; h.advertIn > 0 {
+
+	h.advertIn--
+	if h.advertIn > 0 {
 		return
 	}
+
 	h.advertPause = min(max(2, 2*h.advertPause), maxAdvertBeats)
 	h.advertIn = h.advertPause
 	m.base.originate(KindAdvert, Encode(m.incarnation, Message{Kind: KindForwardJoin, Group: h.g.id, Peer: m.self, Force: alone}))
@@ -152,18 +163,21 @@ func (m *Machine) onAdvert(payload []byte, age time.Duration) {
 	if err != nil || len(messages) != 1 || age > m.inBeats(staleAdvertBeats) {
 		return
 	}
+
 	advert := &messages[0]
 	g := m.group(advert.Group)
 	if g == nil || g == m.base || advert.Peer.ID == 0 || advert.Peer.ID == m.self.ID {
 		return
 	}
+
 	h, ok := g.membership.(*hyParView)
 	switch {
 	// Clients, and nodes that are not leaders, do not answer.
 	case !ok || h.leader != m.self.ID:
 	case len(g.peers(0)) == 0:
 		if m.now >= h.advertAnswer {
-			h.advertAnswer, h.advertIn = m.now+m.cfg.Heartbeat/4, 2
+			h.advertAnswer = m.now + m.cfg.Heartbeat/4
+			h.advertIn = 2
 			h.join(advert.Peer)
 		}
 	case advert.Force: // the advertiser is alone

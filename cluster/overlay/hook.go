@@ -83,6 +83,7 @@ func (m *Machine) filter(d Direction, peer Peer, incarnation machine.Incarnation
 	if f.isCut(peer.ID) {
 		return 0
 	}
+
 	copies = 1
 	var delay time.Duration
 	for _, h := range f.hooks {
@@ -90,6 +91,7 @@ func (m *Machine) filter(d Direction, peer Peer, incarnation machine.Incarnation
 		if fault.Drop {
 			return 0
 		}
+
 		if fault.Rewrite != nil {
 			_, rewritten, err := Decode(Encode(incarnation, *fault.Rewrite))
 			if err != nil {
@@ -97,12 +99,15 @@ func (m *Machine) filter(d Direction, peer Peer, incarnation machine.Incarnation
 			}
 			*msg = rewritten[0]
 		}
+
 		delay += max(fault.Delay, 0)
 		copies += min(max(fault.Duplicates, 0), maxDuplicates)
 	}
+
 	if delay == 0 {
 		return copies
 	}
+
 	h := held{m.now + delay, d, peer, Encode(incarnation, *msg)}
 	for range copies {
 		if size := len(h.packet) + heldOverhead; f.heldBytes+size <= maxHeldBytes {
@@ -110,6 +115,7 @@ func (m *Machine) filter(d Direction, peer Peer, incarnation machine.Incarnation
 			f.held = slices.Insert(f.held, sort.Search(len(f.held), func(i int) bool { return f.held[i].until > h.until }), h)
 		}
 	}
+
 	return 0
 }
 
@@ -120,6 +126,7 @@ func (m *Machine) release() {
 		h := f.held[0]
 		f.held[0], f.held = held{}, f.held[1:]
 		f.heldBytes -= len(h.packet) + heldOverhead
+
 		incarnation, messages, err := Decode(bytes.Clone(h.packet))
 		switch {
 		case err != nil || f.isCut(h.peer.ID):

@@ -74,6 +74,7 @@ func (h *hyParView) free() int {
 			n--
 		}
 	}
+
 	return n
 }
 
@@ -85,6 +86,7 @@ func (h *hyParView) lacking() int {
 			n--
 		}
 	}
+
 	return n
 }
 
@@ -102,7 +104,8 @@ func (h *hyParView) introduce(Peer, *Message) []Peer { return nil }
 // learn keeps peers as spares. Those in a disconnect are meant to replace the lost link, so they are asked at once.
 func (h *hyParView) learn(peers []Peer, by Kind) {
 	for _, p := range peers {
-		if h.spare(p); by == KindDisconnect && h.free() > 0 {
+		h.spare(p)
+		if by == KindDisconnect && h.free() > 0 {
 			h.g.request(p, false)
 		}
 	}
@@ -136,14 +139,16 @@ func (h *hyParView) linked(l *link) {
 // unlinked forgets a node that has failed or left. Any other is alive, and becomes a spare unless it is a client.
 func (h *hyParView) unlinked(p Peer, why Reason) {
 	if why == Failed || why == Left {
-		h.passive, h.hurryUntil = without(h.passive, p.ID), h.beats+fillBeats
+		h.passive = without(h.passive, p.ID)
+		h.hurryUntil = h.beats + fillBeats
 	} else if l := h.g.m.base.link(p.ID); l == nil || !l.client {
 		h.spare(p)
 	}
 }
 
 func (h *hyParView) beat() Message {
-	g, m := h.g, h.g.m
+	g := h.g
+	m := h.g.m
 	h.beats++
 	alone := len(g.peers(0)) == 0
 	if alone || m.now-h.leaderHeard > m.inBeats(leaderBeats) {
@@ -152,17 +157,20 @@ func (h *hyParView) beat() Message {
 	if h.leader == m.self.ID {
 		h.leaderHeard = m.now
 	}
+
 	h.fill()
 	if h.beats%shuffleBeats == 0 || h.beats < shuffleBeats && h.beats%2 == 0 {
 		for _, p := range m.sample(g.peers(0), 1) {
 			g.send(p, Message{Kind: KindShuffle, Peer: m.self, Peers: h.known(p.ID), Hops: shuffleWalk})
 		}
 	}
+
 	if g == m.base {
 		h.askContacts(alone)
 	} else {
 		h.advertise(alone)
 	}
+
 	return Message{Kind: KindHeartbeat, Peer: Peer{ID: h.leader}, Age: m.now - h.leaderHeard}
 }
 
@@ -172,6 +180,7 @@ func (h *hyParView) fill() {
 	if h.lacking() <= 0 {
 		return
 	}
+
 	for _, p := range slices.Clone(h.g.m.sample(h.passive, h.g.m.cfg.Active)) {
 		n := h.lacking()
 		if n <= 0 || n == 1 && h.beats%fillBeats != 0 && h.beats > h.hurryUntil {
@@ -187,16 +196,21 @@ func (h *hyParView) askContacts(alone bool) {
 	if len(m.contacts) == 0 {
 		return
 	}
+
 	if alone || h.joining.ID != 0 {
 		h.join(m.contacts[m.rand.IntN(len(m.contacts))])
 		return
 	}
-	if h.probeIn--; h.probeIn > 0 || !h.settled() {
+
+	h.probeIn--
+	if h.probeIn > 0 || !h.settled() {
 		return
 	}
+
 	if h.leader != m.self.ID {
 		h.probePause = min(2*h.probePause, maxProbeBeats)
 	}
+
 	h.probeIn = h.probePause
 	h.probes++
 	h.g.send(m.contacts[h.probes%len(m.contacts)], Message{Kind: KindProbe, Peer: Peer{ID: h.leader}})
@@ -204,9 +218,12 @@ func (h *hyParView) askContacts(alone bool) {
 
 func (h *hyParView) follow(leader machine.NodeID, heard time.Duration) {
 	if leader != h.leader {
-		h.leader, h.leaderSince = leader, h.g.m.now
-		h.probeIn, h.probePause = h.g.m.rand.IntN(minProbeBeats), minProbeBeats
+		h.leader = leader
+		h.leaderSince = h.g.m.now
+		h.probeIn = h.g.m.rand.IntN(minProbeBeats)
+		h.probePause = minProbeBeats
 	}
+
 	h.leaderHeard = heard
 }
 
@@ -220,7 +237,8 @@ func (h *hyParView) known(except machine.NodeID) []Peer {
 }
 
 func (h *hyParView) handle(from Peer, msg *Message) {
-	g, m := h.g, h.g.m
+	g := h.g
+	m := h.g.m
 	switch msg.Kind {
 	case KindHeartbeat:
 		// Each hop adds to the age, so that news of a dead leader cannot circle for ever.
@@ -264,21 +282,28 @@ func (h *hyParView) handle(from Peer, msg *Message) {
 // forced link may bring a second. A newcomer beyond the quota of the present quarter of a heartbeat gets no answer, and asks
 // again.
 func (h *hyParView) admit(newcomer Peer) {
-	g, m := h.g, h.g.m
+	g := h.g
+	m := h.g.m
 	if span := m.cfg.Heartbeat / 4; m.now >= h.window || h.quota == 0 {
 		if m.now >= h.window+m.cfg.Heartbeat {
 			h.admitted = 0
 		}
-		h.window, h.quota, h.admitted = m.now+span, max(minJoinsAtOnce, h.admitted*3/2), 0
+
+		h.window = m.now + span
+		h.quota = max(minJoinsAtOnce, h.admitted*3/2)
+		h.admitted = 0
 	}
+
 	if h.admitted == h.quota {
 		return
 	}
+
 	h.admitted++
 	peers := g.peers(newcomer.ID)
 	if len(peers) == 0 || h.free() > 0 {
 		h.offer(newcomer)
 	}
+
 	for _, p := range m.sample(peers, (m.cfg.Active+1)/2) {
 		g.send(p, Message{Kind: KindForwardJoin, Peer: newcomer, Hops: joinWalk})
 	}
@@ -289,12 +314,14 @@ func (h *hyParView) walk(from Peer, msg *Message) bool {
 	if msg.Hops == 0 {
 		return false
 	}
+
 	for _, p := range h.g.m.sample(without(h.g.peers(from.ID), msg.Peer.ID), 1) {
 		next := *msg
 		next.Hops--
 		h.g.send(p, next)
 		return true
 	}
+
 	return false
 }
 

@@ -83,6 +83,7 @@ func (g *group) peers(except machine.NodeID) []Peer {
 			peers = append(peers, l.Peer)
 		}
 	}
+
 	return peers
 }
 
@@ -130,9 +131,11 @@ func (g *group) onRequest(from Peer, incarnation machine.Incarnation, l *link, m
 		g.send(from, Message{Kind: KindDisconnect, Peers: g.membership.introduce(from, msg)})
 		return
 	}
+
 	if l == nil {
 		l = g.add(from, incarnation, msg.Client)
 	}
+
 	g.answered(from.ID)
 	l.heard = g.m.now
 	l.told, l.acked = 0, 0 // the peer may have dropped the link, and forgotten what it was told
@@ -144,9 +147,11 @@ func (g *group) onAccept(from Peer, incarnation machine.Incarnation, l *link, ms
 		g.send(from, Message{Kind: KindDisconnect})
 		return
 	}
+
 	if l == nil {
 		l = g.add(from, incarnation, msg.Client)
 	}
+
 	g.answered(from.ID)
 	g.send(from, Message{Kind: KindHeartbeat})
 	g.confirm(l)
@@ -172,10 +177,13 @@ func (g *group) confirm(l *link) {
 	if cfg := &g.m.cfg; g.heard != 0 && g.m.now-g.heard > cfg.Retain-cfg.Timeout { // catching up takes time too
 		g.missed(Span{})
 	}
-	l.heard, g.heard = g.m.now, g.m.now
+
+	l.heard = g.m.now
+	g.heard = g.m.now
 	if l.up {
 		return
 	}
+
 	l.up = true
 	g.forgetLost(l.ID)
 	g.m.emit(Up{g.id, l.Peer})
@@ -196,6 +204,7 @@ func (g *group) onDisconnect(from Peer, l *link, msg *Message) {
 		why = Left
 		g.forgetLost(from.ID)
 	}
+
 	switch {
 	case l != nil:
 		g.drop(l, why)
@@ -204,6 +213,7 @@ func (g *group) onDisconnect(from Peer, l *link, msg *Message) {
 	default:
 		return
 	}
+
 	g.membership.learn(msg.Peers, KindDisconnect)
 }
 
@@ -215,9 +225,11 @@ func (g *group) drop(l *link, why Reason) {
 		g.m.emit(Down{g.id, l.Peer, why})
 		if why == Failed && !l.client { // clients come back by themselves
 			g.lost = append(g.lost[max(0, len(g.lost)+1-maxLost):], lostPeer{l.Peer, g.m.now})
-			g.retryPause, g.retryIn = 0, 0
+			g.retryPause = 0
+			g.retryIn = 0
 		}
 	}
+
 	g.membership.unlinked(l.Peer, why)
 }
 
@@ -230,12 +242,16 @@ func (g *group) leave() {
 		if j := index(peers, l.ID); j >= 0 && len(peers) > 1 {
 			msg.Peers = []Peer{peers[(j+1)%len(peers)]}
 		}
+
 		g.send(l.Peer, msg)
 		if l.up {
 			g.m.emit(Down{g.id, l.Peer, Left})
 		}
 	}
-	g.links, g.pending, g.lost = nil, nil, nil
+
+	g.links = nil
+	g.pending = nil
+	g.lost = nil
 	g.membership = g.newMembership()
 }
 
@@ -248,16 +264,20 @@ func (g *group) beat() {
 			g.drop(l, Failed)
 		}
 	}
+
 	for len(g.pending) > 0 && m.now-g.pending[0].at >= m.cfg.Heartbeat {
 		p := g.pending[0].Peer
 		g.pending = g.pending[1:]
 		g.membership.unlinked(p, Failed)
 	}
+
 	if len(g.pending) == 0 {
 		g.pending = nil
 	}
+
 	heartbeat := g.membership.beat()
 	g.retryLost()
+
 	for _, l := range g.links {
 		g.send(l.Peer, heartbeat)
 		g.acknowledge(l)
@@ -268,13 +288,17 @@ func (g *group) beat() {
 // retryLost asks one lost neighbour after another for a link, with growing pauses.
 func (g *group) retryLost() {
 	g.lost = slices.DeleteFunc(g.lost, func(p lostPeer) bool { return g.m.now-p.at > g.m.inBeats(lostBeats) })
-	if g.retryIn--; g.retryIn > 0 || len(g.lost) == 0 {
+	g.retryIn--
+	if g.retryIn > 0 || len(g.lost) == 0 {
 		return
 	}
+
 	g.retryPause = min(g.retryPause+1, maxRetryBeats)
-	if g.retryIn = g.retryPause; len(g.links) == 0 {
+	g.retryIn = g.retryPause
+	if len(g.links) == 0 {
 		g.retryIn = 1
 	}
+
 	g.retries++
 	g.request(g.lost[g.retries%len(g.lost)].Peer, true)
 }

@@ -43,8 +43,10 @@ func (l *log) add(e entry, limit int) {
 	if after := e.stream.after; after > l.first {
 		e.back = uint32(l.end() + 1 - after)
 	}
+
 	l.entries = append(l.entries, e)
 	e.stream.after = l.end()
+
 	for l.bytes += len(e.payload) + entryOverhead; l.bytes > limit; {
 		l.pop()
 	}
@@ -53,7 +55,9 @@ func (l *log) add(e entry, limit int) {
 func (l *log) pop() {
 	l.bytes -= len(l.entries[0].payload) + entryOverhead
 	l.entries[0], l.entries = entry{}, l.entries[1:]
-	if l.first++; len(l.entries) == 0 {
+	l.first++
+
+	if len(l.entries) == 0 {
 		l.entries = nil
 	}
 }
@@ -67,6 +71,7 @@ func (l *log) displaces(size, limit int, after time.Duration) bool {
 		}
 		excess -= len(l.entries[i].payload) + entryOverhead
 	}
+
 	return false
 }
 
@@ -78,11 +83,14 @@ func (l *log) find(s *stream, first, last uint64) []*entry {
 		if first <= e.number && e.number <= last {
 			found = append(found, e)
 		}
+
 		if e.back == 0 {
 			break
 		}
+
 		after -= uint64(e.back)
 	}
+
 	slices.Reverse(found)
 	return found
 }
@@ -119,10 +127,12 @@ func (s *numbers) add(n uint64) {
 	default:
 		r = slices.Insert(r, i, numberRange{n, n})
 	}
+
 	if len(r) > maxRanges {
 		r[1].first = r[0].first
 		r = r[1:]
 	}
+
 	*s = r
 }
 
@@ -133,13 +143,17 @@ func (s numbers) lacks(r numberRange) []numberRange {
 		if have.first > r.last {
 			break
 		}
+
 		if have.first > r.first {
 			gaps = append(gaps, numberRange{r.first, have.first - 1})
 		}
+
 		r.first = have.last + 1
 	}
+
 	if r.first <= r.last {
 		gaps = append(gaps, r)
 	}
+
 	return gaps
 }

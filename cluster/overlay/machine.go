@@ -66,12 +66,15 @@ func New(self Peer, incarnation machine.Incarnation, cfg Config, random *rand.Ra
 	if !self.valid() || incarnation == 0 || random == nil {
 		return nil, &ConfigError{"New", "needs an id, an address of at most 255 bytes, an incarnation and a source of randomness"}
 	}
+
 	m := &Machine{cfg: cfg.WithDefaults(), self: self, incarnation: incarnation, rand: random, wake: never}
 	m.base = m.addGroup(Everybody)
 	m.base.subscribed = true
+
 	if cfg.Monitor != nil {
 		m.monitor = newMonitor(m, *cfg.Monitor)
 	}
+
 	return m, nil
 }
 
@@ -79,19 +82,23 @@ func (p Peer) valid() bool { return p.ID != 0 && len(p.Addr) <= MaxAddr }
 
 // Step implements [machine.Machine].
 func (m *Machine) Step(now time.Duration, in Input, out []Effect) []Effect {
-	m.now, m.out = now, out
+	m.now = now
+	m.out = out
 	if !m.started {
 		m.started, m.nextBeat = true, now+m.jitter(m.cfg.Heartbeat)
 	}
 	if err := m.take(in); err != nil {
 		m.emit(Refused{fmt.Errorf("overlay: %w", err)})
 	}
+
 	m.flush()
 	if next := m.deadline(); next < m.wake {
 		m.wake = next
 		m.emit(Wake{next})
 	}
-	out, m.out = m.out, nil
+
+	out = m.out
+	m.out = nil
 	return out
 }
 
@@ -131,6 +138,7 @@ func (m *Machine) take(in Input) error {
 	case ReportTo:
 		return m.remember(&m.monitors, in.Monitor, "monitors")
 	}
+
 	return nil
 }
 
@@ -146,6 +154,7 @@ func (m *Machine) remember(list *[]Peer, p Peer, what string) error {
 	case p.ID != m.self.ID: // all nodes may be given the same list
 		*list = append(*list, p)
 	}
+
 	return nil
 }
 
@@ -153,10 +162,12 @@ func (m *Machine) join(contact Peer) error {
 	if err := m.remember(&m.contacts, contact, "contacts"); err != nil {
 		return err
 	}
+
 	m.left = false
 	if contact.ID != m.self.ID {
 		m.base.membership.join(contact)
 	}
+
 	return nil
 }
 
@@ -164,14 +175,18 @@ func (m *Machine) leave() {
 	if m.left {
 		return
 	}
+
 	for _, g := range m.groups {
 		g.leave()
 	}
+
 	for _, p := range m.monitors {
 		// Force has the monitor forget this node, instead of finding it Silent.
 		m.send(p, Message{Kind: KindReport, Force: true})
 	}
-	m.contacts, m.left = nil, true
+
+	m.contacts = nil
+	m.left = true
 }
 
 func (m *Machine) sendDirect(in Send) error {
@@ -191,6 +206,7 @@ func (m *Machine) sendDirect(in Send) error {
 	case m.cfg.Client || m.cfg.Membership == Static:
 		return fmt.Errorf("send to %v: %w", to, ErrNoLink)
 	}
+
 	m.send(to, Message{Kind: KindDirect, Payload: in.Payload})
 	return nil
 }
@@ -205,6 +221,7 @@ func (m *Machine) tick() {
 	if m.nextBeat <= m.now {
 		m.beat()
 	}
+
 	for _, g := range m.groups {
 		if g.graftAt <= m.now {
 			g.graftOverdue()
@@ -224,9 +241,11 @@ func (m *Machine) beat() {
 			}
 		}
 	}
+
 	m.beats++
 	m.formerGroups.expire(m.now)
 	m.nextBeat = m.now + m.cfg.Heartbeat
+
 	for _, g := range slices.Clone(m.groups) {
 		g.expire()
 		if !m.left {
@@ -234,6 +253,7 @@ func (m *Machine) beat() {
 		}
 		m.dropIfUnused(g)
 	}
+
 	if m.beats%reportBeats == 0 && !m.left {
 		m.report()
 	}
@@ -244,19 +264,23 @@ func (m *Machine) deadline() time.Duration {
 	for _, g := range m.groups {
 		next = min(next, g.graftAt, g.announceAt)
 	}
+
 	if len(m.faults.held) > 0 {
 		next = min(next, m.faults.held[0].until)
 	}
+
 	return next
 }
 
 func (m *Machine) receive(in Receive) {
 	incarnation, messages, err := decode(in.Packet, m.decoded[:0])
 	defer clear(m.decoded[:])
+
 	if err != nil || !in.From.valid() || in.From.ID == m.self.ID {
 		m.stats.Malformed++
 		return
 	}
+
 	for i := range messages {
 		for range m.filter(Incoming, in.From, incarnation, &messages[i]) {
 			m.handle(in.From, incarnation, &messages[i])
@@ -268,22 +292,27 @@ func (m *Machine) handle(from Peer, incarnation machine.Incarnation, msg *Messag
 	if m.left {
 		return
 	}
+
 	g := m.group(msg.Group)
 	if g == nil {
-		if g = m.relay(from, msg); g == nil {
+		g = m.relay(from, msg)
+		if g == nil {
 			return
 		}
 	}
+
 	l := g.link(from.ID)
 	// A link belongs to one incarnation of the peer. Late messages of an earlier one are dropped, and a later one ends the
 	// link.
 	if l != nil && incarnation < l.incarnation {
 		return
 	}
+
 	if l != nil && incarnation > l.incarnation {
 		g.drop(l, Restarted)
 		l = nil
 	}
+
 	switch msg.Kind {
 	case KindRequest:
 		g.onRequest(from, incarnation, l, msg)
@@ -327,6 +356,7 @@ func (m *Machine) enqueue(to Peer, msg *Message) {
 	if msg.Kind == KindGossip {
 		m.stats.Payloads++
 	}
+
 	start := len(m.encoded)
 	m.encoded = appendMessage(m.encoded, msg)
 	m.queue = append(m.queue, queued{to, start, len(m.encoded)})
@@ -336,23 +366,31 @@ func (m *Machine) enqueue(to Peer, msg *Message) {
 func (m *Machine) flush() {
 	const full = 64 << 10
 	slices.SortStableFunc(m.queue, func(a, b queued) int { return cmp.Compare(a.to.ID, b.to.ID) })
+
 	for rest := m.queue; len(rest) > 0; {
-		to, n, size := rest[0].to, 1, rest[0].end-rest[0].start
+		to := rest[0].to
+		n := 1
+		size := rest[0].end - rest[0].start
 		for ; n < min(len(rest), maxMessages) && rest[n].to.ID == to.ID && size+rest[n].end-rest[n].start <= full; n++ {
 			size += rest[n].end - rest[n].start
 		}
+
 		packet := binary.AppendUvarint(make([]byte, 0, size+binary.MaxVarintLen64), uint64(m.incarnation))
 		for _, q := range rest[:n] {
 			packet = append(packet, m.encoded[q.start:q.end]...)
 		}
+
 		m.stats.Packets++
 		m.stats.Bytes += len(packet)
 		m.emit(Transmit{to, packet})
 		rest = rest[n:]
 	}
-	m.queue, m.encoded = m.queue[:0], m.encoded[:0]
+
+	m.queue = m.queue[:0]
+	m.encoded = m.encoded[:0]
 	if cap(m.queue) > 32 || cap(m.encoded) > 1024 { // an idle node stays small
-		m.queue, m.encoded = nil, nil
+		m.queue = nil
+		m.encoded = nil
 	}
 }
 
@@ -371,6 +409,7 @@ func (m *Machine) sample(peers []Peer, n int) []Peer {
 		j := i + m.rand.IntN(len(peers)-i)
 		peers[i], peers[j] = peers[j], peers[i]
 	}
+
 	return peers[:n:n]
 }
 
@@ -393,6 +432,7 @@ func (m *Machine) Members() []Peer {
 	if h, ok := m.base.membership.(*hyParView); ok {
 		members = append(members, h.passive...)
 	}
+
 	slices.SortFunc(members, byID)
 	return slices.CompactFunc(members, func(a, b Peer) bool { return a.ID == b.ID })
 }
@@ -407,6 +447,7 @@ func (m *Machine) Neighbours(id Group) []Peer {
 			}
 		}
 	}
+
 	return peers
 }
 
@@ -417,5 +458,6 @@ func (m *Machine) Stats() Stats {
 		s.Retained += g.log.bytes
 		s.Senders += len(g.streams)
 	}
+
 	return s
 }

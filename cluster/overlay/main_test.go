@@ -35,12 +35,14 @@ func newWorld(t *testing.T, s *sim.Sim[overlaytest.Packet], cfg overlay.Config) 
 	w := &world{Cluster: overlaytest.New(s, cfg), t: t, got: map[string]map[machine.NodeID]machine.Incarnation{},
 		hops: map[string]int{}, events: map[machine.NodeID][]overlay.Event{}}
 	w.Servers = 2
+
 	w.OnEvent = func(n *overlaytest.Node, e overlay.Event) {
 		d, ok := e.(overlay.Delivered)
 		if !ok {
 			w.events[n.ID()] = append(w.events[n.ID()], e)
 			return
 		}
+
 		text := string(d.Payload)
 		if w.got[text] == nil {
 			w.got[text] = map[machine.NodeID]machine.Incarnation{}
@@ -48,15 +50,20 @@ func newWorld(t *testing.T, s *sim.Sim[overlaytest.Packet], cfg overlay.Config) 
 		if w.got[text][n.ID()] == n.Env.Incarnation() {
 			t.Fatalf("%v got %.40q twice", n.ID(), text)
 		}
-		w.got[text][n.ID()], w.hops[text] = n.Env.Incarnation(), max(w.hops[text], d.Hops)
+
+		w.got[text][n.ID()] = n.Env.Incarnation()
+		w.hops[text] = max(w.hops[text], d.Hops)
 	}
+
 	return w
 }
 
 // run runs f for some seeds, on a network that loses and doubles the given share of packets.
 func run(t *testing.T, seeds int, cfg overlay.Config, loss float64, f func(t *testing.T, w *world)) {
 	network := overlaytest.SimConfig()
-	network.Loss, network.Duplicate, network.Trace = loss, loss, 40
+	network.Loss = loss
+	network.Duplicate = loss
+	network.Trace = 40
 	sim.Run(t, seeds, network, func(t *testing.T, s *sim.Sim[overlaytest.Packet]) { f(t, newWorld(t, s, cfg)) })
 }
 
@@ -108,6 +115,7 @@ func (w *world) lacking(text string, nodes []*overlaytest.Node) (lacking []machi
 			lacking = append(lacking, n.ID())
 		}
 	}
+
 	return lacking
 }
 
@@ -127,5 +135,6 @@ func eventsOf[E overlay.Event](w *world, id machine.NodeID) (events []E) {
 			events = append(events, e)
 		}
 	}
+
 	return events
 }

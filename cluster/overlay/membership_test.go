@@ -23,14 +23,18 @@ func (w *world) shaped(m overlay.Membership, active int) {
 	w.Sim.RunUntil(func() bool {
 		nodes := w.Nodes()
 		i := slices.IndexFunc(nodes, func(n *overlaytest.Node) bool { return !w.hasShape(n, nodes, m, active) })
-		if wrong = nil; i >= 0 {
+		wrong = nil
+		if i >= 0 {
 			wrong = nodes[i]
 		}
+
 		return i < 0 && len(w.Snapshot().Problems) == 0
 	}, time.Minute)
+
 	if wrong != nil {
 		w.t.Fatalf("%v has the neighbours %v and the members %v", wrong.ID(), wrong.Neighbours(overlay.Everybody), wrong.Members())
 	}
+
 	require.Empty(w.t, w.Snapshot().Problems)
 }
 
@@ -39,14 +43,17 @@ func (w *world) hasShape(n *overlaytest.Node, nodes []*overlaytest.Node, m overl
 	if m == overlay.HyParView {
 		return min(active, len(nodes))-1 <= len(got) && len(got) <= active && !slices.ContainsFunc(got, func(id machine.NodeID) bool { return !w.Sim.Up(id) })
 	}
+
 	var want []machine.NodeID
 	for _, other := range nodes {
-		low, high := min(n.ID(), other.ID()), max(n.ID(), other.ID())
+		low := min(n.ID(), other.ID())
+		high := max(n.ID(), other.ID())
 		if low != high && (m == overlay.FullMesh || m == overlay.ClientServer && int(low) <= w.Servers ||
 			m == overlay.Static && (low == high-1 || low == high/2)) {
 			want = append(want, other.ID())
 		}
 	}
+
 	return slices.Equal(got, want) && slices.Equal(ids(n.Members()), slices.Sorted(slices.Values(append(want, n.ID()))))
 }
 
@@ -64,9 +71,11 @@ func TestHyParViewOfFewAndManyNeighbours(t *testing.T) {
 		run(t, 2, overlay.Config{Active: active, Passive: 8}, 0, func(t *testing.T, w *world) {
 			w.Grow(16)
 			w.shaped(overlay.HyParView, active)
+
 			for _, n := range w.Nodes() {
 				require.LessOrEqual(t, len(n.Members()), 1+active+8)
 			}
+
 			w.reach(w.Nodes(), 30*time.Second, w.broadcast(w.random(), overlay.Everybody))
 		})
 	}
@@ -106,6 +115,7 @@ func TestSend(t *testing.T) {
 				require.Equal(t, []overlay.Received{{From: n.Self(), Payload: []byte("hello")}}, eventsOf[overlay.Received](w, to.ID))
 			}
 		}
+
 		if err := w.Node(10).Send(peer(3), nil); m == overlay.ClientServer || m == overlay.Static {
 			require.ErrorIs(t, err, overlay.ErrNoLink)
 		} else {
@@ -122,17 +132,21 @@ func TestLeaveAndJoinAgain(t *testing.T) {
 		before := w.broadcast(w.Node(1), overlay.Everybody)
 		w.reach(w.Nodes(), time.Second, before)
 		require.NoError(t, n.Leave())
+
 		w.Sim.RunFor(20 * time.Millisecond)
 		for _, p := range neighbours {
 			require.Contains(t, eventsOf[overlay.Down](w, p.ID), overlay.Down{Peer: n.Self(), Reason: overlay.Left})
 		}
+
 		meanwhile := w.broadcast(w.Node(1), overlay.Everybody)
 		w.Sim.RunFor(20 * time.Second)
 		require.Equal(t, []machine.NodeID{10}, w.lacking(meanwhile, w.Nodes()))
 		require.Equal(t, []overlay.Peer{n.Self()}, n.Members())
+
 		for _, other := range w.Nodes() {
 			require.NotContains(t, other.Neighbours(overlay.Everybody), n.Self())
 		}
+
 		require.ErrorIs(t, n.Broadcast(overlay.Everybody, nil), overlay.ErrLeft)
 
 		require.NoError(t, n.Join(peer(9))) // for client-server that is a client, which names the servers
@@ -148,10 +162,12 @@ func TestNeighboursHearOfACrash(t *testing.T) {
 		neighbours := w.Node(2).Neighbours(overlay.Everybody)
 		w.Sim.Crash(2)
 		w.Sim.RunFor(5100 * time.Millisecond)
+
 		for _, p := range neighbours {
 			require.NotContains(t, w.Node(p.ID).Neighbours(overlay.Everybody), peer(2))
 			require.True(t, slices.ContainsFunc(eventsOf[overlay.Down](w, p.ID), func(d overlay.Down) bool { return d.Peer.ID == 2 }))
 		}
+
 		w.shaped(m, 6)
 		w.Sim.Restart(2)
 		w.shaped(m, 6)
@@ -188,9 +204,11 @@ func TestPartitionHeals(t *testing.T) {
 		w.Sim.RunFor(100 * time.Second)
 		texts := []string{w.broadcast(w.Node(1), overlay.Everybody), w.broadcast(w.Node(2), overlay.Everybody)}
 		w.Sim.RunFor(time.Second)
+
 		for _, text := range texts {
 			require.Len(t, w.got[text], 9, "each side goes on")
 		}
+
 		w.Sim.Heal()
 		w.reach(w.Nodes(), 20*time.Second, texts...)
 		w.shaped(m, 6)
@@ -217,13 +235,16 @@ func TestComponentsThatNeverMet(t *testing.T) {
 	run(t, 2, overlay.Config{}, 0, func(t *testing.T, w *world) {
 		w.Grow(10)
 		w.Add()
+
 		for range 9 {
 			w.Add(11)
 		}
+
 		w.Sim.Partition(w.Sim.Nodes()[:10])
 		require.NoError(t, w.Node(20).Join(peer(1)))
 		w.Sim.RunFor(30 * time.Second)
 		require.False(t, w.Connected())
+
 		w.Sim.Heal()
 		for i := 0; !w.Connected(); i++ {
 			require.Less(t, i, 80, "the overlay stays apart")
@@ -237,6 +258,7 @@ func TestAQuietOverlayKeepsItsLinks(t *testing.T) {
 		w.form(20)
 		clear(w.events)
 		w.Sim.RunFor(time.Minute)
+
 		for _, n := range w.Nodes() {
 			require.Empty(t, eventsOf[overlay.Down](w, n.ID()))
 		}
@@ -251,8 +273,16 @@ func TestAllFaultsAtOnce(t *testing.T) {
 				require.NoError(t, n.Subscribe(g))
 			}
 		}
+
 		w.Grow(12)
-		w.Sim.Disturb(30*time.Second, sim.Faults{Partition: 10 * time.Second, OneWay: time.Second, Crash: 3 * time.Second, Pause: 3 * time.Second, Lasting: 4 * time.Second})
+		w.Sim.Disturb(30*time.Second, sim.Faults{
+			Partition: 10 * time.Second,
+			OneWay:    time.Second,
+			Crash:     3 * time.Second,
+			Pause:     3 * time.Second,
+			Lasting:   4 * time.Second,
+		})
+
 		var all, even []string
 		for range 30 {
 			if n := w.random(); n.ID()%2 == 0 {
@@ -260,8 +290,10 @@ func TestAllFaultsAtOnce(t *testing.T) {
 			} else {
 				all = append(all, w.broadcast(n, overlay.Everybody))
 			}
+
 			w.Sim.RunFor(time.Second)
 		}
+
 		w.Sim.Calm()
 		w.Sim.RunFor(25 * time.Second)
 		subscribers := slices.DeleteFunc(w.Nodes(), func(n *overlaytest.Node) bool { return n.ID()%2 != 0 })
@@ -275,6 +307,7 @@ func TestAllFaultsAtOnce(t *testing.T) {
 				}
 			}
 		}
+
 		w.shaped(m, 6)
 	})
 }
@@ -286,22 +319,27 @@ func TestChurn(t *testing.T) {
 		if m == overlay.FullMesh {
 			n = min(n*2/3, 50)
 		}
+
 		if m == overlay.Static { // nobody replaces its links but a monitor
 			w.Configure = func(id machine.NodeID, cfg *overlay.Config) {
 				if id == 1 {
 					cfg.Monitor = &overlay.MonitorConfig{}
 				}
 			}
+
 			w.OnStart = func(n *overlaytest.Node) { require.NoError(t, n.ReportTo(peer(1))) }
 		}
+
 		stay := map[overlay.Membership]int{overlay.ClientServer: w.Servers, overlay.Static: 1}[m]
 		w.form(n)
+
 		type sent struct {
 			text string
 			at   time.Duration
 			from *overlaytest.Node
 			to   []*overlaytest.Node
 		}
+
 		var open []sent
 		gone := func(n *overlaytest.Node) bool { return !n.Env.Live() }
 		checked, replaced := 0, 0
@@ -312,13 +350,16 @@ func TestChurn(t *testing.T) {
 				if replaced%2 == 0 {
 					require.NoError(t, old.Leave())
 				}
+
 				w.Sim.Crash(old.ID())
 				w.Add(w.random().ID(), w.random().ID(), w.random().ID())
 			}
+
 			if second <= 3600 && second%10 == 0 {
 				from := w.random()
 				open = append(open, sent{w.broadcast(from, overlay.Everybody), w.Sim.Now(), from, w.Nodes()})
 			}
+
 			w.Sim.RunFor(time.Second)
 			for ; len(open) > 0 && w.Sim.Now()-open[0].at >= 40*time.Second; open = open[1:] {
 				stayed := slices.DeleteFunc(open[0].to, gone)
@@ -327,8 +368,10 @@ func TestChurn(t *testing.T) {
 					checked++
 				}
 			}
+
 			clear(w.events)
 		}
+
 		require.True(t, w.Connected(), "%v", w.Snapshot().Problems)
 		require.GreaterOrEqual(t, checked, 355)
 		t.Logf("%d nodes, %d replaced; %d of 360 broadcasts reached all who stayed, the others died with their senders", n, replaced, checked)
@@ -346,15 +389,19 @@ func TestASeedDecidesTheRun(t *testing.T) {
 				require.NoError(t, n.Subscribe(overlay.Group(n.ID()%3)))
 				require.NoError(t, n.ReportTo(peer(1)))
 			}
+
 			w.Grow(12)
 			w.Sim.Disturb(20*time.Second, sim.Faults{Partition: 5 * time.Second, Crash: 3 * time.Second, Lasting: 5 * time.Second})
+
 			for range 20 {
 				n := w.random()
 				w.broadcast(n, overlay.Group(n.ID()%3))
 				w.Sim.RunFor(time.Second)
 			}
+
 			return w.Sim.Counts().String() + w.Sim.Trace()
 		}
+
 		first := play(1)
 		require.Equal(t, first, play(1))
 		require.NotEqual(t, first, play(2))

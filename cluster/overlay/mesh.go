@@ -54,6 +54,7 @@ func (s mesh) beat() Message {
 			s.g.send(p, Message{Kind: KindShuffle, Peers: s.named(p)})
 		}
 	}
+
 	return s.static.beat()
 }
 
@@ -81,5 +82,6 @@ func (s viaServer) beat() Message {
 			g.request(p, true)
 		}
 	}
+
 	return Message{Kind: KindHeartbeat}
 }

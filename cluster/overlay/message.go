@@ -106,14 +106,17 @@ func (m Message) String() string {
 	if m.Force {
 		b.WriteByte('!')
 	}
+
 	if !m.Kind.known() {
 		return b.String()
 	}
+
 	add := func(is bool, format string, args ...any) {
 		if is {
 			fmt.Fprintf(&b, format, args...)
 		}
 	}
+
 	fields := forms[m.Kind].fields
 	add(m.Group != Everybody, " group %d", m.Group)
 	add(m.Peer.ID != 0, " %v", m.Peer)
@@ -122,5 +125,6 @@ func (m Message) String() string {
 	add(fields&withSpan != 0, " %v", m.Span)
 	add(len(m.Spans) > 0, " %v", m.Spans)
 	add(fields&withPayload != 0 && m.Kind != KindAdvert, " %.32q", m.Payload)
+
 	return b.String()
 }

@@ -54,13 +54,16 @@ func (m *Machine) report() {
 	if len(m.monitors) == 0 && m.monitor == nil {
 		return
 	}
+
 	msg := Message{Kind: KindReport, Client: m.cfg.Client}
 	for _, l := range m.base.links {
 		msg.Peers = append(msg.Peers, Peer{ID: l.ID})
 	}
+
 	for _, p := range m.monitors {
 		m.send(p, msg)
 	}
+
 	if m.monitor != nil {
 		m.monitor.onReport(m.self, &msg)
 		m.monitor.round()
@@ -73,10 +76,12 @@ func (o *monitor) onReport(from Peer, msg *Message) {
 	if msg.Force || o.size+1+len(msg.Peers) > maxWatched {
 		return
 	}
+
 	links := make([]Peer, len(msg.Peers))
 	for i, p := range msg.Peers {
 		links[i].ID = p.ID
 	}
+
 	slices.SortFunc(links, byID)
 	o.nodes[from.ID] = &watched{Report{from, msg.Client, links}, o.m.now}
 	o.size += 1 + len(links)
@@ -103,41 +108,53 @@ func (o *monitor) round() {
 			now.Nodes = append(now.Nodes, w.Report)
 		}
 	}
+
 	problems, components := now.analyse()
 	now.Problems = o.alert(append(problems, silent...))
 	if !o.cfg.AlertOnly {
 		o.repair(now.Problems, components)
 	}
+
 	o.keep(now)
 }
 
 // alert raises and ends alerts, and returns the problems that have lasted. A problem is the same from round to round even if
 // its Size changes. The first loop removes the present problems from rounds, so those that remain there have ended.
 func (o *monitor) alert(problems []Problem) (lasting []Problem) {
-	key := func(p Problem) Problem { p.Size = 0; return p }
+	key := func(p Problem) Problem {
+		p.Size = 0
+		return p
+	}
+
 	rounds := make(map[Problem]int, len(o.open))
 	for _, f := range o.open {
 		rounds[key(f.Problem)] = f.rounds
 	}
+
 	open := make([]finding, len(problems))
 	for i, p := range problems {
 		open[i] = finding{p, rounds[key(p)]}
 		delete(rounds, key(p))
+
 		// The last report of a node that has died proves nothing of its links.
 		if p.Trouble == Silent || o.fresh(p.Node) && o.fresh(p.Other) {
-			if open[i].rounds++; open[i].rounds == lastRounds {
+			open[i].rounds++
+			if open[i].rounds == lastRounds {
 				o.m.emit(Alert{Problem: p})
 			}
 		}
+
 		if open[i].rounds >= lastRounds {
 			lasting = append(lasting, p)
 		}
 	}
+
 	for _, f := range o.open {
 		if rounds[key(f.Problem)] >= lastRounds {
 			o.m.emit(Alert{f.Problem, true})
 		}
 	}
+
 	o.open = open
 	return lasting
 }
@@ -179,6 +196,7 @@ func (o *monitor) choose(component []Report) Report {
 			return r
 		}
 	}
+
 	return component[start]
 }
 
@@ -196,13 +214,16 @@ func (o *monitor) keep(s Snapshot) {
 		slices.EqualFunc(o.snapshots[n-1].Nodes, s.Nodes, func(a, b Report) bool { return a.Peer == b.Peer && slices.Equal(a.Links, b.Links) }) {
 		return
 	}
+
 	o.snapshots = append(o.snapshots, s)
 	kept, size := 1, s.size()
 	for ; kept < min(len(o.snapshots), o.cfg.Snapshots); kept++ {
-		if size += o.snapshots[len(o.snapshots)-1-kept].size(); size > maxWatched {
+		size += o.snapshots[len(o.snapshots)-1-kept].size()
+		if size > maxWatched {
 			break
 		}
 	}
+
 	o.snapshots = slices.Delete(o.snapshots, 0, len(o.snapshots)-kept)
 }
 

@@ -19,6 +19,7 @@ func (w *world) monitored(monitor overlay.MonitorConfig) {
 			cfg.Monitor = &monitor
 		}
 	}
+
 	w.OnStart = func(n *overlaytest.Node) { require.NoError(w.t, n.ReportTo(peer(1))) }
 }
 
@@ -27,13 +28,16 @@ func TestMonitorRepairsWhatNobodyElseCan(t *testing.T) {
 		w.monitored(overlay.MonitorConfig{})
 		w.Add()
 		w.Add()
+
 		for range 4 {
 			w.Add(1)
 		}
+
 		w.Add(2)
 		w.Add()
 		w.Sim.RunFor(7 * time.Second)
 		require.False(t, w.Connected())
+
 		w.Sim.RunFor(23 * time.Second)
 		require.True(t, w.Connected())
 		split := overlay.Problem{Trouble: overlay.Split, Node: peer(2), Size: 2}
@@ -65,10 +69,12 @@ func TestMonitorFindsAOneWayLink(t *testing.T) {
 			oneWay := overlay.Problem{Trouble: overlay.OneWay, Node: peer(4), Other: peer(5)}
 			require.Equal(t, []overlay.Alert{{oneWay, false}}, eventsOf[overlay.Alert](w, 1))
 			require.NotContains(t, w.Node(4).Neighbours(overlay.Everybody), peer(5))
+
 			w.reach(w.Nodes(), time.Second, w.broadcast(w.Node(4), overlay.Everybody))
 			w.Sim.Heal()
 			w.Sim.RunFor(15 * time.Second)
 			require.Equal(t, []overlay.Alert{{oneWay, false}, {oneWay, true}}, eventsOf[overlay.Alert](w, 1))
+
 			w.shaped(m, 6)
 		})
 	}
@@ -89,7 +95,10 @@ func TestMonitorTellsACrashFromALeave(t *testing.T) {
 func TestOnlyItsMonitorGivesANodeOrders(t *testing.T) {
 	t.Parallel()
 	run(t, 1, overlay.Config{Membership: overlay.Static}, 0, func(t *testing.T, w *world) {
-		_, n, _ := w.Add(), w.Add(), w.Add()
+		_ = w.Add()
+		n := w.Add()
+		_ = w.Add()
+
 		order := func() []overlay.Peer {
 			n.Receive(1, overlay.Encode(1, overlay.Message{Kind: overlay.KindRepair, Peer: peer(3)}))
 			w.Sim.RunFor(time.Second)
@@ -109,10 +118,12 @@ func TestSnapshots(t *testing.T) {
 			w.Grow(1)
 			w.Sim.RunFor(15 * time.Second)
 		}
+
 		w.Sim.RunFor(30 * time.Second)
 		kept := w.Node(1).Snapshots()
 		require.Len(t, kept, 3)
 		require.Equal(t, w.Snapshot().Nodes, kept[2].Nodes)
+
 		w.Sim.RunFor(30 * time.Second)
 		require.Equal(t, kept, w.Node(1).Snapshots(), "nothing has changed")
 

@@ -44,13 +44,16 @@ func (g *group) stream(sender Sender) *stream {
 		if len(g.streams) >= maxStreams && sender != (Sender{g.m.self.ID, g.m.incarnation}) {
 			return nil
 		}
+
 		if g.streams == nil {
 			g.streams = map[Sender]*stream{}
 		}
+
 		s = &stream{Sender: sender}
 		g.build(s)
 		g.streams[sender] = s
 	}
+
 	s.used = g.m.now
 	return s
 }
@@ -74,14 +77,17 @@ func (g *group) expire() {
 		g.reportGaps(&g.log.entries[0])
 		g.log.pop()
 	}
+
 	if m.beats%16 != 0 {
 		return
 	}
+
 	for sender, s := range g.streams {
 		if m.now-s.used > streamRetains*m.cfg.Retain && len(s.wants) == 0 {
 			delete(g.streams, sender)
 		}
 	}
+
 	if len(g.streams) == 0 {
 		g.streams = nil
 	}
@@ -94,9 +100,11 @@ func (g *group) reportGaps(e *entry) {
 	if e.number <= s.checked {
 		return
 	}
+
 	for _, gap := range s.seen.lacks(numberRange{max(s.checked, s.seen[0].first), e.number}) {
 		g.missed(s.span(gap.first, gap.last))
 	}
+
 	s.checked = e.number
 }
 
@@ -120,6 +128,7 @@ func (m *Machine) broadcast(in Broadcast) error {
 	case g.log.displaces(len(in.Payload), m.cfg.RetainBytes, m.now-m.inBeats(busyBeats)):
 		return ErrBusy
 	}
+
 	g.originate(KindGossip, in.Payload)
 	return nil
 }
@@ -129,14 +138,18 @@ func (g *group) originate(kind Kind, payload []byte) {
 	if m.numbers == nil {
 		m.numbers = map[Group]uint64{}
 	}
+
 	s := g.stream(Sender{m.self.ID, m.incarnation})
+
 	// Skip numbers that have arrived from elsewhere under this node's name: seen.add takes only new ones.
 	for m.numbers[g.id]++; s.seen.has(m.numbers[g.id]); {
 		m.numbers[g.id]++
 	}
+
 	if len(s.children) == 0 {
 		g.build(s)
 	}
+
 	g.spread(entry{stream: s, number: m.numbers[g.id], born: m.now, payload: bytes.Clone(payload), kind: kind})
 }
 
@@ -147,25 +160,30 @@ func (g *group) onGossip(l *link, msg *Message) {
 	if msg.Age > 2*m.cfg.Retain { // its stream may be forgotten, and then it would be delivered twice
 		return
 	}
+
 	s := g.stream(msg.Span.Sender)
 	if s == nil {
 		return
 	}
+
 	number, fresh := msg.Span.First, !s.seen.has(msg.Span.First)
 	var from machine.NodeID
 	if l != nil {
-		if from = l.ID; fresh && g.link(s.parent) == nil {
+		from = l.ID
+		if fresh && g.link(s.parent) == nil {
 			s.parent = from
 		} else if from != s.parent {
 			g.send(l.Peer, Message{Kind: KindPrune, Span: s.span(number, number)})
 		}
 	}
+
 	if !fresh {
 		if msg.Kind == KindGossip {
 			m.stats.Duplicates++
 		}
 		return
 	}
+
 	hops := uint16(min(msg.Span.Hops+1, maxHops))
 	g.spread(entry{stream: s, number: number, born: m.now - msg.Age, from: from, payload: bytes.Clone(msg.Payload), hops: hops, kind: msg.Kind})
 	g.supplied(s, number)
@@ -173,11 +191,14 @@ func (g *group) onGossip(l *link, msg *Message) {
 
 // spread delivers a new broadcast, keeps it, pushes it to the children, and sees to its announcement.
 func (g *group) spread(e entry) {
-	m, s := g.m, e.stream
+	m := g.m
+	s := e.stream
 	s.seen.add(e.number)
+
 	if e.number == s.latest() {
 		s.hops = e.hops
 	}
+
 	g.log.add(e, m.cfg.RetainBytes)
 	if e.kind == KindAdvert {
 		m.onAdvert(e.payload, m.now-e.born)
@@ -185,20 +206,24 @@ func (g *group) spread(e entry) {
 		m.stats.Delivered++
 		m.emit(Delivered{g.id, s.Sender, e.number, int(e.hops), e.payload})
 	}
+
 	s.children = slices.DeleteFunc(s.children, func(id machine.NodeID) bool { return g.link(id) == nil })
 	for _, id := range s.children {
 		if id != e.from {
 			g.push(g.link(id), &e)
 		}
 	}
+
 	// In a full mesh the sender reaches everybody. The others only make up for losses, at the pace of heartbeats.
 	if g == m.base && m.cfg.Membership == FullMesh && e.hops > 0 {
 		return
 	}
+
 	g.announceSoon()
 	if m.now >= s.building || s.hints == 0 {
 		return
 	}
+
 	s.hints--
 	for _, l := range g.links {
 		if _, eager := slices.BinarySearch(s.children, l.ID); l.up && !eager && l.ID != e.from && l.ID != s.Node {
@@ -248,7 +273,9 @@ func (g *group) onTree(l *link, msg *Message) {
 	case KindAck:
 		// An acknowledgement counts only if it leaves no gap after acked, so that a lost announcement is repeated.
 		if msg.From <= max(l.acked, g.log.first) && l.acked < msg.To && msg.To <= g.log.end() {
-			l.acked, l.told, l.toldAt = msg.To, max(l.told, msg.To), g.m.now
+			l.acked = msg.To
+			l.told = max(l.told, msg.To)
+			l.toldAt = g.m.now
 		}
 	case KindGraft:
 		g.onGraft(l, msg)
@@ -265,12 +292,15 @@ func (g *group) onGraft(l *link, msg *Message) {
 	if s == nil {
 		return
 	}
+
 	if i, is := slices.BinarySearch(s.children, l.ID); !is {
 		s.children = slices.Insert(s.children, i, l.ID)
 	}
+
 	if !msg.Force {
 		return
 	}
+
 	size := 0
 	for _, e := range g.log.find(s, msg.Span.First, msg.Span.Last) {
 		if size >= maxSupplied {

@@ -41,10 +41,12 @@ func (w *want) addHolder(id machine.NodeID) {
 	if slices.Contains(w.holders[:], id) {
 		return
 	}
+
 	i := slices.Index(w.holders[:], 0)
 	if i < 0 {
 		i = len(w.holders) - 1
 	}
+
 	w.holders[i] = id
 }
 
@@ -68,10 +70,12 @@ func (g *group) announce(l *link) bool {
 	if l.told < l.acked || m.now-l.toldAt > m.inBeats(retellBeats) {
 		l.told = l.acked
 	}
+
 	end := min(g.log.end(), l.told+maxSpans)
 	if !l.up || l.told == end {
 		return false
 	}
+
 	var spans []Span
 	for i := l.told; i < end; i++ {
 		e := &g.log.entries[i-g.log.first]
@@ -80,18 +84,23 @@ func (g *group) announce(l *link) bool {
 			spans = append(spans, e.span())
 		}
 	}
+
 	if end < g.log.end() && (len(spans) > 0 || l.told == l.acked) {
 		g.announceSoon()
 	}
+
 	if len(spans) == 0 {
 		if l.told == l.acked {
-			l.told, l.acked = end, end
+			l.told = end
+			l.acked = end
 		}
 		return false
 	}
+
 	if l.told == l.acked {
 		l.toldAt = m.now
 	}
+
 	g.send(l.Peer, Message{Kind: KindAnnounce, From: l.told, To: end, Spans: merged(spans)})
 	l.told = end
 	return true
@@ -102,21 +111,25 @@ func merged(spans []Span) []Span {
 	slices.SortFunc(spans, func(a, b Span) int {
 		return cmp.Or(cmp.Compare(a.Node, b.Node), cmp.Compare(a.Run, b.Run), cmp.Compare(a.First, b.First))
 	})
+
 	out := spans[:1]
 	for _, s := range spans[1:] {
 		if last := &out[len(out)-1]; last.Sender == s.Sender && last.Last+1 == s.First {
-			last.Last, last.Hops = s.Last, s.Hops
+			last.Last = s.Last
+			last.Hops = s.Hops
 		} else {
 			out = append(out, s)
 		}
 	}
+
 	return out
 }
 
 func (g *group) acknowledge(l *link) {
 	if l.ackFrom < l.ackTo {
 		g.send(l.Peer, Message{Kind: KindAck, From: l.ackFrom, To: l.ackTo})
-		l.ackFrom, l.ackTo = 0, 0
+		l.ackFrom = 0
+		l.ackTo = 0
 	}
 }
 
@@ -129,12 +142,16 @@ func (g *group) onAnnounce(l *link, msg *Message) {
 			return // unacknowledged, it comes again
 		}
 	}
+
 	if l.ackFrom < l.ackTo && msg.From <= l.ackTo && l.ackFrom <= msg.To {
-		l.ackFrom, l.ackTo = min(l.ackFrom, msg.From), max(l.ackTo, msg.To)
+		l.ackFrom = min(l.ackFrom, msg.From)
+		l.ackTo = max(l.ackTo, msg.To)
 		return
 	}
+
 	g.acknowledge(l)
-	l.ackFrom, l.ackTo = msg.From, msg.To
+	l.ackFrom = msg.From
+	l.ackTo = msg.To
 }
 
 // announced notes that a neighbour has a span, and makes wants of the parts that this node lacks. It returns false if there
@@ -144,11 +161,13 @@ func (g *group) announced(l *link, span Span, hint bool) bool {
 	if s == nil {
 		return false
 	}
+
 	gaps := s.seen.lacks(numberRange{span.First, span.Last})
 	if len(gaps) == 0 {
 		g.shorten(s, route{l.ID, span.Last, span.Hops})
 		return true
 	}
+
 	// Cover each gap with wants, from its beginning: use a want that is there, and add one for each stretch between them.
 	for _, gap := range gaps {
 		for i := s.wantFrom(gap.first); gap.first <= gap.last; i++ {
@@ -156,26 +175,33 @@ func (g *group) announced(l *link, span Span, hint bool) bool {
 				if g.wants >= maxWants {
 					return false
 				}
+
 				w := want{numberRange: gap, since: m.now, due: m.now + m.cfg.Graft}
 				if i < len(s.wants) {
 					w.last = min(w.last, s.wants[i].first-1)
 				}
+
 				g.addWant(s, i, w)
 			}
+
 			w := &s.wants[i]
 			w.addHolder(l.ID)
+
 			// A span has the hops only of its last broadcast. supplied uses the shortest route for shorten.
 			if w.last == span.Last && (w.shortest.number != w.last || span.Hops < w.shortest.hops) {
 				w.shortest = route{l.ID, span.Last, span.Hops}
 			}
+
 			// Without a parent nothing will be pushed. A parent hints only what it has not pushed.
 			if g.link(s.parent) == nil || hint && l.ID == s.parent && w.tries == 0 {
 				g.ask(s, w, l)
 			}
+
 			g.graftAt = min(g.graftAt, w.due)
 			gap.first = w.last + 1
 		}
 	}
+
 	return true
 }
 
@@ -185,6 +211,7 @@ func (g *group) shorten(s *stream, w route) {
 	if w.number != s.latest() || w.hops+1 >= int(s.hops) || w.neighbour == s.parent {
 		return
 	}
+
 	if l := g.link(w.neighbour); l != nil {
 		s.hops = uint16(w.hops + 1)
 		g.graft(s, l, s.span(w.number, w.number), false)
@@ -210,10 +237,13 @@ func (g *group) supplied(s *stream, n uint64) {
 	if i == len(s.wants) || s.wants[i].first > n {
 		return
 	}
+
 	w := &s.wants[i]
+
 	// Payloads arrive, so the rest of the want gets quick tries again.
 	w.tries = min(w.tries, 1)
 	g.shorten(s, w.shortest)
+
 	switch {
 	case w.first == w.last:
 		s.wants = slices.Delete(s.wants, i, i+1)
@@ -233,9 +263,11 @@ func (g *group) supplied(s *stream, n uint64) {
 func (g *group) ask(s *stream, w *want, l *link) {
 	m := g.m
 	w.tries++
-	if w.due = m.now + 2*m.cfg.Graft; w.tries > quickTries {
+	w.due = m.now + 2*m.cfg.Graft
+	if w.tries > quickTries {
 		w.due = m.now + 8*m.cfg.Graft
 	}
+
 	g.build(s) // the nodes below may lack a parent too
 	g.graft(s, l, s.span(w.first, w.last), true)
 }
@@ -249,10 +281,12 @@ func (g *group) graftOverdue() {
 			if m.now-w.since <= m.cfg.Retain {
 				return false
 			}
+
 			g.wants--
 			g.missed(s.span(w.first, w.last))
 			return true
 		})
+
 		for i := range s.wants {
 			w := &s.wants[i]
 			if w.due <= m.now {
@@ -262,11 +296,15 @@ func (g *group) graftOverdue() {
 					w.due = m.now + m.cfg.Heartbeat
 				}
 			}
+
 			g.graftAt = min(g.graftAt, w.due)
 		}
+
 		if len(s.wants) == 0 {
-			s.wants, s.waiting = nil, false
+			s.wants = nil
+			s.waiting = false
 		}
+
 		return !s.waiting
 	})
 	if len(g.waiting) == 0 {
@@ -283,6 +321,7 @@ func (g *group) holder(w *want) *link {
 			holders = append(holders, l)
 		}
 	}
+
 	switch {
 	case len(g.links) == 0:
 		return nil
@@ -291,5 +330,6 @@ func (g *group) holder(w *want) *link {
 	case w.tries >= quickTries:
 		return holders[w.tries/2%len(holders)]
 	}
+
 	return holders[w.tries%len(holders)]
 }

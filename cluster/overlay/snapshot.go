@@ -70,6 +70,7 @@ func (s Snapshot) analyse() (problems []Problem, components [][]Report) {
 	for i := range s.Nodes {
 		reports[s.Nodes[i].ID] = &s.Nodes[i]
 	}
+
 	parts := unions{}
 	linked := map[machine.NodeID]bool{}
 	for _, r := range s.Nodes {
@@ -80,10 +81,12 @@ func (s Snapshot) analyse() (problems []Problem, components [][]Report) {
 					continue
 				}
 			}
+
 			linked[r.ID] = true
 			parts.join(r.ID, l.ID)
 		}
 	}
+
 	indexOf := map[machine.NodeID]int{}
 	for _, r := range s.Nodes {
 		root := parts.root(r.ID)
@@ -92,6 +95,7 @@ func (s Snapshot) analyse() (problems []Problem, components [][]Report) {
 		}
 		components[indexOf[root]] = append(components[indexOf[root]], r)
 	}
+
 	slices.SortStableFunc(components, func(a, b []Report) int { return cmp.Compare(len(b), len(a)) })
 	for i, c := range components {
 		if len(components) > 1 && !linked[c[0].ID] {
@@ -100,6 +104,7 @@ func (s Snapshot) analyse() (problems []Problem, components [][]Report) {
 			problems = append(problems, Problem{Trouble: Split, Node: c[0].Peer, Size: len(c)})
 		}
 	}
+
 	return problems, components
 }
 
@@ -112,15 +117,19 @@ func (u unions) root(id machine.NodeID) machine.NodeID {
 		if !ok {
 			return id
 		}
+
 		if above, ok := u[up]; ok {
 			u[id] = above
 		}
+
 		id = up
 	}
 }
 
 func (u unions) join(a, b machine.NodeID) {
-	if a, b = u.root(a), u.root(b); a != b {
+	a = u.root(a)
+	b = u.root(b)
+	if a != b {
 		u[max(a, b)] = min(a, b)
 	}
 }

@@ -22,9 +22,11 @@ import (
 // Each packet takes 1 ms. See stage.do for the commands.
 func TestTranscripts(t *testing.T) {
 	t.Parallel()
+
 	files, err := filepath.Glob("testdata/*.txt")
 	require.NoError(t, err)
 	require.NotEmpty(t, files)
+
 	for _, file := range files {
 		t.Run(filepath.Base(file), func(t *testing.T) {
 			want, err := os.ReadFile(file)
@@ -38,10 +40,12 @@ func TestTranscripts(t *testing.T) {
 					s.out.WriteString(line)
 				}
 			}
+
 			if *rewrite {
 				require.NoError(t, os.WriteFile(file, []byte(s.out.String()), 0o644))
 				return
 			}
+
 			require.Equal(t, string(want), s.out.String())
 		})
 	}
@@ -62,6 +66,7 @@ func (s *stage) do(words []string) {
 			ids = append(ids, machine.NodeID(n))
 		}
 	}
+
 	switch words[0] {
 	case "membership":
 		var cfg overlay.Config
@@ -69,6 +74,7 @@ func (s *stage) do(words []string) {
 		if len(ids) > 0 {
 			cfg.Active = int(ids[0])
 		}
+
 		s.start(cfg)
 	case "add": // its contacts
 		s.Add(ids...)
@@ -97,30 +103,40 @@ func (s *stage) do(words []string) {
 
 func (s *stage) start(cfg overlay.Config) {
 	network := overlaytest.SimConfig()
-	network.MinDelay, network.MaxDelay = time.Millisecond, time.Millisecond
+	network.MinDelay = time.Millisecond
+	network.MaxDelay = time.Millisecond
 	s.Cluster = overlaytest.New(sim.New(1, network), cfg)
+
 	s.OnEvent = func(n *overlaytest.Node, e overlay.Event) {
 		if !slices.Contains(s.shown, "events") {
 			return
 		}
+
 		text := strings.TrimPrefix(fmt.Sprintf("%T %v", e, e), "overlay.")
 		if d, is := e.(overlay.Delivered); is {
 			text = fmt.Sprintf("delivers %q at hop %d", d.Payload, d.Hops)
 		}
+
 		fmt.Fprintf(&s.out, "%7.3f %v %s\n", s.Sim.Now().Seconds(), n.ID(), text)
 	}
+
 	s.OnStart = func(n *overlaytest.Node) {
 		require.NoError(s.t, n.SetHook("show", func(d overlay.Direction, to machine.NodeID, m overlay.Message) (f overlay.Fault) {
 			if d != overlay.Outgoing {
 				return f
 			}
+
 			note := ""
 			if len(s.lose) > 0 && s.lose[0] == m.Kind.String() {
-				s.lose, f.Drop, note = s.lose[1:], true, " is lost"
+				s.lose = s.lose[1:]
+				f.Drop = true
+				note = " is lost"
 			}
+
 			if slices.Contains(s.shown, m.Kind.String()) {
 				fmt.Fprintf(&s.out, "%7.3f %v→%v %v%s\n", s.Sim.Now().Seconds(), n.ID(), to, m, note)
 			}
+
 			return f
 		}))
 	}

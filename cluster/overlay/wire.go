@@ -46,24 +46,29 @@ func appendMessage(b []byte, m *Message) []byte {
 	if m.Client {
 		head |= flagClient
 	}
+
 	if m.Group == Everybody {
 		b = append(b, head)
 	} else {
 		b = binary.AppendUvarint(append(b, head|flagGroup), uint64(m.Group))
 	}
+
 	if !m.Kind.known() {
 		return b
 	}
+
 	fields := forms[m.Kind].fields
 	if fields&withPeer != 0 {
 		b = appendPeer(b, m.Peer)
 	}
+
 	if fields&withPeers != 0 {
 		b = binary.AppendUvarint(b, uint64(len(m.Peers)))
 		for _, p := range m.Peers {
 			b = appendPeer(b, p)
 		}
 	}
+
 	if fields&withHops != 0 {
 		b = binary.AppendUvarint(b, uint64(m.Hops))
 	}
@@ -76,16 +81,20 @@ func appendMessage(b []byte, m *Message) []byte {
 	if fields&withSpan != 0 {
 		b = appendSpan(b, m.Span, Sender{})
 	}
+
 	if fields&withSpans != 0 {
 		b = binary.AppendUvarint(b, uint64(len(m.Spans)))
 		var before Sender
 		for _, s := range m.Spans {
-			b, before = appendSpan(b, s, before), s.Sender
+			b = appendSpan(b, s, before)
+			before = s.Sender
 		}
 	}
+
 	if fields&withPayload != 0 {
 		b = append(binary.AppendUvarint(b, uint64(len(m.Payload))), m.Payload...)
 	}
+
 	return b
 }
 
@@ -103,6 +112,7 @@ func appendSpan(b []byte, s Span, before Sender) []byte {
 	if s.Last == s.First {
 		return binary.AppendUvarint(b, uint64(s.Hops)<<1)
 	}
+
 	return binary.AppendUvarint(binary.AppendUvarint(b, uint64(s.Hops)<<1|1), s.Last-s.First)
 }
 
@@ -115,19 +125,24 @@ func decode(packet []byte, messages []Message) (machine.Incarnation, []Message, 
 	if len(packet) > MaxPacket {
 		return 0, nil, fmt.Errorf("%w: it has %d bytes, and the limit is %d", ErrMalformed, len(packet), MaxPacket)
 	}
+
 	r := reader{rest: packet}
 	incarnation := machine.Incarnation(r.number(math.MaxUint64))
+
 	for len(r.rest) > 0 {
 		if len(messages) == maxMessages {
 			r.fail("it has too many messages")
 			break
 		}
+
 		messages = append(messages, Message{})
 		r.message(&messages[len(messages)-1])
 	}
+
 	if r.err != nil {
 		return 0, nil, r.err
 	}
+
 	return incarnation, messages, nil
 }
 
@@ -150,6 +165,7 @@ func (r *reader) number(limit uint64) uint64 {
 		r.fail("a number is cut off or too large")
 		return 0
 	}
+
 	r.rest = r.rest[n:]
 	return v
 }
@@ -161,6 +177,7 @@ func (r *reader) count(limit, size int) int {
 		r.fail("it is cut off")
 		return 0
 	}
+
 	return n
 }
 
@@ -169,6 +186,7 @@ func (r *reader) bytes(limit int) []byte {
 	if n == 0 {
 		return nil
 	}
+
 	b := r.rest[:n:n]
 	r.rest = r.rest[n:]
 	return b
@@ -192,42 +210,53 @@ func (r *reader) span(before Sender) Span {
 	if s.Node == 0 || s.First == 0 {
 		r.fail("a broadcast has no sender or no number")
 	}
+
 	return s
 }
 
 func (r *reader) message(m *Message) {
 	head := r.rest[0]
 	r.rest = r.rest[1:]
-	m.Kind, m.Force, m.Client = Kind(head&kindMask), head&flagForce != 0, head&flagClient != 0
+	m.Kind = Kind(head & kindMask)
+	m.Force = head&flagForce != 0
+	m.Client = head&flagClient != 0
+
 	if !m.Kind.known() {
 		r.fail("it has a message of an unknown kind")
 		return
 	}
+
 	if head&flagGroup != 0 {
 		m.Group = Group(r.number(math.MaxUint64))
 	}
+
 	fields := forms[m.Kind].fields
 	if fields&withPeer != 0 {
 		m.Peer = r.peer()
 	}
+
 	if fields&withPeers != 0 {
 		for range r.count(MaxLinks, 2) {
 			m.Peers = append(m.Peers, r.peer())
 		}
 	}
+
 	if fields&withHops != 0 {
 		m.Hops = int(r.number(joinWalk))
 	}
 	if fields&withAge != 0 {
 		m.Age = time.Duration(r.number(maxAge)) * time.Millisecond
 	}
+
 	if fields&withPositions != 0 {
 		m.From = r.number(maxNumber)
 		m.To = m.From + r.number(maxNumber)
 	}
+
 	if fields&withSpan != 0 {
 		m.Span = r.span(Sender{})
 	}
+
 	if fields&withSpans != 0 {
 		m.Spans = make([]Span, r.count(maxSpans, 4))
 		var before Sender
@@ -236,6 +265,7 @@ func (r *reader) message(m *Message) {
 			before = m.Spans[i].Sender
 		}
 	}
+
 	if fields&withPayload != 0 {
 		m.Payload = r.bytes(MaxPayload)
 	}

@@ -25,11 +25,14 @@ func AwaitCalls(ctx context.Context, l *commit.Ledger, kinds iter.Seq[string], t
 			return err
 		}
 	}
+
 	for keeper := range keepers {
 		_, value, err := l.Load(remindersOf(keeper))
-		if err = cmp.Or(err, ctx.Err()); err != nil {
+		err = cmp.Or(err, ctx.Err())
+		if err != nil {
 			return fmt.Errorf("reading the calls of %d grains: %w", len(keepers), err)
 		}
+
 		calls, _ := wire.ReminderCodec.Decode(value) // nobody makes calls that cannot be read
 		for _, r := range calls {
 			if r.Post && (&entry{Reminder: r, grain: keeper}).to() == to {
@@ -37,11 +40,13 @@ func AwaitCalls(ctx context.Context, l *commit.Ledger, kinds iter.Seq[string], t
 			}
 		}
 	}
+
 	for keeper, calls := range keepers {
 		if err := awaitCallsOf(ctx, l, keeper, calls); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -55,6 +60,7 @@ func findKeepers(ctx context.Context, l *commit.Ledger, kind, to string, keepers
 			q.Lists = append(q.Lists, of.List)
 		}
 	}
+
 	for more := len(q.Lists) > 0; more && err == nil && ctx.Err() == nil; more = page.More {
 		page, err = l.List(q)
 		for _, s := range page.States {
@@ -62,6 +68,7 @@ func findKeepers(ctx context.Context, l *commit.Ledger, kind, to string, keepers
 			q.After(s)
 		}
 	}
+
 	return cmp.Or(err, ctx.Err())
 }
 
@@ -72,12 +79,15 @@ func awaitCallsOf(ctx context.Context, l *commit.Ledger, keeper wire.ID, calls [
 		if err != nil {
 			return err
 		}
+
 		for len(calls) > 0 && !has(value, calls[0]) {
 			calls = calls[1:]
 		}
+
 		if len(calls) > 0 && !backoff.Sleep(ctx, backoff.Doubled(time.Millisecond, try, soonest)) {
 			return fmt.Errorf("a grain of the kind %s still keeps %d. Check that a silo hosts that kind: %w", keeper.Kind(), len(calls), ctx.Err())
 		}
 	}
+
 	return nil
 }

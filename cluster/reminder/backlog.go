@@ -15,20 +15,24 @@ func (s *Service) Backlog() (b Backlog) {
 	now := time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	for _, entries := range s.held {
 		for _, e := range entries {
 			if e.done {
 				continue
 			}
+
 			if e.Post {
 				b.Calls++
 			} else {
 				b.Reminders++
 			}
+
 			if !e.due.IsZero() {
 				b.Overdue = max(b.Overdue, now.Sub(e.due))
 			}
 		}
 	}
+
 	return b
 }

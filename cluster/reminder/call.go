@@ -51,25 +51,31 @@ var errLeft = errors.New("another silo delivers it now")
 // call makes a try, and plans what follows.
 func (s *Service) call(e *entry, tick wire.Tick) {
 	defer s.trackCall(e)()
-	release, before := s.pin(e), s.Views.Current()
+
+	release := s.pin(e)
+	before := s.Views.Current()
 	err := s.deliver(e, tick)
 	v := s.judge(e, tick, err)
 	if (v == again || v == givenUp) && s.isOutage(e, err, before) {
 		v = interrupted
 	}
+
 	if v == givenUp {
 		v, err = s.giveUp(e, tick, err)
 	} else if v == delivered {
 		s.takeBack(e, tick)
 	}
+
 	s.log(e, tick, v, err)
 	_, single := e.plan.(once)
 	over := v == delivered || v == givenUp
 	sweeps := single && over && !e.IsAlwaysActive() && s.finished.add(e.grain, e.Reminder)
 	release() // after finished.add, so that Settle removes the work before its slot moves
+
 	s.mu.Lock()
 	s.settle(e, tick, v, err)
 	s.mu.Unlock()
+
 	s.news.wake()
 	if sweeps {
 		s.awaitSuccessor(e)
@@ -116,8 +122,10 @@ func (s *Service) deliver(e *entry, tick wire.Tick) error {
 			return err
 		}
 	case !s.isEvent(e) && !e.isSaga(): // else the host need not check that the work is wanted: nobody withdraws an event, and a saga checks its own record
-		try.Keeper, try.ID = e.grain, e.ID
+		try.Keeper = e.grain
+		try.ID = e.ID
 	}
+
 	// The function is asked before the call is sent again. It ends the try if the slot has left this silo meanwhile.
 	engine := wire.InBackground(wire.Of(s.Caller), try, func() error {
 		if !s.mayAttempt(e) {
@@ -125,14 +133,17 @@ func (s *Service) deliver(e *entry, tick wire.Tick) error {
 		}
 		return nil
 	})
+
 	if e.Post {
 		if !s.mayAttempt(e) { // after pin: either the move finds the pin, or this finds the move
 			return errLeft
 		}
+
 		r := e.Reminder
 		r.Args = s.argsOf(e)
 		return wire.Deliver(s.life, engine, e.grain, e.to(), h, r)
 	}
+
 	_, err := wire.Call(s.life, wire.NewRef(wire.NewCaller(engine), e.grain.Kind(), e.grain.Key()), h.(*ticking), tick)
 	return err
 }
@@ -169,6 +180,7 @@ func (s *Service) triesOf(e *entry) int64 {
 	case e.Post:
 		return int64(cmp.Or(declared, defaultTries))
 	}
+
 	return int64(cmp.Or(e.Schedule.Tries, declared, 1))
 }
 
@@ -194,9 +206,11 @@ func (s *Service) judge(e *entry, tick wire.Tick, err error) verdict {
 	case wire.Untaken(err):
 		return untaken
 	}
+
 	if tick.Try+1 < e.tries || e.tries >= endless {
 		return again
 	}
+
 	return givenUp
 }
 
@@ -206,17 +220,23 @@ func (s *Service) giveUp(e *entry, tick wire.Tick, cause error) (verdict, error)
 	s.mu.Lock()
 	_, there := e.slot.entries[e]
 	s.mu.Unlock()
+
 	if !there && e.Post { // it was withdrawn, or another silo goes on with it
 		return again, cause
 	}
+
 	l := s.letterOf(e, tick)
-	l.Tries, l.Error = int(tick.Try)+1, cause.Error()
+	l.Tries = int(tick.Try) + 1
+	l.Error = cause.Error()
+
 	if e.Post {
-		l.Args, l.Values = s.argsOf(e), wire.ValuesOf(wire.WithPost(context.Background(), e.grain, e.Reminder))
+		l.Args = s.argsOf(e)
+		l.Values = wire.ValuesOf(wire.WithPost(context.Background(), e.grain, e.Reminder))
 	} else {
 		tick.Try++
 		l.Args = s.method(e).(*ticking).Args.Append(nil, tick)
 	}
+
 	err := s.GiveUp(s.life, l)
 	_, single := e.plan.(once)
 	switch {
@@ -225,6 +245,7 @@ func (s *Service) giveUp(e *entry, tick wire.Tick, cause error) (verdict, error)
 	case !single && errors.Is(err, wire.ErrNoRoom):
 		return skipped, errors.Join(cause, err)
 	}
+
 	return again, errors.Join(cause, err)
 }
 
@@ -237,8 +258,10 @@ func (s *Service) letterOf(e *entry, tick wire.Tick) wire.Letter {
 	case !e.Post:
 		l.Source, l.Name = wire.FromTick, l.Name+"/"+tick.Due.UTC().Format(time.RFC3339Nano)
 	case s.isEvent(e):
-		l.Source, l.Stream = wire.FromStream, e.to().Kind()
+		l.Source = wire.FromStream
+		l.Stream = e.to().Kind()
 	}
+
 	return l
 }
 
@@ -251,9 +274,11 @@ func (s *Service) takeBack(e *entry, tick wire.Tick) {
 		if ran {
 			err = s.DropLetter(s.life, l)
 		}
+
 		if err == nil {
 			return
 		}
+
 		s.sweeping.NoteFor(err, time.Minute)
 		if !backoff.Sleep(s.life, firstPause) {
 			return
@@ -266,10 +291,12 @@ func (s *Service) takeBack(e *entry, tick wire.Tick) {
 func (s *Service) hasRun(e *entry) (bool, error) {
 	ctx, cancel := context.WithTimeout(s.life, latest)
 	defer cancel()
+
 	if r, is := s.source.(*remote); is {
 		kept, err := r.keeps(ctx, e.grain, e.ID)
 		return kept && !s.Finished(e.grain, e.ID), err
 	}
+
 	pos, err := s.leaderPosition(ctx)
 	if err != nil || pos == 0 { // the leader of an old format tells no position
 		return false, err
@@ -277,6 +304,7 @@ func (s *Service) hasRun(e *entry) (bool, error) {
 	if err := s.Applied(ctx, pos); err != nil {
 		return false, err
 	}
+
 	_, value, err := s.Ledger.Load(remindersOf(e.grain))
 	return err == nil && has(value, e.ID) && !s.Finished(e.grain, e.ID), err
 }
@@ -291,6 +319,7 @@ func (s *Service) nameOf(e *entry) string {
 	case e.Post:
 		return "a durable call"
 	}
+
 	return "a reminder's tick"
 }
 
@@ -299,6 +328,7 @@ func (s *Service) log(e *entry, tick wire.Tick, v verdict, err error) {
 	if v == delivered {
 		return
 	}
+
 	about := []any{slog.String("grain", e.to().String()), slog.String("method", e.Name), slog.Int64("tries", tick.Try+1), slog.Any("error", err)}
 	switch {
 	case v == givenUp:
@@ -307,7 +337,8 @@ func (s *Service) log(e *entry, tick wire.Tick, v verdict, err error) {
 		s.Logger.Warn(s.nameOf(e)+" failed", about...)
 	case v == interrupted:
 		s.warn(e, s.nameOf(e)+" failed because a silo was lost, and is repeated", slog.Any("error", err))
-	case v != again && err != errLeft && !wire.Busy(err) && e.failed >= 7 && e.failed&(e.failed+1) == 0: // not the few untaken calls that the stop of a silo causes
+		// not the few untaken calls that the stop of a silo causes
+	case v != again && err != errLeft && !wire.Busy(err) && e.failed >= 7 && e.failed&(e.failed+1) == 0:
 		s.warn(e, "no grain takes "+s.nameOf(e), slog.Int("tries", e.failed+1), slog.Any("error", err))
 	}
 }
@@ -316,55 +347,75 @@ func (s *Service) log(e *entry, tick wire.Tick, v verdict, err error) {
 func (s *Service) settle(e *entry, tick wire.Tick, v verdict, err error) {
 	_, single := e.plan.(once)
 	s.setBusy(e, false)
+
 	// The progress changes, unless this is a single tick that has succeeded and has no exception there.
 	if !single || v != delivered || e.named {
 		e.slot.dirty = true
 	}
+
 	if e.Post {
 		if wire.Busy(err) {
 			s.narrow(e.queue, e.to())
 		}
 		e.queue.leave(e)
 	}
+
 	if v != delivered && v != untaken {
 		e.queue.failures++
 	}
 	if !single && (v == delivered || v == givenUp || v == skipped) {
 		e.slot.delivered(e, tick)
 	}
+
 	// The entry may have been dropped during the try.
 	if _, there := e.slot.entries[e]; !there {
 		return
 	}
+
 	now := time.Now()
 	switch v {
 	case untaken, unready:
-		what, longest := notTaken, latest
+		what := notTaken
+		longest := latest
 		if v == unready {
-			what, longest = notActivated, longestPause
+			what = notActivated
+			longest = longestPause
 			e.unactivated++
 		}
+
 		if !wire.Busy(err) && err != errLeft { // a call that waits behind a slow one does not fail
 			e.fails(what, err)
 		}
+
 		s.plan(e, now.Add(backoff.Doubled(soonest, e.failed, longest)))
 		e.failed++
 		e.stick()
+
 		return
 	case interrupted:
 		e.fails(methodFails, err)
-		if e.due, e.missed = tick.Due, tick.Missed; e.outage.IsZero() {
+		e.due = tick.Due
+		e.missed = tick.Missed
+
+		if e.outage.IsZero() {
 			e.outage = now
 		}
+
 		s.plan(e, now.Add(backoff.Doubled(firstPause, e.failed, latest)))
 		e.failed++
 		e.stick()
+
 		return
 	case again:
 		e.fails(methodFails, err)
-		e.due, e.missed, e.try, e.failed, e.unactivated = tick.Due, tick.Missed, tick.Try+1, 0, 0
+		e.due = tick.Due
+		e.missed = tick.Missed
+		e.try = tick.Try + 1
+		e.failed = 0
+		e.unactivated = 0
 		s.plan(e, now.Add(e.pause(tick.Try)))
 		e.stick()
+
 		return
 	case skipped:
 		e.fails(ticksSkipped, err)
@@ -373,15 +424,23 @@ func (s *Service) settle(e *entry, tick wire.Tick, v verdict, err error) {
 		e.recovers()
 		e.missed = 0
 	}
-	e.try, e.failed, e.unactivated, e.outage = 0, 0, 0, time.Time{}
+
+	e.try = 0
+	e.failed = 0
+	e.unactivated = 0
+	e.outage = time.Time{}
+
 	if e.IsAlwaysActive() {
 		s.settleActivation(e)
 		return
 	}
-	if e.done = single; single {
+
+	e.done = single
+	if single {
 		s.passed(e)
 		return
 	}
+
 	e.after, e.due = tick.Due, e.plan.next(tick.Due)
 	s.plan(e, e.due)
 	s.noteResting(e)
@@ -390,9 +449,11 @@ func (s *Service) settle(e *entry, tick wire.Tick, v verdict, err error) {
 // pause returns how long to wait after a failed try that followed before other failed tries. The pause doubles each time. It
 // stops growing at longestPause, unless the schedule sets a finite number of tries that is not yet used up.
 func (e *entry) pause(before int64) time.Duration {
-	first, longest := cmp.Or(e.Schedule.Pause, firstPause), time.Duration(math.MaxInt64)
+	first := cmp.Or(e.Schedule.Pause, firstPause)
+	longest := time.Duration(math.MaxInt64)
 	if own := int64(e.Schedule.Tries); before+1 >= own || own >= endless {
 		longest = max(first, longestPause)
 	}
+
 	return backoff.Doubled(first, int(min(before, 20)), longest)
 }

@@ -69,14 +69,17 @@ func (p *progress) covered(e *entry) time.Time {
 	if e.unconfirmed {
 		return after
 	}
+
 	if knows(p.general(0).heard, e) {
 		after = later(after, p.upTo)
 	}
+
 	for _, c := range p.claims {
 		if c.method == e.Method && c.compare(e.mark.Order, e.grain.Key()) > 0 && knows(c.heard, e) {
 			after = later(after, c.upTo)
 		}
 	}
+
 	return after
 }
 
@@ -96,13 +99,17 @@ func (o *slot) claimed(now time.Time) progress {
 	for _, c := range o.reach {
 		p.upTo = earlier(p.upTo, c.upTo)
 	}
+
 	if o.partial || p.upTo.IsZero() {
 		p = progress{upTo: o.upTo, heard: o.heard, claims: o.claims}
 	}
+
 	for _, c := range o.reach {
-		c.upTo, c.heard = earlier(c.upTo, now), heard
+		c.upTo = earlier(c.upTo, now)
+		c.heard = heard
 		p.add(c)
 	}
+
 	return p
 }
 
@@ -113,13 +120,17 @@ func (s *Service) startCatchUp() {
 	s.mu.Lock()
 	waits := !s.youngest.IsZero() && s.horizon.heard.Sub(s.youngest) <= commitAllowance
 	s.mu.Unlock()
+
 	if !waits || !s.catchingUp.CompareAndSwap(false, true) {
 		return
 	}
+
 	s.running.Go(func() {
 		defer s.catchingUp.Store(false)
+
 		ctx, cancel := context.WithTimeout(s.life, latest)
 		defer cancel()
+
 		if now := time.Now(); s.catchUp(ctx) == nil {
 			faults.Pause("reminders/caught-up-with-ledger")
 			s.news.heard.Store(&now)
@@ -133,10 +144,12 @@ func (s *Service) catchUp(ctx context.Context) error {
 	if r, is := s.source.(*remote); is {
 		return r.catchUp(ctx)
 	}
+
 	pos, err := s.leaderPosition(ctx)
 	if err != nil {
 		return err
 	}
+
 	return s.Applied(ctx, pos)
 }
 

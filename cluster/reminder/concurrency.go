@@ -38,6 +38,7 @@ type grainQueue struct {
 func (s *Service) begin(now time.Time) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	idle := time.Hour
 	for of, q := range s.queues {
 		for len(q.entries) > 0 && q.calls < atOnce-s.calls && !s.over {
@@ -46,29 +47,35 @@ func (s *Service) begin(now time.Time) time.Duration {
 				idle = min(idle, wait)
 				break
 			}
+
 			heap.Pop(q)
 			e.unfetch()
+
 			// This queue is for reminders that have replaced one whose tick still runs. That tick has ended.
 			if of.overlapping && !s.overlapsTick(e) {
 				s.requeue(e)
 				continue
 			}
+
 			// If too many calls are under way to the receiver, enter parks this one.
 			if e.Post && !q.enter(e, s.limitPerGrain(e)) {
 				e.stick()
 				continue
 			}
+
 			tick := wire.Tick{Due: e.due, Missed: e.missed, Try: e.try}
 			if e.try == 0 && e.outage.IsZero() { // a first try stands for all ticks that are due by now; a later try repeats those
 				tick.Due, tick.Missed = last(e.plan, e.due, now)
 				tick.Missed += e.missed
 			}
+
 			s.setBusy(e, true)
 			s.calls++
 			q.calls++
 			s.calling.Go(func() { s.call(e, tick) })
 		}
 	}
+
 	return idle
 }
 
@@ -78,10 +85,12 @@ func (s *Service) limitPerGrain(e *entry) int {
 	if s.method(e).Info().Reentrant {
 		return perReentrant
 	}
+
 	workers := s.Kinds[e.to().Kind()].Grain().Workers
 	if l := e.queue.grainQueues[e.to()]; l != nil && l.busy != nil {
 		return perBusy + workers
 	}
+
 	return perGrain + workers
 }
 
@@ -93,12 +102,15 @@ func (s *Service) narrow(q *queue, grain wire.ID) {
 		l.busy.Reset(busyFor)
 		return
 	}
+
 	l.busy = time.AfterFunc(busyFor, func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
+
 		for l.busy = nil; len(l.parked) > 0; {
 			q.refill(grain)
 		}
+
 		q.tidy(grain)
 		s.news.wake()
 	})
@@ -111,10 +123,13 @@ func (q *queue) enter(e *entry, width int) bool {
 		l = &grainQueue{}
 		q.grainQueues[e.to()] = l
 	}
-	if e.parked = l.calls >= width; e.parked {
+
+	e.parked = l.calls >= width
+	if e.parked {
 		l.parked = append(l.parked, e)
 		return false
 	}
+
 	l.calls++
 	return true
 }
@@ -122,11 +137,13 @@ func (q *queue) enter(e *entry, width int) bool {
 // unpark takes a call out of the parked calls of its grain.
 func (q *queue) unpark(e *entry) {
 	l := q.grainQueues[e.to()]
-	if e.parked = false; l.parked[0] == e {
+	e.parked = false
+	if l.parked[0] == e {
 		l.parked[0], l.parked = nil, l.parked[1:]
 	} else {
 		l.parked = slices.DeleteFunc(l.parked, func(o *entry) bool { return o == e })
 	}
+
 	q.tidy(e.to())
 }
 
@@ -138,6 +155,7 @@ func unparkAll(calls []*entry) {
 			e.parked, grainQueues[e.queue.grainQueues[e.to()]] = false, e
 		}
 	}
+
 	for l, e := range grainQueues {
 		l.parked = slices.DeleteFunc(l.parked, func(o *entry) bool { return !o.parked })
 		e.queue.tidy(e.to())
@@ -169,26 +187,34 @@ func (q *queue) tidy(grain wire.ID) {
 // trackCall moves a call, which begin has counted, to the budget of slow calls after slowAfter. leave stops counting the
 // call.
 func (s *Service) trackCall(e *entry) (leave func()) {
-	q, slow, left := e.queue, false, false
+	q := e.queue
+	slow := false
+	left := false
 	timer := time.AfterFunc(slowAfter, func() {
 		_, here := s.Holds(e.to())
 		here = here || s.Kinds[e.to().Kind()].Grain().Workers > 0
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if slow = here && !left && q.slow < slowAtOnce-s.slow; slow {
+
+		slow = here && !left && q.slow < slowAtOnce-s.slow
+		if slow {
 			s.calls, q.calls, s.slow, q.slow = s.calls-1, q.calls-1, s.slow+1, q.slow+1
 			s.news.wake()
 		}
 	})
+
 	return func() {
 		timer.Stop()
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if left = true; slow {
+
+		left = true
+		if slow {
 			s.slow, q.slow = s.slow-1, q.slow-1
 		} else {
 			s.calls, q.calls = s.calls-1, q.calls-1
 		}
+
 		s.news.wake()
 	}
 }

@@ -25,9 +25,11 @@ func isUnconfirmed(r wire.Reminder) bool { return !r.Post && len(r.Args) > 0 }
 func (s *Service) confirm() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if len(s.toConfirm) == 0 || !s.confirming.CompareAndSwap(false, true) {
 		return
 	}
+
 	byLedger := map[int]map[wire.ID][]*entry{}
 	for e := range s.toConfirm {
 		n := s.Blocks.KeeperOf(e.grain)
@@ -36,8 +38,10 @@ func (s *Service) confirm() {
 		}
 		byLedger[n][e.grain] = append(byLedger[n][e.grain], e)
 	}
+
 	s.running.Go(func() {
 		defer s.confirming.Store(false)
+
 		for _, grains := range byLedger {
 			faults.Pause("reminders/ticked-before-confirmation")
 			// After an error the rest follows at the next flush. Notes and reads tell of a ledger that fails.
@@ -53,15 +57,18 @@ func (s *Service) confirmIn(batch []wire.ID, ticked map[wire.ID][]*entry) error 
 	if len(batch) <= slotsPerWrite {
 		err = s.writeConfirmed(batch, ticked)
 	}
+
 	if err != nil && !errors.Is(err, host.ErrStale) && !errors.Is(err, wire.ErrTooLarge) {
 		return err
 	}
+
 	if half := len(batch) / 2; err != nil && half > 0 {
 		if err := s.confirmIn(batch[:half], ticked); err != nil {
 			return err
 		}
 		return s.confirmIn(batch[half:], ticked)
 	}
+
 	for _, id := range batch {
 		s.Rewritten(id)
 		s.mu.Lock()
@@ -70,6 +77,7 @@ func (s *Service) confirmIn(batch []wire.ID, ticked map[wire.ID][]*entry) error 
 		}
 		s.mu.Unlock()
 	}
+
 	return nil
 }
 
@@ -77,29 +85,37 @@ func (s *Service) confirmIn(batch []wire.ID, ticked map[wire.ID][]*entry) error 
 func (s *Service) writeConfirmed(batch []wire.ID, ticked map[wire.ID][]*entry) error {
 	ctx, cancel := context.WithTimeout(s.life, latest)
 	defer cancel()
+
 	if id := batch[0]; len(batch) == 1 {
 		return s.rewrite(ctx, id, func(all wire.Reminders) (wire.Reminders, bool) { return all, markConfirmed(all, ticked[id]) })
 	}
+
 	var reads []commit.Read
 	var writes []commit.Write
 	size := 0
 	s.source.prefetch(batch)
+
 	for _, id := range batch {
 		version, value, err := s.source.load(ctx, id)
 		if err != nil {
 			return err
 		}
-		if size += 2*len(id.String()) + len(value); size > bytesPerWrite {
+
+		size += 2*len(id.String()) + len(value)
+		if size > bytesPerWrite {
 			return wire.ErrTooLarge
 		}
+
 		if all, err := wire.ReminderCodec.Decode(value); err == nil && markConfirmed(all, ticked[id]) {
 			reads = append(reads, commit.Read{Key: remindersOf(id), Version: version})
 			writes = append(writes, commit.Write{Key: remindersOf(id), Value: wire.ReminderCodec.Append(nil, all)})
 		}
 	}
+
 	if len(writes) == 0 {
 		return nil
 	}
+
 	_, err := s.Blocks.Write(ctx, reads, writes)
 	return err
 }
@@ -108,9 +124,11 @@ func (s *Service) writeConfirmed(batch []wire.ID, ticked map[wire.ID][]*entry) e
 func markConfirmed(all wire.Reminders, ticked []*entry) (changed bool) {
 	for i, r := range all {
 		if isUnconfirmed(r) && slices.ContainsFunc(ticked, func(e *entry) bool { return e.ID == r.ID }) {
-			all[i].Args, changed = nil, true
+			all[i].Args = nil
+			changed = true
 		}
 	}
+
 	return changed
 }
 

@@ -34,18 +34,22 @@ func (s *Service) startCounting() {
 	for _, c := range s.horizon.cursors {
 		wanted = wanted || c.paused && hasCalls(c.Lists[0])
 	}
+
 	if !wanted || !s.sleepingCalls.running.CompareAndSwap(false, true) {
 		return
 	}
+
 	s.horizon.postponed = false
 	s.running.Go(func() {
 		defer s.sleepingCalls.running.Store(false)
+
 		for {
 			began := time.Now()
 			n, err := s.countSleeping()
 			if err != nil {
 				n = max(n, s.sleepingCalls.calls.Load())
 			}
+
 			s.sleepingCalls.calls.Store(n)
 			pause := min(max(countPause, countPauseFactor*time.Since(began)), longestPause)
 			if !backoff.Sleep(s.life, pause) || n == 0 && err == nil {
@@ -59,11 +63,14 @@ func (s *Service) startCounting() {
 func (s *Service) countSleeping() (sum int64, failed error) {
 	for _, ledger := range s.ledgersWithReminders() {
 		n, err := s.countIn(ledger)
-		sum, failed = sum+n, errors.Join(failed, err)
+		sum = sum + n
+		failed = errors.Join(failed, err)
 	}
+
 	if r, ok := s.source.(*remote); ok && r.lacksLedger() { // Holds is false for the grains of a lost ledger, so their calls were not counted
 		return sum, errLost
 	}
+
 	return sum, failed
 }
 
@@ -72,30 +79,37 @@ func (s *Service) countIn(ledger int) (n int64, _ error) {
 		if k.Grain() == nil {
 			continue
 		}
+
 		lists, err := s.listIn(ledger, commit.ListQuery{Kind: kind, State: wire.ReminderState})
 		if err != nil {
 			return n, err
 		}
+
 		for _, l := range lists.Lengths {
 			q := commit.ListQuery{Kind: kind, State: wire.ReminderState, Lists: []string{l.List}, Order: math.MinInt64, Size: pageSize}
+
 			// Lists of ticks are skipped.
 			for more := hasCalls(l.List); more && s.life.Err() == nil; {
 				page, err := s.listIn(ledger, q)
 				if err != nil {
 					return n, err
 				}
+
 				for _, listed := range page.States {
 					if strings.HasPrefix(l.List, delayList) && listed.Order > time.Now().Unix() { // it is not pending before it is due
 						page.More = false
 						break
 					}
+
 					n += s.sleepingAt(wire.NewID(kind, listed.Key), l.List, listed)
 					q.After(listed)
 				}
+
 				more = page.More
 			}
 		}
 	}
+
 	return n, nil
 }
 
@@ -105,12 +119,15 @@ func (s *Service) listIn(ledger int, q commit.ListQuery) (commit.ListPage, error
 	if ledger == 0 {
 		return s.Ledger.List(q)
 	}
+
 	ctx, cancel := context.WithTimeout(s.life, readTimeout)
 	defer cancel()
+
 	reply, err := s.Blocks.Read(ctx, ledger, link.ReadRequest{List: q.Append(nil)})
 	if err != nil {
 		return commit.ListPage{}, err
 	}
+
 	return commit.DecodeListPage(reply.List)
 }
 
@@ -119,13 +136,17 @@ func (s *Service) sleepingAt(grain wire.ID, list string, listed commit.Listed) i
 	if _, here := s.Holds(grain); !here {
 		return 0
 	}
+
 	n := callsOf(listed.Brief)
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	for _, e := range s.held[grain] {
-		if e.mark.List == list && (e.mark.Order == listed.Order || secondOf(e.Reminder) == listed.Order) { // a call that was postponed in memory keeps its old mark
+		// a call that was postponed in memory keeps its old mark
+		if e.mark.List == list && (e.mark.Order == listed.Order || secondOf(e.Reminder) == listed.Order) {
 			n--
 		}
 	}
+
 	return int64(max(n, 0))
 }

@@ -28,9 +28,11 @@ type calls struct {
 func (c *calls) note(method string, grain wire.ID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.all[method] == nil {
 		c.all[method] = map[wire.ID]bool{}
 	}
+
 	c.all[method][grain] = true
 }
 
@@ -38,10 +40,12 @@ func (c *calls) note(method string, grain wire.ID) {
 func (c *calls) counts() map[string]int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	counts := map[string]int{}
 	for method, grains := range c.all {
 		counts[method] = len(grains)
 	}
+
 	return counts
 }
 
@@ -92,6 +96,7 @@ func build(c *calls, whole, ready bool) []grains.Kind {
 	if !whole {
 		return []grains.Kind{events, stream.Subscribed(wire.NewKind("Clock", wire.KindOptions{}, activate, ring), onHour("kept"))}
 	}
+
 	return []grains.Kind{
 		events, wire.NewKind("Alarm", wire.KindOptions{}, activate, buzz),
 		stream.Subscribed(wire.NewKind("Clock", wire.KindOptions{}, activate, ring, chime, wind), onHour("kept"), onHour("dropped")),
@@ -111,25 +116,32 @@ func (l *logged) count(text string) int { return strings.Count(l.text.String(), 
 func TestWorkForWhatIsDroppedIsKept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const n = 40
-		called, log, ctx := &calls{all: map[string]map[wire.ID]bool{}}, &logged{TB: t}, t.Context()
+		called := &calls{all: map[string]map[wire.ID]bool{}}
+		log := &logged{TB: t}
+		ctx := t.Context()
+
 		t.Cleanup(func() {
 			require.LessOrEqual(t, log.count("this build lacks a method"), 3*2, "once for each silo and method")
 			require.Positive(t, log.count("this build lacks a method"))
 			require.LessOrEqual(t, log.count("waits for a silo"), 3)
 			require.LessOrEqual(t, log.count("no grain takes"), 3)
 		})
+
 		c := graintest.StartWith(log, graintest.Config{Silos: 3, Grains: build(called, true, false), Streams: stream.NewMemory()})
 		for i := range n {
-			clock, alarm := wire.NewRef(c, "Clock", fmt.Sprint(i)), wire.NewRef(c, "Alarm", fmt.Sprint(i))
+			clock := wire.NewRef(c, "Clock", fmt.Sprint(i))
+			alarm := wire.NewRef(c, "Alarm", fmt.Sprint(i))
 			require.NoError(t, wire.SetReminder(ctx, clock, ring, grains.Each(40*time.Second)))
 			require.NoError(t, wire.SetReminder(ctx, clock, chime, grains.In(40*time.Second)))
 			require.NoError(t, wire.SetReminder(ctx, alarm, buzz, grains.In(40*time.Second)))
 			require.NoError(t, wire.Post(ctx, clock, wind, struct{}{}))
 		}
+
 		c.Upgrade(0, build(called, false, true))
 		for i := range n {
 			require.NoError(t, hours.At(c, fmt.Sprint(i)).Publish(ctx, "noon"))
 		}
+
 		time.Sleep(20 * time.Second)
 		c.Upgrade(1, build(called, false, true))
 		c.Upgrade(2, build(called, false, true))
@@ -139,6 +151,7 @@ func TestWorkForWhatIsDroppedIsKept(t *testing.T) {
 		for i := range 3 {
 			c.Upgrade(i, build(called, true, true))
 		}
+
 		time.Sleep(30 * time.Second)
 		require.Equal(t, map[string]int{"Ring": n, "kept": n, "Chime": n, "Buzz": n, "Wind": n, "dropped": n}, called.counts())
 	})

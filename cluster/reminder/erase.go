@@ -21,6 +21,7 @@ func Erase(ctx context.Context, d host.Directory, grains []wire.ID) error {
 	if err := d.CatchUp(ctx); err != nil {
 		return err
 	}
+
 	for _, key := range Naming(d.Ledger, grains) {
 		err := d.Change(ctx, []commit.StateKey{key}, func(values [][]byte) error {
 			values[0], _ = without(commit.Write{Key: key, Value: values[0]}, grains)
@@ -30,6 +31,7 @@ func Erase(ctx context.Context, d host.Directory, grains []wire.ID) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -40,6 +42,7 @@ func Naming(l *commit.Ledger, grains []wire.ID) (keys []commit.StateKey) {
 			keys = append(keys, w.Key)
 		}
 	})
+
 	return keys
 }
 
@@ -49,6 +52,7 @@ func without(record commit.Write, grains []wire.ID) (value []byte, named bool) {
 	if record.Key.State != progressState {
 		return record.Value, false
 	}
+
 	p, err := decodeProgress(record.Value)
 	isErased := func(key string) bool { return slices.Contains(grains, wire.NewID(record.Key.Grain.Kind(), key)) }
 	for n := range p.after {
@@ -57,15 +61,19 @@ func without(record commit.Write, grains []wire.ID) (value []byte, named bool) {
 			named = true
 		}
 	}
+
 	for i, c := range p.claims {
 		// The position after a grain in a list is its key and a zero byte. An empty key claims less, so ticks may repeat,
 		// but none is lost.
 		if key, ok := strings.CutSuffix(c.key, "\x00"); ok && isErased(key) {
-			p.claims[i].key, named = "", true
+			p.claims[i].key = ""
+			named = true
 		}
 	}
+
 	if err != nil || !named {
 		return record.Value, false
 	}
+
 	return p.append(nil), true
 }

@@ -17,9 +17,12 @@ var (
 	runFails     = &problem{"runs cannot go on, and are tried again", "Run siloctl sagas --stuck"}
 	notTaken     = &problem{"no grain takes the call", "Check that a silo with this method is up, and is not overloaded"}
 	notActivated = &problem{"the grain fails to activate, and its ticks wait", "Fix its OnActivate, or the provider of its state"}
-	ticksSkipped = &problem{"the method fails, and its ticks are skipped because there is no room for more dead letters", "Fix the cause, and retry or drop letters with siloctl dead-letters"}
-	noMethod     = &problem{"this build lacks the method, and its work waits", "Restore the method, or finish the upgrade"}
-	noSchedule   = &problem{"this silo cannot read the schedule, and its ticks wait", "Give the silo the schedule's time zone, or set another schedule"}
+	ticksSkipped = &problem{
+		"the method fails, and its ticks are skipped because there is no room for more dead letters",
+		"Fix the cause, and retry or drop letters with siloctl dead-letters",
+	}
+	noMethod   = &problem{"this build lacks the method, and its work waits", "Restore the method, or finish the upgrade"}
+	noSchedule = &problem{"this silo cannot read the schedule, and its ticks wait", "Give the silo the schedule's time zone, or set another schedule"}
 )
 
 // failure is why the last try of an entry has not succeeded.
@@ -38,7 +41,9 @@ func (e *entry) fails(p *problem, err error) {
 	if p == methodFails && e.isSaga() {
 		p = runFails
 	}
-	f.problem, f.err = p, err
+
+	f.problem = p
+	f.err = err
 	e.queue.failing[e] = f
 }
 
@@ -50,45 +55,69 @@ func (s *Service) Examine(f *wire.Findings) {
 	if r, is := s.source.(*remote); is {
 		r.examine(f)
 	}
+
 	const majority = "Check that a majority of the silos is up"
 	s.noting.Report(f, wire.Trouble{Area: wire.AreaReminder, Name: "progress", What: "delivered ticks cannot be noted, and may come again", Next: majority})
-	s.sweeping.Report(f, wire.Trouble{Area: wire.AreaDurableCall, Name: "progress", What: "finished calls and ticks cannot be removed, and may come again", Next: majority})
+
+	s.sweeping.Report(f, wire.Trouble{
+		Area: wire.AreaDurableCall,
+		Name: "progress",
+		What: "finished calls and ticks cannot be removed, and may come again",
+		Next: majority,
+	})
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	for grain, err := range s.unreadable {
 		f.Trouble(wire.Trouble{
 			Area: wire.AreaReminder, Name: grain.Kind(), What: "the stored reminders of a grain cannot be read", Count: 1,
 			Next: "Run the release that has stored them", Cause: grain.String() + ": " + fmt.Sprint(err),
 		})
 	}
+
 	for of, q := range s.queues {
-		area, source, name := wire.AreaReminder, wire.FromTick, of.kind+"."+q.name
+		area := wire.AreaReminder
+		source := wire.FromTick
+		name := of.kind + "." + q.name
+
 		if of.post {
-			area, source = wire.AreaDurableCall, wire.FromCall
+			area = wire.AreaDurableCall
+			source = wire.FromCall
 		}
-		f.Figure("martinelli_background_failures_total", "Tries of ticks and durable calls that have failed.", float64(q.failures), "source", source, "name", name)
-		f.Figure("martinelli_background_running", "Ticks and durable calls that this silo has under way.", float64(q.calls+q.slow), "source", source, "name", name)
+
+		f.Figure("martinelli_background_failures_total", "Tries of ticks and durable calls that have failed.",
+			float64(q.failures), "source", source, "name", name)
+		f.Figure("martinelli_background_running", "Ticks and durable calls that this silo has under way.",
+			float64(q.calls+q.slow), "source", source, "name", name)
+
 		if saga, is := strings.CutPrefix(of.kind, txn.SagaPrefix); is {
-			area, name = wire.AreaSaga, saga
+			area = wire.AreaSaga
+			name = saga
 		}
+
 		q.examine(f, area, name)
 	}
 }
 
 // examine reports one trouble for each problem, with the entry that has failed for longest.
 func (q *queue) examine(f *wire.Findings, area, name string) {
-	oldest, counts := map[*problem]*entry{}, map[*problem]int{}
+	oldest := map[*problem]*entry{}
+	counts := map[*problem]int{}
 	for e, failed := range q.failing {
-		if counts[failed.problem]++; oldest[failed.problem] == nil || failed.since.Before(q.failing[oldest[failed.problem]].since) {
+		counts[failed.problem]++
+		if oldest[failed.problem] == nil || failed.since.Before(q.failing[oldest[failed.problem]].since) {
 			oldest[failed.problem] = e
 		}
 	}
+
 	for p, e := range oldest {
 		failed := q.failing[e]
 		t := wire.Trouble{Area: area, Name: name, What: p.what, Next: p.next, Cause: e.to().String(), Count: counts[p], Since: failed.since}
 		if failed.err != nil {
 			t.Cause += ": " + fmt.Sprint(failed.err)
 		}
+
 		f.Trouble(t)
 	}
 }

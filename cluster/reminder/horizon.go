@@ -59,10 +59,13 @@ func (s *Service) cursorOf(kind, list string) *cursor {
 		c = &cursor{stuck: map[*entry]struct{}{}}
 		c.ListQuery = commit.ListQuery{Kind: kind, State: wire.ReminderState, Lists: []string{list}, Order: math.MinInt64, Size: pageSize}
 		if strings.HasPrefix(list, roundList) && s.maySleep(kind, list) {
-			c.round, s.horizon.advanced = &round{method: sampleOf(kind, list).Method, done: time.Now().Unix()}, true
+			c.round = &round{method: sampleOf(kind, list).Method, done: time.Now().Unix()}
+			s.horizon.advanced = true
 		}
+
 		s.horizon.cursors[name] = c
 	}
+
 	return c
 }
 
@@ -83,6 +86,7 @@ func (h *horizon) beyond(list string, order int64) bool {
 		h.first = min(h.first, order+(h.at-limit)/2)
 		h.postponed = h.postponed || strings.HasPrefix(list, callList)
 	}
+
 	return order > limit
 }
 
@@ -105,9 +109,12 @@ func (s *Service) admits(e *entry, by *cursor) bool {
 	if _, tried := e.slot.tries[e.name()]; tried || !e.Post || c == nil || c == by || !c.paused && c.load() < mostFetched {
 		return true
 	}
-	if c.paused = true; e.mark.Order < c.Order || e.mark.Order == c.Order && e.grain.Key() < c.Key {
+
+	c.paused = true
+	if e.mark.Order < c.Order || e.mark.Order == c.Order && e.grain.Key() < c.Key {
 		c.Order, c.Key = e.mark.Order, e.grain.Key()
 	}
+
 	return false
 }
 
@@ -116,7 +123,8 @@ func (e *entry) weight() int { return 1 + len(e.Args)>>12 }
 
 // count takes room for a new entry, if it is a call or its own cursor has fetched it. s.mu is held.
 func (e *entry) count(by *cursor) {
-	if e.fetched = e.list != nil && e.heapIndex >= 0 && (e.Post || e.list == by); e.fetched {
+	e.fetched = e.list != nil && e.heapIndex >= 0 && (e.Post || e.list == by)
+	if e.fetched {
 		e.list.waiting += e.weight()
 	}
 }
@@ -127,9 +135,12 @@ func (e *entry) unfetch() {
 	if c == nil {
 		return
 	}
+
 	if e.fetched {
-		c.waiting, e.fetched = c.waiting-e.weight(), false
+		c.waiting = c.waiting - e.weight()
+		e.fetched = false
 	}
+
 	if _, stuck := c.stuck[e]; stuck {
 		delete(c.stuck, e)
 		c.stuckLoad -= e.weight()
@@ -143,9 +154,11 @@ func (c *cursor) load() int { return c.waiting + max(0, c.stuckLoad-mostFetched)
 func (s *Service) loadOf(c *cursor) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if c.round != nil { // what is unconfirmed cannot leave memory
 		return c.load() + max(0, len(s.toConfirm)-mostFetched)
 	}
+
 	return c.load()
 }
 
@@ -158,6 +171,7 @@ func (s *Service) untilFetch() time.Duration {
 			return 0
 		}
 	}
+
 	now := time.Now()
 	return time.Unix(min(s.horizon.first-ahead/2, now.Unix()+3600), 0).Sub(now)
 }
@@ -171,20 +185,26 @@ func (s *Service) rewind() {
 			s.cursorOf(kind, l.List)
 		}
 	}
+
 	for _, c := range s.horizon.cursors {
-		if c.Order, c.Key = math.MinInt64, ""; c.round != nil {
+		c.Order, c.Key = math.MinInt64, ""
+		if c.round != nil {
 			c.paused, *c.round = false, round{method: c.round.method, until: now.Unix() + 1}
 		}
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	for _, o := range s.slots {
 		// The rounds begin anew, so what they have reached becomes the progress that the slot starts from.
 		if !o.partial {
 			o.progress = o.claimed(now)
-			o.partial, o.reach = true, nil
+			o.partial = true
+			o.reach = nil
 		}
 	}
+
 	s.partial = slices.Collect(maps.Values(s.slots))
 	for _, q := range s.queues {
 		for _, e := range q.entries {
@@ -219,26 +239,33 @@ func (s *Service) wakeUp() {
 // advance reads a list on: to the horizon if it may sleep, and else to its end.
 func (s *Service) advance(c *cursor, sleeping bool) {
 	for more := true; more; {
-		if c.paused = sleeping && s.loadOf(c) >= mostFetched; c.paused {
+		c.paused = sleeping && s.loadOf(c) >= mostFetched
+		if c.paused {
 			return
 		}
+
 		page, _ := s.source.list(c.ListQuery) // a failed read loses no tick: see source
 		for _, listed := range page.States {
 			if sleeping && s.horizon.beyond(c.Lists[0], listed.Order) {
 				page.More = false
 				break
 			}
-			if c.paused = sleeping && s.loadOf(c) >= mostFetched; c.paused { // a grain may bring 1,024 calls
+
+			c.paused = sleeping && s.loadOf(c) >= mostFetched
+			if c.paused { // a grain may bring 1,024 calls
 				return
 			}
+
 			c.After(listed)
 			id := wire.NewID(c.Kind, listed.Key)
 			if _, here := s.Holds(id); here && !s.hasEntry(id, c.Lists[0], listed.Order) {
 				s.refresh(id, c)
 			}
 		}
+
 		more = page.More
 	}
+
 	c.Order, c.Key = s.horizon.limit(c.Lists[0])+1, "" // or the next read would pass all deleted rows again
 }
 

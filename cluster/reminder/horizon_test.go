@@ -19,6 +19,7 @@ import (
 // Checkpoints have these marks. If they change, raise the version of the lister.
 func TestTheMarksOfReminders(t *testing.T) {
 	t.Parallel()
+
 	set := time.Unix(1000, 5)
 	brief := func(r wire.Reminder) string { return string(wire.ReminderCodec.Append(nil, wire.Reminders{r})) }
 	require.Equal(t, []commit.Mark{
@@ -32,9 +33,11 @@ func TestTheMarksOfReminders(t *testing.T) {
 		{Method: 5, Set: set, Post: true}, {Method: 6}, {Method: 5, Set: set, Post: true, ID: 2},
 		{Method: 5, Set: set, Post: true, To: wire.NewID("Mail", "a"), Schedule: wire.Schedule{At: time.Unix(2000, 0)}},
 	})))
+
 	delayed := wire.Reminder{Method: 5, Name: "Pay/rent", Set: set, Post: true, Schedule: wire.Schedule{At: set}}
 	require.Equal(t, []commit.Mark{{List: "c5 ", Order: 1000}, {List: "d5 ", Order: 1000}},
 		Marks(wire.ReminderCodec.Append(nil, wire.Reminders{delayed, {Method: 5, Name: "Pay", Set: set, Post: true}})))
+
 	unconfirmed := brief(wire.Reminder{Args: []byte{1}, Schedule: wire.Schedule{Cron: "@daily"}})
 	require.Equal(t, unconfirmed, Marks([]byte(unconfirmed))[0].Brief)
 	require.Equal(t, []commit.Mark{{List: "awake"}}, Marks([]byte{0xff}))
@@ -42,7 +45,8 @@ func TestTheMarksOfReminders(t *testing.T) {
 
 func create(l *commit.Ledger, key commit.StateKey, value []byte) {
 	l.Apply(l.Pos()+1, commit.EncodeEntry(commit.Decision{
-		Attempt: commit.Attempt{ID: commit.ID{Client: 1, Seq: l.Pos()}, N: 1}, Reads: []commit.Read{{Key: key}}, Writes: []commit.Write{{Key: key, Value: value}},
+		Attempt: commit.Attempt{ID: commit.ID{Client: 1, Seq: l.Pos()}, N: 1},
+		Reads:   []commit.Read{{Key: key}}, Writes: []commit.Write{{Key: key, Value: value}},
 	}))
 }
 
@@ -54,6 +58,7 @@ func unstarted(n int, when wire.Schedule) *Service {
 	for i := range n {
 		create(l, remindersOf(wire.NewID("Till", fmt.Sprint(i))), record)
 	}
+
 	kind := wire.NewKind("Till", wire.KindOptions{}, func(*wire.Grain) *till { return &till{} }, &ticking{Number: 1, Name: "Close"})
 	return newService(Config{
 		Ledger: l, Kinds: map[string]wire.Kind{"Till": kind}, Logger: slog.New(slog.DiscardHandler),
@@ -68,6 +73,7 @@ func TestManyTicksOfOneMomentAreFetchedInParts(t *testing.T) {
 		s.learn()
 		require.Zero(t, len(s.held))
 		require.Equal(t, time.Hour-30*time.Second, s.untilFetch())
+
 		time.Sleep(time.Hour)
 		for range 2 {
 			s.learn()
@@ -75,10 +81,12 @@ func TestManyTicksOfOneMomentAreFetchedInParts(t *testing.T) {
 			require.Positive(t, s.untilFetch())
 			s.news.moved(nil)
 		}
+
 		s.learn()
 		for _, entries := range s.held {
 			entries[0].unfetch()
 		}
+
 		s.learn()
 		require.Equal(t, n, len(s.held))
 	})
@@ -97,14 +105,21 @@ func TestASlotThatIsSealedWhileItIsReadStaysPartial(t *testing.T) {
 // A silo holds a slot a moment before the service is told. News may bring one of its grains meanwhile.
 func TestASlotThatComesUnannouncedIsReadBeforeItIsComplete(t *testing.T) {
 	t.Parallel()
-	s, number := unstarted(2, wire.Schedule{Period: time.Second}), uint64(1)
+
+	s := unstarted(2, wire.Schedule{Period: time.Second})
+	number := uint64(1)
 	s.View = func() uint64 { return number }
 	s.Holds = func(wire.ID) (view.Grant, bool) { return view.Grant{}, false }
 	s.learn()
-	s.Holds = func(wire.ID) (view.Grant, bool) { number = 2; return view.Grant{}, true }
+	s.Holds = func(wire.ID) (view.Grant, bool) {
+		number = 2
+		return view.Grant{}, true
+	}
+
 	s.noteChange(wire.NewID("Till", "0"))
 	s.learn()
 	require.Zero(t, s.slots[slotKey{}].undelivered(time.Now()).upTo)
+
 	s.learn()
 	require.Len(t, s.held, 2)
 	require.NotZero(t, s.slots[slotKey{}].undelivered(time.Now()).upTo)
@@ -112,7 +127,10 @@ func TestASlotThatComesUnannouncedIsReadBeforeItIsComplete(t *testing.T) {
 
 func TestATickBehindAPausedCursorKeepsItsTries(t *testing.T) {
 	t.Parallel()
-	s, at, last := unstarted(mostFetched+pageSize, wire.Schedule{In: time.Second}), slotKey{kind: "Till"}, name{"999", 1, 1}
+
+	s := unstarted(mostFetched+pageSize, wire.Schedule{In: time.Second})
+	at := slotKey{kind: "Till"}
+	last := name{"999", 1, 1}
 	before := progress{after: map[name]time.Time{last: time.Now()}, tries: map[name]tries{last: {count: 3}}}
 	create(s.Ledger, progressKey(at), before.append(nil))
 	s.learn()
@@ -123,15 +141,18 @@ func TestATickBehindAPausedCursorKeepsItsTries(t *testing.T) {
 func TestANoteDoesNotCoverAReminderThatItsWriterMayNotKnow(t *testing.T) {
 	t.Parallel()
 	successor := func(note progress) (*slot, *entry) {
-		s, at := unstarted(1, wire.Schedule{Period: time.Second}), slotKey{kind: "Till"}
+		s := unstarted(1, wire.Schedule{Period: time.Second})
+		at := slotKey{kind: "Till"}
 		create(s.Ledger, progressKey(at), note.append(nil))
 		s.learn()
 		return s.slots[at], s.held[wire.NewID("Till", "0")][0]
 	}
+
 	synctest.Test(t, func(t *testing.T) {
 		sealed := time.Now().Add(1500 * time.Millisecond)
 		o, e := successor(progress{upTo: sealed})
 		require.Equal(t, time.Second, time.Until(e.due), "the first tick is not lost")
+
 		e.after, e.due = e.due, e.plan.next(e.due)
 		_, e = successor(o.undelivered(sealed))
 		require.Equal(t, 2*time.Second, time.Until(e.due), "nor is it repeated")
@@ -140,13 +161,15 @@ func TestANoteDoesNotCoverAReminderThatItsWriterMayNotKnow(t *testing.T) {
 
 func TestAPostponedCallKeepsItsTries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, id := unstarted(0, wire.Schedule{}), wire.NewID("Till", "a")
+		s := unstarted(0, wire.Schedule{})
+		id := wire.NewID("Till", "a")
 		failed := &entry{Reminder: wire.Reminder{Method: 1, ID: 1, Post: true, Set: time.Now()}, try: 3, queue: &queue{}, heapIndex: -1}
 		failed.Schedule = s.delay(failed, time.Now())
 		create(s.Ledger, remindersOf(id), wire.ReminderCodec.Append(nil, wire.Reminders{failed.Reminder}))
 		s.learn()
 		require.Empty(t, s.held)
 		require.Equal(t, postponeStep, s.untilFetch())
+
 		time.Sleep(postponeStep)
 		s.learn()
 		require.EqualValues(t, 3, s.held[id][0].try)

@@ -31,19 +31,25 @@ func (s *Service) Kept(ctx context.Context, b wire.Background) (bool, error) {
 	if r, is := s.source.(*remote); is && wants == nil {
 		return r.keeps(ctx, b.Keeper, b.ID)
 	}
+
 	if wants == nil {
-		key, wants = remindersOf(b.Keeper), func(value []byte) bool { return has(value, b.ID) }
+		key = remindersOf(b.Keeper)
+		wants = func(value []byte) bool { return has(value, b.ID) }
 	}
+
 	pos, err := s.leaderPosition(ctx)
 	if err != nil {
 		return false, err
 	}
+
 	soon, cancel := context.WithTimeout(ctx, catchUpTime)
 	defer cancel()
+
 	if pos == 0 || s.Applied(soon, pos) != nil { // the leader of an old format tells no position
 		// A load does not check that the leader still leads. So its answer counts only if it comes at once, and says yes.
 		quick, cancel := context.WithTimeout(ctx, loadTime)
 		defer cancel()
+
 		if _, value, err := s.Blocks.Load(quick, key); err == nil && wants(value) {
 			return true, nil
 		}
@@ -54,6 +60,7 @@ func (s *Service) Kept(ctx context.Context, b wire.Background) (bool, error) {
 			return false, err
 		}
 	}
+
 	_, value, err := s.Ledger.Load(key)
 	return err == nil && wants(value), err
 }
@@ -72,10 +79,12 @@ func has(value []byte, id uint64) (found bool) {
 		if found || f.Number != 1 {
 			return nil
 		}
+
 		one, err := f.Bytes()
 		if err != nil {
 			return err
 		}
+
 		return wire.EachField(one, func(f wire.Field) error {
 			if f.Number == 4 {
 				n, _ := f.Uint()
@@ -84,5 +93,6 @@ func has(value []byte, id uint64) (found bool) {
 			return nil
 		})
 	})
+
 	return found || err != nil // what cannot be read is not gone
 }

@@ -44,7 +44,9 @@ func Marks(record []byte) (marks []commit.Mark) {
 		if f.Number != 1 {
 			return nil
 		}
+
 		_, one := f.Raw()
+
 		// A durable call is only counted. One like the call before it reuses that mark.
 		if r, err := skim(one, last.To); err != nil || r.Post {
 			if !last.Post || r.Method != last.Method || r.To != last.To || r.Name != last.Name || secondOf(r) != secondOf(last) {
@@ -53,22 +55,26 @@ func Marks(record []byte) (marks []commit.Mark) {
 			calls[lastMark]++
 			return err
 		}
+
 		// A reminder needs its whole schedule, so it is decoded as a record of one.
 		set, err := wire.ReminderCodec.Decode(wire.AppendBytes(nil, 1, one))
 		for _, r := range set {
 			marks = append(marks, markOf(r))
 		}
+
 		return err
 	})
 	if err != nil {
 		return []commit.Mark{{List: unreadableList}}
 	}
+
 	for m, n := range calls {
 		if n > 1 {
 			m.Brief = strconv.Itoa(n)
 		}
 		marks = append(marks, m)
 	}
+
 	slices.SortFunc(marks, commit.Mark.Compare)
 	return slices.CompactFunc(marks, func(a, b commit.Mark) bool { return a.List == b.List && a.Order == b.Order })
 }
@@ -84,9 +90,11 @@ func callsOf(brief string) int {
 func skim(one []byte, likely wire.ID) (r wire.Reminder, err error) {
 	var f wire.Field
 	for off := 0; off < len(one) && err == nil; {
-		if off, err = f.Read(one, off); err != nil {
+		off, err = f.Read(one, off)
+		if err != nil {
 			break
 		}
+
 		// The numbers are those of the pb tags of wire.Reminder. Field 14 is the kind of To.
 		switch n, body := f.Raw(); f.Number {
 		case 1:
@@ -102,11 +110,13 @@ func skim(one []byte, likely wire.ID) (r wire.Reminder, err error) {
 		case 11:
 			r.Post = n != 0
 		case 14:
-			if r.To = likely; string(body) != likely.Kind() {
+			r.To = likely
+			if string(body) != likely.Kind() {
 				r.To = wire.NewID(string(body), "")
 			}
 		}
 	}
+
 	return r, err
 }
 
@@ -115,22 +125,27 @@ func secondOf(r wire.Reminder) int64 { return later(r.Set, r.Schedule.At).Unix()
 
 // markOf returns the row of one reminder or durable call.
 func markOf(r wire.Reminder) commit.Mark {
-	method, when := strconv.FormatUint(uint64(r.Method), 10), r.Schedule
+	method := strconv.FormatUint(uint64(r.Method), 10)
+	when := r.Schedule
 	if r.IsDelayed() {
 		return commit.Mark{List: delayList + method + " " + r.To.Kind(), Order: secondOf(r)}
 	}
 	if r.Post {
 		return commit.Mark{List: callList + method + " " + r.To.Kind(), Order: secondOf(r)}
 	}
+
 	var p plan
 	if when.Cron == "" || strings.HasPrefix(when.Cron, "@every") { // a crontab depends on the silo's zones
-		if p, _ = planOf(when, r.Set); p == nil {
+		p, _ = planOf(when, r.Set)
+		if p == nil {
 			return commit.Mark{List: unreadableList}
 		}
 	}
+
 	if at, single := p.(once); single {
 		return commit.Mark{List: tickList + method, Order: at.second()}
 	}
+
 	brief := wire.ReminderCodec.Append(nil, wire.Reminders{{Set: r.Set, Args: r.Args, Schedule: wire.Schedule{Cron: when.Cron, Period: when.Period}}})
 	return commit.Mark{List: roundList + method, Order: orderOf(p, when.Cron), Brief: string(brief)}
 }
@@ -146,9 +161,11 @@ func orderOf(p plan, crontab string) int64 {
 		sum := sha256.Sum256([]byte(crontab))
 		return int64(binary.BigEndian.Uint64(sum[:]) | 1<<63)
 	}
+
 	if period := int64(s.period / time.Second); s.period%time.Second == 0 && period < 1<<phaseBits {
 		return period<<phaseBits | modulo(s.from.Unix(), period)
 	}
+
 	return 0
 }
 

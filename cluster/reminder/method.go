@@ -42,12 +42,15 @@ type warnings struct {
 func (w *warnings) due(one warning) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	if time.Since(w.last[one]) < warnEvery {
 		return false
 	}
+
 	if w.last == nil {
 		w.last = map[warning]time.Time{}
 	}
+
 	w.last[one] = time.Now()
 	return true
 }

@@ -37,9 +37,11 @@ func (n *newcomers) remember(e *entry) {
 	if !strings.HasPrefix(e.mark.List, roundList) || knows(n.since, e) || !e.busy && !e.after.After(e.Set) {
 		return
 	}
+
 	if n.ticked == nil {
 		n.ticked = map[uint64]int64{}
 	}
+
 	n.ticked[hashOf(e.grain, e.Method)] = e.Set.UnixNano()
 	if !slices.Contains(n.methods, e.Method) {
 		n.methods = append(n.methods, e.Method)

@@ -29,23 +29,29 @@ func (s *Service) notes() (notes []note) {
 	s.mu.Lock()
 	for at, o := range s.slots {
 		if g, ok := s.Holds(o.grain); !ok || g.Token != o.token { // another silo knows more now, or soon
-			if o.freeze(now); now.Sub(o.frozenAt) > forgetAfter {
+			o.freeze(now)
+			if now.Sub(o.frozenAt) > forgetAfter {
 				faults.Probe("reminders/lost-slot-forgotten")
 				delete(s.slots, at)
 			}
+
 			continue
 		}
+
 		if o.claiming && len(o.claimed(now).claims) == 0 { // stored claims have keys of grains, so they go as soon as they can
 			o.dirty = true
 		}
+
 		if !o.dirty || o.frozen != nil {
 			continue
 		}
+
 		p := o.undelivered(now)
 		o.dirty, o.claiming = o.partial, len(p.claims) > 0 // a partial slot gets a shorter note once it is complete
 		notes = append(notes, note{o, progressKey(at), p.append(nil)})
 	}
 	s.mu.Unlock()
+
 	return notes
 }
 
@@ -56,6 +62,7 @@ func (s *Service) Settle(ctx context.Context, kind string, slots []int) {
 		g, _ := s.Holds(grain) // false by now, because the slots take no new calls, but g still names the slot
 		return grain.Kind() == kind && slices.Contains(slots, g.Slot)
 	})
+
 	var notes []note
 	s.mu.Lock()
 	for _, n := range slots {
@@ -67,8 +74,10 @@ func (s *Service) Settle(ctx context.Context, kind string, slots []int) {
 		}
 	}
 	s.mu.Unlock()
+
 	for range 3 { // a note of the loop may be under way, and change the version first
-		if notes = s.write(ctx, notes); len(notes) == 0 {
+		notes = s.write(ctx, notes)
+		if len(notes) == 0 {
 			return
 		}
 	}
@@ -79,27 +88,35 @@ func (s *Service) write(ctx context.Context, notes []note) (left []note) {
 	if s.Ledger.Halted() != nil { // a reminder that was not read would count as delivered
 		return notes
 	}
+
 	for len(notes) > 0 {
 		some := oneEntry(notes)
 		notes = notes[len(some):]
-		reads, writes := make([]commit.Read, len(some)), make([]commit.Write, len(some))
+		reads := make([]commit.Read, len(some))
+		writes := make([]commit.Write, len(some))
+
 		s.mu.Lock()
 		for i, n := range some {
-			reads[i], writes[i] = commit.Read{Key: n.key, Version: n.slot.version}, commit.Write{Key: n.key, Value: n.value}
+			reads[i] = commit.Read{Key: n.key, Version: n.slot.version}
+			writes[i] = commit.Write{Key: n.key, Value: n.value}
 		}
 		s.mu.Unlock()
+
 		version, err := s.Blocks.Write(ctx, reads, writes)
 		s.noting.NoteFor(err, time.Minute)
 		s.mu.Lock()
 		for _, n := range some {
-			if n.slot.version = version; err != nil {
+			n.slot.version = version
+			if err != nil {
 				n.slot.dirty = true
 			}
 		}
 		s.mu.Unlock()
+
 		if err == nil {
 			continue
 		}
+
 		left = append(left, some...)
 		for _, n := range some {
 			if ctx.Err() == nil {
@@ -107,6 +124,7 @@ func (s *Service) write(ctx context.Context, notes []note) (left []note) {
 			}
 		}
 	}
+
 	return left
 }
 
@@ -116,8 +134,10 @@ func (s *Service) reload(ctx context.Context, o *slot, key commit.StateKey) {
 	if err != nil {
 		return
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	o.version = version
 }
 
@@ -125,9 +145,11 @@ func (s *Service) reload(ctx context.Context, o *slot, key commit.StateKey) {
 func oneEntry(notes []note) []note {
 	size := 0
 	for i, n := range notes {
-		if size += len(n.value); i == slotsPerWrite || i > 0 && size > bytesPerWrite {
+		size += len(n.value)
+		if i == slotsPerWrite || i > 0 && size > bytesPerWrite {
 			return notes[:i]
 		}
 	}
+
 	return notes
 }

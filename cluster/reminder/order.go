@@ -19,7 +19,9 @@ func (s *Service) releaseEvents(grain wire.ID) {
 		if e.order == unordered || taken[e.to()] {
 			continue
 		}
-		if taken[e.to()] = true; e.order == waiting {
+
+		taken[e.to()] = true
+		if e.order == waiting {
 			e.order = first
 			s.plan(e, e.due)
 		}

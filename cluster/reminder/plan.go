@@ -66,12 +66,14 @@ func planOf(s wire.Schedule, set time.Time) (plan, error) {
 	invalid := func(value, reason, example string) error {
 		return &wire.Invalid{What: "the schedule of a reminder", Value: value, Reason: reason, Example: example}
 	}
+
 	said := 0
 	for _, is := range []bool{s.Cron != "", s.Period != 0, !s.At.IsZero(), s.In != 0} {
 		if is {
 			said++
 		}
 	}
+
 	switch {
 	case said == 0:
 		return nil, invalid("empty", "it says no time", "grains.Each(time.Hour)")
@@ -90,6 +92,7 @@ func planOf(s wire.Schedule, set time.Time) (plan, error) {
 	case s.Cron == "":
 		return once(s.At), nil
 	}
+
 	parsed, err := cron.Parse(s.Cron)
 	switch {
 	case err != nil:
@@ -99,11 +102,17 @@ func planOf(s wire.Schedule, set time.Time) (plan, error) {
 	case parsed.Next(set).IsZero():
 		return nil, invalidCron(s, "there is no such date")
 	}
+
 	return crontabPlan{parsed}, nil
 }
 
 func invalidCron(s wire.Schedule, reason string) error {
-	return &wire.Invalid{What: "the schedule of a reminder", Value: "Cron(" + strconv.Quote(s.Cron) + ")", Reason: reason, Example: `grains.Cron("30 6 * * 1-5")`}
+	return &wire.Invalid{
+		What:    "the schedule of a reminder",
+		Value:   "Cron(" + strconv.Quote(s.Cron) + ")",
+		Reason:  reason,
+		Example: `grains.Cron("30 6 * * 1-5")`,
+	}
 }
 
 // cronOf returns the parsed Cron of a schedule whose plan is p. Its Doubt says why it may not tick as its author thinks. Its
@@ -112,11 +121,13 @@ func cronOf(s wire.Schedule, p plan) *cron.Schedule {
 	if f, ok := p.(crontabPlan); ok {
 		return f.Schedule
 	}
+
 	if s.Cron != "" {
 		if every, err := cron.Parse(s.Cron); err == nil {
 			return every
 		}
 	}
+
 	return &cron.Schedule{}
 }
 
@@ -133,15 +144,19 @@ func CheckIn(t *view.Table, s wire.Schedule) error {
 	if err != nil {
 		return err
 	}
+
 	c := cronOf(s, p)
 	if c.Doubt != "" {
 		return invalidCron(s, c.Doubt)
 	}
+
 	for i := 0; c.Recent != "" && t != nil && i < len(t.Members); i++ {
 		if m := &t.Members[i]; (m.Alive() || m.Voter) && !slices.Contains(m.Versions, CronVersion) {
-			return invalidCron(s, fmt.Sprintf("silo %s has an older release, which cannot read %s: spell it otherwise, or finish the upgrade first", m.Addr, c.Recent))
+			return invalidCron(s,
+				fmt.Sprintf("silo %s has an older release, which cannot read %s: spell it otherwise, or finish the upgrade first", m.Addr, c.Recent))
 		}
 	}
+
 	return nil
 }
 
@@ -153,15 +168,18 @@ func (s *Service) storedPlan(e *entry) plan {
 	if e.Post {
 		return once(e.Set)
 	}
+
 	p, err := planOf(e.Schedule, e.Set)
 	if err != nil {
 		s.warn(e, "this silo cannot read the schedule of a reminder: its ticks wait for a silo that can, or for a restart", slog.Any("error", err))
 		return unread{}
 	}
+
 	if doubt := cronOf(e.Schedule, p).Doubt; doubt != "" {
 		s.warn(e, "a reminder goes on ticking by a schedule that is no longer accepted: set another",
 			slog.String("schedule", e.Schedule.Cron), slog.String("cause", doubt))
 	}
+
 	return p
 }
 
@@ -174,13 +192,16 @@ func last(p plan, due, now time.Time) (at time.Time, missed int64) {
 		missed = int64(now.Sub(due) / s.period)
 		return due.Add(time.Duration(missed) * s.period), missed
 	}
+
 	for missed < most {
 		next := p.next(due)
 		if next.IsZero() || next.After(now) {
 			break
 		}
+
 		due = next
 		missed++
 	}
+
 	return due, missed
 }

@@ -48,6 +48,7 @@ func TestWhenTicksAreDue(t *testing.T) {
 			if !due.IsZero() {
 				got = due.UTC().Format(time.DateTime)
 			}
+
 			require.Equal(t, want, got, name)
 		}
 	}
@@ -56,10 +57,12 @@ func TestWhenTicksAreDue(t *testing.T) {
 func TestSchedulesThatCannotBe(t *testing.T) {
 	t.Parallel()
 	for want, s := range map[string]wire.Schedule{
-		"the schedule of a reminder is empty: it says no time; grains.Each(time.Hour) is accepted":                                                                              {},
-		"the schedule of a reminder is Each(100ms): a period is a second or more; grains.Each(time.Minute) is accepted":                                                         {Period: 100 * time.Millisecond},
-		"the schedule of a reminder is In(-1s): it must be positive; grains.In(time.Hour) is accepted":                                                                          {In: -time.Second},
-		"the schedule of a reminder is Retry(3, 0s): both must be positive; Retry(5, time.Minute) is accepted":                                                                  {In: time.Second, Tries: 3},
+		"the schedule of a reminder is empty: it says no time; grains.Each(time.Hour) is accepted": {},
+		"the schedule of a reminder is Each(100ms): a period is a second or more; grains.Each(time.Minute) is accepted": {Period: 100 *
+			time.Millisecond},
+		"the schedule of a reminder is In(-1s): it must be positive; grains.In(time.Hour) is accepted": {In: -time.Second},
+		"the schedule of a reminder is Retry(3, 0s): both must be positive; Retry(5, time.Minute) is accepted": {In: time.Second,
+			Tries: 3},
 		`the schedule of a reminder is Cron("0 0 30 2 *"): there is no such date; grains.Cron("30 6 * * 1-5") is accepted`:                                                      {Cron: "0 0 30 2 *"},
 		`the schedule of a reminder is Cron("61 * * * *"): the minute 61 is not within 0-59; grains.Cron("30 6 * * 1-5") is accepted`:                                           {Cron: "61 * * * *"},
 		`the schedule of a reminder is Cron("@every 1500ms"): @every counts whole seconds, so it would tick every 1s: use grains.Each; grains.Cron("30 6 * * 1-5") is accepted`: {Cron: "@every 1500ms"},
@@ -72,19 +75,23 @@ func TestSchedulesThatCannotBe(t *testing.T) {
 
 func TestRecentSpellingsWaitForTheUpgrade(t *testing.T) {
 	t.Parallel()
+
 	table := &view.Table{Members: []view.Member{
 		{Addr: "new:1", State: view.Active, Versions: []view.Pair{CronVersion}}, {Addr: "old:1", State: view.Active},
 	}}
 	require.NoError(t, CheckIn(table, wire.Schedule{Cron: "0 9 * * 0"}))
 	require.ErrorContains(t, CheckIn(table, wire.Schedule{Cron: "0 9 * * 7"}), "silo old:1 has an older release, which cannot read Sunday as 7")
+
 	table.Members[1].State = view.Dead
 	require.NoError(t, CheckIn(table, wire.Schedule{Cron: "0 9 * * 7"}))
 }
 
 func TestAStoredScheduleThatIsRefusedNow(t *testing.T) {
 	t.Parallel()
+
 	var log strings.Builder
-	s, set := &Service{Config: Config{Logger: slog.New(slog.NewTextHandler(&log, nil))}}, at("2026-03-27 10:00:00")
+	s := &Service{Config: Config{Logger: slog.New(slog.NewTextHandler(&log, nil))}}
+	set := at("2026-03-27 10:00:00")
 	for text, period := range map[string]time.Duration{"*/90 * * * *": time.Hour, "@every 1500ms": time.Second} {
 		log.Reset()
 		for _, key := range []string{"a", "b"} {
@@ -92,6 +99,7 @@ func TestAStoredScheduleThatIsRefusedNow(t *testing.T) {
 			require.Error(t, Check(e.Schedule))
 			require.Equal(t, set.Add(period), s.storedPlan(e).next(set))
 		}
+
 		require.Equal(t, 1, strings.Count(log.String(), "no longer accepted"))
 	}
 }
@@ -99,13 +107,16 @@ func TestAStoredScheduleThatIsRefusedNow(t *testing.T) {
 // What was due during an outage comes as one tick.
 func TestMissedTicks(t *testing.T) {
 	t.Parallel()
-	set, now := at("2026-03-27 10:00:00"), at("2026-03-30 10:00:00")
+
+	set := at("2026-03-27 10:00:00")
+	now := at("2026-03-30 10:00:00")
 	for name, s := range map[string]wire.Schedule{"period": {Period: time.Hour}, "cron": {Cron: "@hourly"}} {
 		p, err := planOf(s, set)
 		require.NoError(t, err)
 		due, missed := last(p, p.next(set), now)
 		require.Equal(t, now, due.UTC(), name)
 		require.EqualValues(t, 71, missed, name)
+
 		due, missed = last(p, due, now)
 		require.Equal(t, now, due.UTC(), name)
 		require.Zero(t, missed, name)
@@ -114,12 +125,14 @@ func TestMissedTicks(t *testing.T) {
 
 func TestProgressIsReadAsItWasWritten(t *testing.T) {
 	t.Parallel()
+
 	p := progress{upTo: at("2026-03-27 10:00:00"), after: map[name]time.Time{
 		{"a", 1, 1 << 60}: at("2026-03-27 09:00:00"), {"", 2, 3}: at("1970-01-01 00:00:00"),
 	}}
 	got, err := decodeProgress(p.append(nil))
 	require.NoError(t, err)
 	require.Equal(t, p, got)
+
 	_, err = decodeProgress([]byte{0x12, 5, 1})
 	require.Error(t, err)
 }

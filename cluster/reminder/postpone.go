@@ -36,10 +36,12 @@ func (e *entry) stick() {
 func (s *Service) surplus(now time.Time) map[wire.ID]map[uint64]wire.Schedule {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	all := map[wire.ID]map[uint64]wire.Schedule{}
 	for _, c := range s.horizon.cursors {
 		calls := s.surplusOf(c)
 		unparkAll(calls)
+
 		for _, e := range calls {
 			if all[e.grain] == nil {
 				all[e.grain] = map[uint64]wire.Schedule{}
@@ -47,6 +49,7 @@ func (s *Service) surplus(now time.Time) map[wire.ID]map[uint64]wire.Schedule {
 			all[e.grain][e.ID] = s.delay(e, now)
 		}
 	}
+
 	return all
 }
 
@@ -56,18 +59,22 @@ func (s *Service) surplusOf(c *cursor) (calls []*entry) {
 	if over <= 0 {
 		return nil
 	}
+
 	chosen := map[wire.ID]bool{}
 	for _, one := range slices.SortedFunc(maps.Keys(c.stuck), func(a, b *entry) int { return b.Set.Compare(a.Set) }) {
 		if over <= 0 || chosen[one.grain] {
 			continue
 		}
+
 		chosen[one.grain] = true
 		for _, e := range s.held[one.grain] { // one write serves all
 			if _, stuck := c.stuck[e]; stuck {
-				calls, over = append(calls, e), over-e.weight()
+				calls = append(calls, e)
+				over = over - e.weight()
 			}
 		}
 	}
+
 	return calls
 }
 
@@ -79,9 +86,11 @@ func (s *Service) delay(e *entry, now time.Time) wire.Schedule {
 		e.Schedule = wire.Schedule{At: at.Add(postponeStep - 1).Truncate(postponeStep), Tries: -int(e.try)}
 		e.unqueue()
 	}
+
 	if e.heapIndex < 0 { // it is in no queue
 		s.plan(e, e.Schedule.At)
 	}
+
 	return e.Schedule
 }
 
@@ -90,22 +99,28 @@ func (s *Service) postpone() {
 	if s.postponing.Load() {
 		return
 	}
+
 	surplus := s.surplus(time.Now())
 	if len(surplus) == 0 {
 		return
 	}
+
 	s.postponing.Store(true)
 	s.running.Go(func() {
 		defer s.postponing.Store(false)
+
 		ctx, cancel := context.WithTimeout(s.life, postponeStep) // what is left is in the next surplus
 		defer cancel()
+
 		var writing errgroup.Group
 		writing.SetLimit(postponeAtOnce)
+
 		for grain, schedules := range surplus {
 			if ctx.Err() == nil {
 				writing.Go(func() error { return s.reschedule(ctx, grain, schedules) })
 			}
 		}
+
 		_ = writing.Wait()
 	})
 }
@@ -114,9 +129,11 @@ func (s *Service) reschedule(ctx context.Context, grain wire.ID, schedules map[u
 	return s.rewrite(ctx, grain, func(all wire.Reminders) (_ wire.Reminders, changed bool) {
 		for i := range all {
 			if when := schedules[all[i].ID]; when.At.After(all[i].Schedule.At) && all[i].Post {
-				all[i].Schedule, changed = when, true
+				all[i].Schedule = when
+				changed = true
 			}
 		}
+
 		return all, changed
 	})
 }

@@ -41,6 +41,7 @@ type cachedRecord struct {
 func (e *prefetchCache) expect(grain wire.ID) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+
 	if e.expected == nil || len(e.expected) >= mostExpected {
 		e.expected = map[wire.ID]struct{}{}
 	}
@@ -61,7 +62,9 @@ func (e *prefetchCache) outdate(grains []wire.ID) {
 func (e *prefetchCache) clear() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.expected, e.records, e.bytes = nil, nil, 0
+	e.expected = nil
+	e.records = nil
+	e.bytes = 0
 }
 
 // drop is called under mu.
@@ -85,6 +88,7 @@ func (e *prefetchCache) load(grain wire.ID, read func([]commit.StateKey) ([]link
 	}
 	keys, asked := e.question(grain)
 	e.mu.Unlock()
+
 	states, err := read(keys)
 	e.mu.Lock()
 	for i := 1; i < len(keys); i++ {
@@ -98,9 +102,11 @@ func (e *prefetchCache) load(grain wire.ID, read func([]commit.StateKey) ([]link
 			e.bytes += r.size
 		}
 	}
+
 	if err != nil {
 		return link.Stored{}, err
 	}
+
 	return states[0], nil
 }
 
@@ -108,16 +114,24 @@ func (e *prefetchCache) load(grain wire.ID, read func([]commit.StateKey) ([]link
 // enters an empty record, which it returns at the same index. It is called under mu.
 func (e *prefetchCache) question(grain wire.ID) ([]commit.StateKey, []*cachedRecord) {
 	if e.records == nil || e.bytes > cacheBytes {
-		e.records, e.bytes = map[wire.ID]*cachedRecord{}, 0
+		e.records = map[wire.ID]*cachedRecord{}
+		e.bytes = 0
 	}
-	keys, asked, room := []commit.StateKey{remindersOf(grain)}, []*cachedRecord{nil}, askedBytes
+
+	keys := []commit.StateKey{remindersOf(grain)}
+	asked := []*cachedRecord{nil}
+	room := askedBytes
 	for other := range e.expected {
-		if room -= (link.Stored{Key: remindersOf(other)}).Size(); room < 0 {
+		room -= (link.Stored{Key: remindersOf(other)}).Size()
+		if room < 0 {
 			break
 		}
+
 		delete(e.expected, other)
 		e.records[other] = &cachedRecord{}
-		keys, asked = append(keys, remindersOf(other)), append(asked, e.records[other])
+		keys = append(keys, remindersOf(other))
+		asked = append(asked, e.records[other])
 	}
+
 	return keys, asked
 }

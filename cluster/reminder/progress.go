@@ -34,9 +34,11 @@ func (p *progress) tried(n name, t tries) {
 	if t.count == 0 {
 		return
 	}
+
 	if p.tries == nil {
 		p.tries = map[name]tries{}
 	}
+
 	p.tries[n] = t
 }
 
@@ -77,5 +79,6 @@ func decodeProgress(b []byte) (progress, error) {
 		p.after[e.name] = e.after
 		p.tried(e.name, e.tries)
 	}
+
 	return p, err
 }

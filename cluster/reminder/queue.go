@@ -43,9 +43,11 @@ func (s *Service) setBusy(e *entry, busy bool) {
 func (s *Service) requeue(e *entry) {
 	f, fails := e.queue.failing[e]
 	e.recovers()
-	if e.queue = s.queueOf(e); fails {
+	e.queue = s.queueOf(e)
+	if fails {
 		e.queue.failing[e] = f
 	}
+
 	s.plan(e, e.next)
 	s.news.wake()
 }
@@ -64,7 +66,8 @@ func (q *queue) Len() int           { return len(q.entries) }
 func (q *queue) Less(i, j int) bool { return q.entries[i].next.Before(q.entries[j].next) }
 func (q *queue) Swap(i, j int) {
 	q.entries[i], q.entries[j] = q.entries[j], q.entries[i]
-	q.entries[i].heapIndex, q.entries[j].heapIndex = i, j
+	q.entries[i].heapIndex = i
+	q.entries[j].heapIndex = j
 }
 
 // Push implements heap.Interface.

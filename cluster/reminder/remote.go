@@ -65,9 +65,12 @@ func (l *followedLedger) penalty() time.Duration {
 	if !l.stalled.Swap(false) {
 		return 0
 	}
-	if l.stalls++; l.stalls == 1 {
+
+	l.stalls++
+	if l.stalls == 1 {
 		return 0
 	}
+
 	return backoff.Doubled(readTimeout, l.stalls-2, longestLoss)
 }
 
@@ -79,6 +82,7 @@ var errLost = errors.New("the ledger of the grain does not answer")
 func (s *Service) followLedgers(count int) {
 	r := &remote{Config: s.Config, life: s.life, noteChange: s.noteChange, ledgers: make([]followedLedger, count)}
 	s.source, s.Holds, s.View = r, r.holds, r.view
+
 	for i := range r.ledgers {
 		r.ledgers[i].number = i + 1
 		s.running.Go(func() { r.follow(&r.ledgers[i]) })
@@ -108,6 +112,7 @@ func (r *remote) lacksLedger() bool {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -169,6 +174,7 @@ func (r *remote) follow(l *followedLedger) {
 		} else if time.Since(l.regained) > steady {
 			l.stalls = 0
 		}
+
 		pos, err := step(l)
 		pause := pace.next(time.Now(), tuning.Get().FollowPause)
 		if err == nil {
@@ -177,6 +183,7 @@ func (r *remote) follow(l *followedLedger) {
 			r.lose(l, err)
 			pause = soonest
 		}
+
 		backoff.Sleep(r.life, pause)
 		r.Views.Lull.Await(r.life.Done())
 	}
@@ -202,18 +209,22 @@ func (p *questionPace) next(now time.Time, interval time.Duration) time.Duration
 func (r *remote) regain(l *followedLedger) (uint64, error) {
 	ctx, cancel := context.WithTimeout(r.life, readTimeout)
 	defer cancel()
+
 	pos, err := r.Blocks.Position(ctx, l.number)
 	if err == nil {
 		l.cache.clear()
-		if l.regained = time.Now(); l.stalls > 1 { // a position does not show that reads work
+		l.regained = time.Now()
+		if l.stalls > 1 { // a position does not show that reads work
 			l.failing.NoteFor(l.failing.Err(), steady)
 		} else {
 			l.failing.Note(nil)
 		}
+
 		faults.Pause("reminders/ledger-regained")
 		l.epoch.Add(1)
 		r.miss(l)
 	}
+
 	return pos, err
 }
 
@@ -225,13 +236,16 @@ func (r *remote) readNews(l *followedLedger) (uint64, error) {
 	if len(reply.States) > 0 {
 		return reply.Position, r.passOnNews(l, reply.States)
 	}
+
 	if used := l.cache.used.Swap(false); !used || reply.Lost || err != nil {
 		l.cache.clear()
 	}
+
 	if reply.Lost {
 		faults.Probe("reminders/news-missed")
 		r.miss(l)
 	}
+
 	return reply.Position, err
 }
 
@@ -242,10 +256,12 @@ func (r *remote) catchUp(ctx context.Context) error {
 	if r.lacksLedger() {
 		return errLost
 	}
+
 	var asking errgroup.Group
 	for i := range r.ledgers {
 		asking.Go(func() error { return r.catchUpWith(ctx, &r.ledgers[i]) })
 	}
+
 	return asking.Wait()
 }
 
@@ -255,11 +271,13 @@ func (r *remote) catchUpWith(ctx context.Context, l *followedLedger) error {
 	if _, err := r.Blocks.Position(ctx, l.number); err != nil { // the next read is not behind it
 		return err
 	}
+
 	reply, err := r.read(ctx, l, link.ReadRequest{Await: true})
 	for ; err == nil && l.told.Load() < reply.Position; err = ctx.Err() {
 		r.Views.Lull.Nudge()
 		backoff.Sleep(ctx, soonest)
 	}
+
 	return err
 }
 
@@ -269,13 +287,16 @@ func (r *remote) passOnNews(l *followedLedger, written []link.Stored) error {
 	for i, w := range written {
 		grains[i] = w.Key.Grain
 	}
+
 	l.cache.outdate(grains)
 	if err := r.expect(grains); err != nil {
 		return err
 	}
+
 	for _, grain := range grains {
 		r.noteChange(grain)
 	}
+
 	return nil
 }
 
@@ -297,6 +318,7 @@ func (r *remote) expect(grains []wire.ID) error {
 			return fmt.Errorf("ledger 0 has the slots of its grains, and this silo cannot catch up with that: %w", err)
 		}
 	}
+
 	r.prefetch(grains)
 	return nil
 }
@@ -314,6 +336,7 @@ func (r *remote) load(ctx context.Context, grain wire.ID) (commit.Attempt, []byt
 	if l.isLost() {
 		return commit.Attempt{}, nil, errLost
 	}
+
 	stored, err := l.cache.load(grain, func(keys []commit.StateKey) ([]link.Stored, error) {
 		reply, err := r.read(ctx, l, link.ReadRequest{Keys: keys})
 		return reply.States, err
@@ -321,6 +344,7 @@ func (r *remote) load(ctx context.Context, grain wire.ID) (commit.Attempt, []byt
 	if err != nil && (ctx.Err() == nil || r.life.Err() != nil) { // else a hand-over has run out of time
 		r.stall(l, err)
 	}
+
 	return stored.Version, stored.Value, err
 }
 
@@ -329,7 +353,10 @@ func (r *remote) list(q commit.ListQuery) (page commit.ListPage, _ error) {
 	if r.Kinds[q.Kind].Grain() == nil {
 		return page, nil
 	}
-	size, parts := q.Size, make([]commit.ListPage, len(r.ledgers))
+
+	size := q.Size
+	parts := make([]commit.ListPage, len(r.ledgers))
+
 	// Each ledger is asked for about twice its share of the page.
 	q.Size = min(size, 2*size/len(parts)+1)
 	var asking sync.WaitGroup
@@ -341,10 +368,12 @@ func (r *remote) list(q commit.ListQuery) (page commit.ListPage, _ error) {
 					r.stall(l, err)
 					return
 				}
+
 				parts[i] = part
 			})
 		}
 	}
+
 	asking.Wait()
 	for _, part := range parts {
 		page.Merge(part, size)
@@ -356,6 +385,7 @@ func (r *remote) list(q commit.ListQuery) (page commit.ListPage, _ error) {
 			}
 		}
 	}
+
 	return page, nil
 }
 
@@ -364,11 +394,13 @@ func (r *remote) listAt(l *followedLedger, q commit.ListQuery) (commit.ListPage,
 	if err != nil {
 		return commit.ListPage{}, err
 	}
+
 	page, err := commit.DecodeListPage(reply.List)
 	grains := make([]wire.ID, len(page.States))
 	for i, listed := range page.States {
 		grains[i] = wire.NewID(q.Kind, listed.Key)
 	}
+
 	return page, errors.Join(err, r.expect(grains))
 }
 

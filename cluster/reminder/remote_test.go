@@ -27,24 +27,30 @@ func atLeaders(t *testing.T, s *Service, answers func(ledger int, q link.ReadReq
 		if q.News {
 			backoff.Sleep(ctx, time.Second)
 		}
+
 		if !answers(r.Ledger, q) {
 			return &link.LeaderReply{Status: link.LeaderDenied}
 		}
+
 		var reply link.ReadReply
 		for _, key := range q.Keys {
 			_, value, _ := s.Ledger.Load(key)
 			reply.States = append(reply.States, link.Stored{Value: value})
 		}
+
 		return &link.LeaderReply{Status: link.LeaderOK, Result: reply.Append(nil)}
 	}
+
 	s.life, s.Views = t.Context(), &view.Holder{}
 	s.Blocks = &host.Coordinator{Config: host.Config{Kinds: s.Kinds, Format: func() int { return view.Format }, Leader: &link.Leader{
 		Self: "a", Local: lead, Ledgers: view.Ledgers{Count: 2, Whole: true},
 		HintOf: func(int) (link.LeaderAt, bool) { return link.LeaderAt{ID: "a"}, true },
 	}}}
+
 	s.followLedgers(2)
 	t.Cleanup(s.running.Wait)
 	synctest.Wait()
+
 	return s.source.(*remote)
 }
 
@@ -57,6 +63,7 @@ func TestAServiceHasNotHeardAllWhileAPrepareMayBeOpen(t *testing.T) {
 		require.NoError(t, r.catchUp(t.Context()))
 		prepared.Store(true)
 		require.Error(t, r.catchUp(t.Context()))
+
 		down.Store(true)
 		time.Sleep(readTimeout)
 		require.ErrorIs(t, r.catchUp(t.Context()), errLost)
@@ -74,6 +81,7 @@ func TestALedgerThatIsBackCostsFewRequestsAndNoneToOthers(t *testing.T) {
 			}
 			return true
 		})
+
 		s.learn()
 		require.Equal(t, [3]int{0, 1, 1}, loads)
 		r.lose(&r.ledgers[1], errLost)
@@ -94,6 +102,7 @@ func TestALedgerThatFailsOnlyItsListsIsAskedRarely(t *testing.T) {
 			failed.Add(1)
 			return false
 		})
+
 		l := &r.ledgers[1]
 		for range 100 {
 			_, _ = r.list(commit.ListQuery{Kind: "Till"})
@@ -101,6 +110,7 @@ func TestALedgerThatFailsOnlyItsListsIsAskedRarely(t *testing.T) {
 			synctest.Wait()
 			require.Equal(t, failed.Load() > 1, l.failing.Err() != nil)
 		}
+
 		require.Less(t, failed.Load(), int64(12))
 		time.Sleep(2 * longestLoss)
 		require.False(t, l.isLost())
@@ -110,6 +120,7 @@ func TestALedgerThatFailsOnlyItsListsIsAskedRarely(t *testing.T) {
 
 func TestASlotThatHasJustComeBackIsNotComplete(t *testing.T) {
 	t.Parallel()
+
 	s := unstarted(1, wire.Schedule{Period: time.Hour})
 	s.learn()
 	s.rewind()
@@ -117,6 +128,7 @@ func TestASlotThatHasJustComeBackIsNotComplete(t *testing.T) {
 		s.View = func() uint64 { return 2 }
 		return view.Grant{Kind: "Till"}, true
 	}
+
 	s.completeSlots()
 	require.True(t, s.slots[slotKey{kind: "Till"}].partial)
 }

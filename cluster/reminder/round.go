@@ -50,6 +50,7 @@ func (s *Service) untilRound() time.Duration {
 			next = min(next, max(r.done, r.first)-ahead/2)
 		}
 	}
+
 	return time.Unix(next, 0).Sub(now)
 }
 
@@ -63,25 +64,38 @@ func (s *Service) advanceRound(c *cursor) {
 		if r.until == 0 && r.done > now+ahead/2 {
 			return
 		}
+
 		s.horizon.advanced = true
 		if r.until == 0 {
 			// No tick sleeps before r.first, so that time needs no round.
-			if r.done = max(r.done, min(r.first, now+ahead)); r.done > now+ahead/2 {
+			r.done = max(r.done, min(r.first, now+ahead))
+			if r.done > now+ahead/2 {
 				return
 			}
-			r.until, r.counts, r.counted = now+ahead, map[int64]int{}, 0
+
+			r.until = now + ahead
+			r.counts = map[int64]int{}
+			r.counted = 0
 		}
+
 		page, err := s.source.list(c.ListQuery)
-		if r.failed = err != nil; r.failed {
+		r.failed = err != nil
+		if r.failed {
 			return
 		}
-		if s.walk(c, page.States, now); c.paused || page.More {
+
+		s.walk(c, page.States, now)
+		if c.paused || page.More {
 			continue
 		}
-		if c.Order, c.Key = math.MinInt64, ""; r.counts != nil {
-			r.counts, r.first = nil, math.MaxInt64
+
+		c.Order, c.Key = math.MinInt64, ""
+		if r.counts != nil {
+			r.counts = nil
+			r.first = math.MaxInt64
 		} else {
-			r.done, r.until = r.until, 0
+			r.done = r.until
+			r.until = 0
 		}
 	}
 }
@@ -95,20 +109,25 @@ func (s *Service) walk(c *cursor, page []commit.Listed, now int64) {
 		if listed.Order < c.Order {
 			continue
 		}
+
 		due, jump := r.look(listed)
 		if due >= r.until {
-			if r.first = min(r.first, due); jump > listed.Order {
+			r.first = min(r.first, due)
+			if jump > listed.Order {
 				c.Order, c.Key = jump, ""
 			} else {
 				c.After(listed)
 			}
+
 			continue
 		}
+
 		r.first = min(r.first, r.until) // its tick after this one is not known
 		switch id := wire.NewID(c.Kind, listed.Key); {
 		case !s.needsFetch(c, id, listed): // another silo has it, it is in memory, or its progress shows no tick in the span
 		case r.counts == nil: // the pass that fetches
-			if c.paused = s.loadOf(c) >= mostFetched; c.paused {
+			c.paused = s.loadOf(c) >= mostFetched
+			if c.paused {
 				return
 			}
 			s.refresh(id, c)
@@ -116,6 +135,7 @@ func (s *Service) walk(c *cursor, page []commit.Listed, now int64) {
 			c.Order = math.MaxInt64
 			return
 		}
+
 		c.After(listed)
 	}
 }
@@ -126,33 +146,42 @@ func (r *round) look(listed commit.Listed) (due, jump int64) {
 	if r.done == 0 {
 		return 0, listed.Order
 	}
+
 	// The marks of one period are in the order of their phases, and start is the phase that ticks at r.done. So ticks get
 	// later from the period's first mark up to start, and again from start to the period's end.
 	if period := listed.Order >> phaseBits; period > 0 {
 		start := period<<phaseBits | modulo(r.done, period)
-		if due = r.done + modulo(listed.Order-start, period); listed.Order < start {
+		due = r.done + modulo(listed.Order-start, period)
+		if listed.Order < start {
 			return due, start
 		}
+
 		return due, (period + 1) << phaseBits
 	}
+
 	p, _ := r.planOf(listed)
+
 	// All marks with this order have the same crontab.
 	if _, shared := p.(crontabPlan); shared {
 		listed.Order++
 	}
+
 	return secondAfter(p, justBefore(r.done)), listed.Order
 }
 
 // planOf returns the plan of a mark, and what its brief has of the reminder.
 func (r *round) planOf(listed commit.Listed) (plan, wire.Reminder) {
 	all, _ := wire.ReminderCodec.Decode([]byte(listed.Brief)) // markOf has made it
-	when, set := all[0].Schedule, all[0].Set
+	when := all[0].Schedule
+	set := all[0].Set
 	if _, shared := r.plan.(crontabPlan); !shared || when.Cron != r.crontab {
 		r.crontab = when.Cron
-		if r.plan, _ = planOf(when, set); r.plan == nil {
+		r.plan, _ = planOf(when, set)
+		if r.plan == nil {
 			r.plan = unread{}
 		}
 	}
+
 	return r.plan, all[0]
 }
 
@@ -166,17 +195,20 @@ func (s *Service) needsFetch(c *cursor, id wire.ID, listed commit.Listed) bool {
 	if r.done != 0 {
 		return true
 	}
+
 	// In the first round, the progress of the slot says up to when the ticks were delivered. e has only what that needs.
 	s.awaitProgress(grant)
 	p, brief := r.planOf(listed)
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	e := entry{Reminder: wire.Reminder{Method: r.method, Set: brief.Set}, grain: id, mark: commit.Mark{Order: listed.Order}}
 	e.unconfirmed = isUnconfirmed(brief)
 	after := e.Set
 	if o := s.slotOf(id, grant); !o.newcomers.isNew(&e) {
 		after = o.covered(&e)
 	}
+
 	return secondAfter(p, after) < r.until
 }
 
@@ -188,6 +220,7 @@ func (r *round) count(due, now int64) bool {
 		r.until--
 		r.counted -= r.counts[r.until]
 	}
+
 	return r.counted <= mostFetched
 }
 
@@ -202,6 +235,7 @@ func (c *cursor) reach() []claim {
 	if r.until != 0 && r.counts == nil {
 		all = append(all, claim{method: r.method, order: c.Order, key: c.Key, upTo: justBefore(r.until)})
 	}
+
 	return all
 }
 
@@ -235,6 +269,7 @@ func (s *Service) evict() {
 	now := time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	for e := range s.resting {
 		r := e.list.round // it is beyond the horizon if learn was slow
 		// The entry stays if its tick is near, or in a span that no later round reads. It also stays if it is not queued, or
@@ -243,9 +278,11 @@ func (s *Service) evict() {
 			delete(s.resting, e)
 			continue
 		}
+
 		if p := e.slot.claimed(now); e.slot.partial || !p.implies(e, e.after, e.due) {
 			continue
 		}
+
 		r.first = min(r.first, e.due.Unix())
 		s.drop(e)
 		s.hold(e.grain, slices.DeleteFunc(s.held[e.grain], func(other *entry) bool { return other == e }))

@@ -35,6 +35,7 @@ func (s *Service) deliverSome(n int, each func(*entry, wire.Tick)) (made int) {
 	now := time.Now()
 	s.news.heard.Store(&now)
 	s.learn()
+
 	for _, q := range s.queues {
 		for ; made < n && len(q.entries) > 0 && !q.entries[0].next.After(now); made++ {
 			e := q.entries[0]
@@ -46,6 +47,7 @@ func (s *Service) deliverSome(n int, each func(*entry, wire.Tick)) (made int) {
 			s.settle(e, tick, delivered, nil)
 		}
 	}
+
 	s.evict()
 	return made
 }
@@ -60,6 +62,7 @@ func (s *Service) successor() *Service {
 			Writes:  []commit.Write{{Key: progressKey(at), Value: o.undelivered(time.Now()).append(nil)}},
 		}))
 	}
+
 	return newService(s.Config)
 }
 
@@ -69,14 +72,18 @@ func TestRoundsLoseNoTickAndRepeatNone(t *testing.T) {
 		{Period: 7 * time.Second}, {Period: 5 * time.Minute}, {Period: time.Hour}, {Period: 200500 * time.Millisecond},
 		{Cron: "*/10 * * * *"}, {Cron: "@hourly"}, {Cron: "@every 3m"}, {Cron: "CRON_TZ=UTC @every 4m"},
 	}
+
 	for seed := range uint64(10) {
 		synctest.Test(t, func(t *testing.T) {
-			r, s, want := rand.New(rand.NewPCG(seed, 0)), unstarted(0, wire.Schedule{}), map[wire.ID]time.Time{}
+			r := rand.New(rand.NewPCG(seed, 0))
+			s := unstarted(0, wire.Schedule{})
+			want := map[wire.ID]time.Time{}
 			s.Holds = func(id wire.ID) (view.Grant, bool) { return view.Grant{Kind: "Till", Slot: int(id.Key()[0])}, true }
 			check := func(e *entry, tick wire.Tick) {
 				require.True(t, want[e.grain].Equal(e.due), "seed %d: %v is due at %v, not %v", seed, e.grain, want[e.grain], e.due)
 				want[e.grain] = e.plan.next(tick.Due)
 			}
+
 			for step := range 600 {
 				switch n := r.IntN(40); {
 				case n < 8:
@@ -112,14 +119,17 @@ func TestRoundsLoseNoTickAndRepeatNone(t *testing.T) {
 func TestACrowdOfOneScheduleTakesLittleMemory(t *testing.T) {
 	setRoom(t, 16)
 	synctest.Test(t, func(t *testing.T) {
-		s, ticks := unstarted(1000, wire.Schedule{Cron: "@daily"}), 0
+		s := unstarted(1000, wire.Schedule{Cron: "@daily"})
+		ticks := 0
 		early := s.store("early", time.Now().Add(-5*time.Second), wire.Schedule{Period: 24 * time.Hour})
 		s.learn()
 		require.Empty(t, s.held)
 		require.Equal(t, time.Hour, s.untilRound())
+
 		time.Sleep(24*time.Hour - 20*time.Second)
 		s.learn()
 		require.Contains(t, s.held, early, "it does not wait behind later ticks")
+
 		time.Sleep(20 * time.Second)
 		for s.deliverSome(10, func(*entry, wire.Tick) { ticks++ }) > 0 {
 			require.Less(t, len(s.held), 40)
@@ -128,6 +138,7 @@ func TestACrowdOfOneScheduleTakesLittleMemory(t *testing.T) {
 				s = s.successor()
 			}
 		}
+
 		require.Equal(t, 1001, ticks)
 		require.Empty(t, s.held)
 	})
@@ -137,13 +148,17 @@ func TestAReplicaThatLagsForLongLosesNoFirstTick(t *testing.T) {
 	t.Parallel()
 	for _, moves := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
-			when, set := wire.Schedule{Period: time.Hour}, time.Now()
+			when := wire.Schedule{Period: time.Hour}
+			set := time.Now()
 			s := unstarted(1, when)
 			s.deliverSome(0, nil)
 			time.Sleep(90 * time.Minute)
-			if s.learn(); moves {
+			s.learn()
+
+			if moves {
 				s = s.successor()
 			}
+
 			late := s.store("late", set, when)
 			s.noteChange(late)
 			s.learn()
@@ -163,13 +178,17 @@ func TestErasingTakesAKeyOutOfAClaim(t *testing.T) {
 func TestASlowLoopLosesNoTick(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		s, ticks, pause := unstarted(0, wire.Schedule{}), 0, 3*time.Second
+		s := unstarted(0, wire.Schedule{})
+		ticks := 0
+		pause := 3 * time.Second
 		s.learn()
+
 		s.Holds = func(wire.ID) (view.Grant, bool) {
 			time.Sleep(pause)
 			pause = 0
 			return view.Grant{Kind: "Till"}, true
 		}
+
 		s.noteChange(s.store("ada", time.Now(), wire.Schedule{Period: 62 * time.Second}))
 		s.deliverSome(0, nil)
 		time.Sleep(time.Minute)
@@ -182,14 +201,18 @@ func TestABlockThatCommitsLateLosesNoTick(t *testing.T) {
 	t.Parallel()
 	for _, told := range []wire.ID{wire.NewID("Till", "late"), {}} {
 		synctest.Test(t, func(t *testing.T) {
-			when, set, ignore := wire.Schedule{Period: time.Hour}, time.Now(), func(*entry, wire.Tick) {}
+			when := wire.Schedule{Period: time.Hour}
+			set := time.Now()
+			ignore := func(*entry, wire.Tick) {}
 			s := unstarted(1, when)
 			time.Sleep(150 * time.Minute)
 			require.Equal(t, 1, s.deliverSome(9, ignore))
+
 			late := s.store("late", set, when)
 			s.noteChange(told)
 			require.Equal(t, 1, s.deliverSome(9, func(_ *entry, tick wire.Tick) { require.EqualValues(t, 1, tick.Missed) }))
 			require.Empty(t, s.held)
+
 			s.noteChange(told)
 			require.Zero(t, s.deliverSome(9, ignore))
 			require.Zero(t, s.successor().deliverSome(9, ignore))
@@ -203,15 +226,19 @@ func TestABlockThatCommitsLateLosesNoTick(t *testing.T) {
 
 func TestTheYoungestCallsArePostponed(t *testing.T) {
 	setRoom(t, 10)
-	s, q, to := unstarted(0, wire.Schedule{}), &queue{grainQueues: map[wire.ID]*grainQueue{}}, wire.NewID("Till", "busy")
+	s := unstarted(0, wire.Schedule{})
+	q := &queue{grainQueues: map[wire.ID]*grainQueue{}}
+	to := wire.NewID("Till", "busy")
 	var all []*entry
 	for i := range int64(30) {
 		e := &entry{grain: wire.NewID("Till", fmt.Sprint(i)), queue: q, list: s.cursorOf("Till", "c1 Till"), heapIndex: -1}
 		e.Post, e.To, e.Set = true, to, time.Unix(i, 0)
 		q.enter(e, 0)
 		e.stick()
-		all, s.held[e.grain] = append(all, e), []*entry{e}
+		all = append(all, e)
+		s.held[e.grain] = []*entry{e}
 	}
+
 	require.Len(t, s.surplus(time.Now()), 20)
 	require.True(t, slices.Equal(all[:10], q.grainQueues[to].parked))
 	require.Equal(t, 20, q.Len())
@@ -221,20 +248,25 @@ func TestALateCommitLosesNoTickHoweverOftenItsSlotMoves(t *testing.T) {
 	t.Parallel()
 	for moves := range 3 {
 		synctest.Test(t, func(t *testing.T) {
-			when, ignore := wire.Schedule{Period: time.Hour}, func(*entry, wire.Tick) {}
-			s, late := unstarted(1, when), wire.NewID("Till", "late")
+			when := wire.Schedule{Period: time.Hour}
+			ignore := func(*entry, wire.Tick) {}
+			s := unstarted(1, when)
+			late := wire.NewID("Till", "late")
 			record := wire.ReminderCodec.Append(nil, wire.Reminders{{Method: 1, ID: 3, Set: time.Now(), Schedule: when, Args: []byte{1}}})
 			time.Sleep(150 * time.Minute)
 			require.Equal(t, 1, s.deliverSome(9, ignore))
+
 			for range moves {
 				s = s.successor()
 				require.Zero(t, s.deliverSome(9, ignore))
 			}
+
 			create(s.Ledger, remindersOf(late), record)
 			s = s.successor()
 			require.Zero(t, s.deliverSome(0, nil))
 			require.Empty(t, s.toConfirm, "it has not ticked")
 			require.Equal(t, 1, s.deliverSome(9, func(_ *entry, tick wire.Tick) { require.EqualValues(t, 1, tick.Missed) }))
+
 			for range 2 {
 				s = s.successor()
 				require.Zero(t, s.deliverSome(9, ignore))

@@ -118,8 +118,14 @@ type news struct {
 func (n *news) take() (grains map[wire.ID]struct{}, all, restored bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	grains, all, restored = n.grains, n.all, n.restored
-	n.grains, n.all, n.restored = map[wire.ID]struct{}{}, false, false
+
+	grains = n.grains
+	all = n.all
+	restored = n.restored
+	n.grains = map[wire.ID]struct{}{}
+	n.all = false
+	n.restored = false
+
 	return grains, all, restored
 }
 
@@ -193,11 +199,13 @@ func Start(c Config) *Service {
 	s := newService(c)
 	s.life, s.end = context.WithCancel(context.Background())
 	s.unwatch = c.Views.Subscribe(s.news.moved)
+
 	if ledgers := c.Blocks.Leader.Ledgers; ledgers.Whole {
 		s.followLedgers(ledgers.Count)
 	} else {
 		s.Ledger.Watch(wire.ReminderState, s.noteChange)
 	}
+
 	s.running.Go(s.run)
 	return s
 }
@@ -239,40 +247,52 @@ func (s *Service) Stop(ctx context.Context) error {
 func (s *Service) noteChange(id wire.ID) {
 	s.news.mu.Lock()
 	if id.IsZero() {
-		s.news.all, s.news.restored = true, true
+		s.news.all = true
+		s.news.restored = true
 	} else {
 		s.news.grains[id] = struct{}{}
 	}
 	s.news.mu.Unlock()
+
 	s.news.wake()
 }
 
 func (s *Service) run() {
 	flush := time.NewTicker(flushEvery)
 	defer flush.Stop()
+
 	due := time.NewTimer(0)
 	defer due.Stop()
+
 	for {
 		select {
 		case <-s.life.Done():
 			return
 		case <-s.Views.Lull.Tick(flush): // flush.C, on a real network
 			backoff.Align(flush, flushEvery)
+
 			// learn comes before the notes, which count the ticks of unknown reminders as delivered.
-			if s.learn(); !s.horizon.advanced { // else the slots do not know yet how far the rounds are
+			s.learn()
+			if !s.horizon.advanced { // else the slots do not know yet how far the rounds are
 				s.evict()
 			}
+
 			s.startCatchUp()
 			s.confirm()
 			s.postpone()
 			s.startCounting()
+
 			if s.flushing.CompareAndSwap(false, true) { // ticks do not wait for the ledger
 				notes := s.notes()
-				s.running.Go(func() { s.write(s.life, notes); s.flushing.Store(false) })
+				s.running.Go(func() {
+					s.write(s.life, notes)
+					s.flushing.Store(false)
+				})
 			}
 		case <-s.news.changed:
 		case <-due.C:
 		}
+
 		s.learn()
 		due.Reset(min(s.begin(time.Now()), s.untilFetch(), s.untilRound()))
 	}
@@ -284,15 +304,19 @@ func (s *Service) learn() {
 	if heard := s.news.heard.Swap(nil); heard != nil { // read first, so that the news below have all commits before it
 		s.horizon.heard, s.horizon.advanced = *heard, true
 	}
+
 	news, all, restored := s.news.take()
 	if now := s.View(); now != s.view {
-		s.view, all = now, true
+		s.view = now
+		all = true
 	}
+
 	s.horizon.at = max(s.horizon.at, time.Now().Unix()+ahead)
 	if all {
 		s.addStale(news, restored)
 		s.rewind()
 	}
+
 	s.refreshAll(news)
 	if all {
 		s.fetch(false) // the lists whose work never sleeps
@@ -300,11 +324,13 @@ func (s *Service) learn() {
 	if all || s.untilFetch() <= 0 {
 		s.wakeUp()
 	}
+
 	for _, c := range s.horizon.cursors {
 		if c.round != nil {
 			s.advanceRound(c)
 		}
 	}
+
 	s.refreshAll(s.unreadExceptions())
 	s.completeSlots()
 }
@@ -315,13 +341,16 @@ func (s *Service) addStale(to map[wire.ID]struct{}, restored bool) {
 	if restored {
 		missed = s.source.missed()
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	for id, entries := range s.held {
 		if missed(id) || !s.serves(entries[0]) || slices.ContainsFunc(entries, (*entry).isStranded) {
 			to[id] = struct{}{}
 		}
 	}
+
 	for id := range s.unreadable {
 		to[id] = struct{}{}
 	}
@@ -339,6 +368,7 @@ func (e *entry) isStranded() bool {
 func (s *Service) unreadExceptions() map[wire.ID]struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	unread := map[wire.ID]struct{}{}
 	for _, o := range s.partial {
 		for n := range o.after {
@@ -347,6 +377,7 @@ func (s *Service) unreadExceptions() map[wire.ID]struct{} {
 			}
 		}
 	}
+
 	return unread
 }
 
@@ -356,32 +387,41 @@ func (s *Service) completeSlots() {
 	s.news.mu.Lock()
 	moved := s.news.all
 	s.news.mu.Unlock()
+
 	if moved || s.View() != s.view {
 		return
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.horizon.advanced {
 		s.partial = slices.Collect(maps.Values(s.slots))
 	}
+
 	reach := map[string][]claim{}
 	for _, c := range s.horizon.cursors {
 		if c.round != nil && len(s.partial) > 0 {
 			reach[c.Kind] = append(reach[c.Kind], c.reach()...)
 		}
 	}
+
 	held := slices.DeleteFunc(slices.Clone(s.partial), func(o *slot) bool {
 		g, ok := s.Holds(o.grain)
 		return !ok || g.Token != o.token
 	})
+
 	if s.View() != s.view { // after Holds: the slots of a lost ledger come back with the same tokens
 		return
 	}
+
 	for _, o := range held {
 		o.partial, o.after, o.tries = false, nil, nil
 		o.reach, o.current = reach[o.grain.Kind()], later(o.current, s.horizon.heard)
 	}
-	s.partial, s.horizon.advanced = nil, false
+
+	s.partial = nil
+	s.horizon.advanced = false
 }
 
 // refresh makes the entries of a grain what the ledger says, without those that sleep. An entry stays if it is still stored,
@@ -396,22 +436,29 @@ func (s *Service) refresh(id wire.ID, by *cursor) {
 		if halted != nil {
 			return
 		}
+
 		set, err = wire.ReminderCodec.Decode(value)
 		set = slices.DeleteFunc(set, func(r wire.Reminder) bool { return err == nil && s.sleeps(id, r) })
 	}
+
 	if len(set) > 0 {
 		s.awaitProgress(grant)
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if delete(s.unreadable, id); err != nil {
+
+	delete(s.unreadable, id)
+	if err != nil {
 		s.Logger.Error("the reminders of a grain cannot be read", slog.String("grain", id.String()), slog.Any("error", err))
 		s.unreadable[id] = err
 	}
+
 	fresh := make(map[uint64]bool, len(set))
 	for i := range set {
 		fresh[set[i].ID] = true
 	}
+
 	var kept []*entry
 	for _, e := range s.held[id] {
 		if e.slot.token == grant.Token && fresh[e.ID] && !e.isStranded() { // the slot was held all the time
@@ -420,24 +467,32 @@ func (s *Service) refresh(id wire.ID, by *cursor) {
 			s.learnConfirmed(e, set)
 			continue
 		}
+
 		if !ok || e.slot.token != grant.Token {
 			e.slot.freeze(time.Now())
 		}
+
 		s.drop(e)
 	}
+
 	if o := s.slots[slotKey{grant.Kind, grant.Slot}]; o != nil && ok && err == nil {
 		o.newcomers.keepOnly(id, set)
 	}
+
 	full := map[*cursor]bool{}
 	for _, r := range set {
 		if !fresh[r.ID] {
 			continue
 		}
+
 		e := &entry{Reminder: r, grain: id, slot: s.slotOf(id, grant), mark: markOf(r), heapIndex: -1, unconfirmed: isUnconfirmed(r)}
 		e.Name, _ = r.SplitName() // logs, metrics and dead letters go by the method
-		if e.mark.Brief = ""; err == nil && s.maySleep(id.Kind(), e.mark.List) {
+		e.mark.Brief = ""
+
+		if err == nil && s.maySleep(id.Kind(), e.mark.List) {
 			e.list = s.cursorOf(id.Kind(), e.mark.List)
 		}
+
 		if s.admits(e, by) {
 			kept = append(kept, s.adopt(e))
 			e.count(by)
@@ -445,9 +500,11 @@ func (s *Service) refresh(id wire.ID, by *cursor) {
 			full[e.list] = true
 		}
 	}
+
 	for _, e := range kept {
 		e.partly = full[e.list]
 	}
+
 	s.hold(id, kept)
 }
 
@@ -468,25 +525,35 @@ func (s *Service) adopt(e *entry) *entry {
 	e.plan, e.queue, e.tries = s.storedPlan(e), s.queueOf(e), s.triesOf(e)
 	e.slot.entries[e] = struct{}{}
 	before := e.slot.tries[e.name()]
-	if e.after, e.try = e.Set, before.count; !e.slot.newcomers.isNew(e) {
+	e.after = e.Set
+	e.try = before.count
+
+	if !e.slot.newcomers.isNew(e) {
 		claimed := e.slot.claimed(time.Now())
 		e.after = later(e.slot.covered(e), claimed.covered(e))
 	}
+
 	if e.Post { // it may have been postponed
 		e.try = max(e.try, -int64(e.Schedule.Tries))
 	}
+
 	if after, ok := e.slot.after[e.name()]; ok {
-		e.after, e.named = after, true
+		e.after = after
+		e.named = true
 	}
+
 	o, single := e.plan.(once)
 	if single { // it is there until it was delivered
 		e.due = time.Time(o)
 	} else if !before.due.IsZero() { // another try is for the same ticks
-		e.due, e.missed = before.due, before.missed
+		e.due = before.due
+		e.missed = before.missed
 	} else {
 		e.due = e.plan.next(e.after)
 	}
-	switch e.done = s.Finished(e.grain, e.ID); {
+
+	e.done = s.Finished(e.grain, e.ID)
+	switch {
 	case e.done: // it waits for its sweep
 	case e.plan == unread{}: // it stays undelivered, for a silo that reads it
 		_, err := planOf(e.Schedule, e.Set)
@@ -500,10 +567,12 @@ func (s *Service) adopt(e *entry) *entry {
 	case s.isEvent(e):
 		e.order = waiting // releaseEvents queues it when the events before it have gone out
 	default:
-		if s.plan(e, e.due); !single {
+		s.plan(e, e.due)
+		if !single {
 			s.noteResting(e)
 		}
 	}
+
 	return e
 }
 
@@ -525,6 +594,7 @@ func (e *entry) unqueue() {
 	if e.parked {
 		e.queue.unpark(e)
 	}
+
 	if e.heapIndex >= 0 {
 		heap.Remove(e.queue, e.heapIndex)
 		e.queue.refill(e.to())
@@ -538,6 +608,7 @@ func (s *Service) slotOf(id wire.ID, g view.Grant) *slot {
 	if before != nil && before.token == g.Token && before.frozen == nil {
 		return before
 	}
+
 	o := &slot{grain: id, token: g.Token, entries: map[*entry]struct{}{}, partial: true}
 	s.partial = append(s.partial, o)
 	if before != nil && before.token == g.Token { // it was not given away after all
@@ -546,16 +617,20 @@ func (s *Service) slotOf(id wire.ID, g view.Grant) *slot {
 		s.slots[at] = o
 		return o
 	}
+
 	version, value, _ := s.Ledger.Get(progressKey(at))
 	o.version = version
 	var err error
-	if o.progress, err = decodeProgress(value); err != nil {
+	o.progress, err = decodeProgress(value)
+	if err != nil {
 		s.Logger.Error("the progress of reminders cannot be read", slog.String("kind", at.kind), slog.Int("slot", at.slot), slog.Any("error", err))
 	}
+
 	o.current = later(o.general(0).heard, time.Unix(1, 0)) // the zero time stands for an earlier release
 	for _, c := range o.claims {
 		o.current = later(o.current, c.heard)
 	}
+
 	o.newcomers = &newcomers{since: o.current}
 	s.slots[at] = o
 	return o
@@ -567,7 +642,8 @@ func progressKey(at slotKey) commit.StateKey {
 
 // plan queues an entry for a time. With the zero time it stays outside the queue. s.mu is held.
 func (s *Service) plan(e *entry, at time.Time) {
-	if e.next = at; at.IsZero() {
+	e.next = at
+	if at.IsZero() {
 		return
 	}
 	heap.Push(e.queue, e)
@@ -584,6 +660,7 @@ func (s *Service) queueOf(e *entry) *queue {
 		}
 		s.queues[of] = q
 	}
+
 	return q
 }
 

@@ -30,11 +30,18 @@ func TestAMethodThatThisBuildLacks(t *testing.T) {
 // The ledger tells of changes while it is locked, and the service asks it while it is locked itself.
 func TestTheLedgerDoesNotWait(t *testing.T) {
 	t.Parallel()
+
 	s := &Service{news: news{changed: make(chan struct{}, 1), grains: map[wire.ID]struct{}{}}}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	told := make(chan struct{})
-	go func() { s.noteChange(wire.NewID("shop.Till", "a")); s.noteChange(wire.ID{}); close(told) }()
+	go func() {
+		s.noteChange(wire.NewID("shop.Till", "a"))
+		s.noteChange(wire.ID{})
+		close(told)
+	}()
+
 	select {
 	case <-told:
 	case <-time.After(10 * time.Second):
@@ -45,6 +52,7 @@ func TestTheLedgerDoesNotWait(t *testing.T) {
 // What a silo gives away says which ticks its successor has to deliver.
 func TestASlotThatIsGivenAway(t *testing.T) {
 	t.Parallel()
+
 	began := time.Unix(1_800_000_000, 0)
 	o := &slot{entries: map[*entry]struct{}{}}
 	add := func(key string, due time.Duration, busy bool) *entry {
@@ -52,8 +60,11 @@ func TestASlotThatIsGivenAway(t *testing.T) {
 		o.entries[e] = struct{}{}
 		return e
 	}
+
 	add("delivered", 2*time.Minute, false)
-	waits, runs, returns := add("waits", time.Minute, false), add("runs", time.Minute, true), add("returns", time.Minute, true)
+	waits := add("waits", time.Minute, false)
+	runs := add("runs", time.Minute, true)
+	returns := add("returns", time.Minute, true)
 	o.freeze(began.Add(90 * time.Second))
 	o.freeze(began.Add(time.Hour)) // once
 	o.delivered(returns, wire.Tick{Due: began.Add(time.Minute)})
@@ -63,6 +74,7 @@ func TestASlotThatIsGivenAway(t *testing.T) {
 // A slot may move on before all its reminders were read. The ticks of the unread ones must not count as delivered.
 func TestASlotThatIsGivenAwayHalfRead(t *testing.T) {
 	t.Parallel()
+
 	at := func(minutes int64) time.Time { return time.Unix(1_800_000_000+60*minutes, 0) }
 	unread := name{key: "unread"}
 	o := &slot{partial: true, progress: progress{upTo: at(2), after: map[name]time.Time{unread: at(1)}}, entries: map[*entry]struct{}{}}
@@ -71,8 +83,10 @@ func TestASlotThatIsGivenAwayHalfRead(t *testing.T) {
 		o.entries[e] = struct{}{}
 		return e
 	}
+
 	add("waits", 2, false)
-	delivered, returns := add("delivered", 5, false), add("returns", 2, true)
+	delivered := add("delivered", 5, false)
+	returns := add("returns", 2, true)
 	o.freeze(at(5))
 	o.delivered(returns, wire.Tick{Due: at(5)})
 	require.Equal(t, progress{upTo: at(2), after: map[name]time.Time{unread: at(1), delivered.name(): at(5), returns.name(): at(5)}}, *o.frozen)
@@ -100,6 +114,7 @@ func TestAnErrorDuringAMoveIsNoTry(t *testing.T) {
 	held := true
 	s, e := holding(&held)
 	require.Equal(t, givenUp, s.judge(e, wire.Tick{}, errors.New("no worker")))
+
 	held = false
 	require.Equal(t, untaken, s.judge(e, wire.Tick{}, errors.New("no worker")))
 	require.Equal(t, delivered, s.judge(e, wire.Tick{}, nil))
@@ -115,12 +130,15 @@ func TestAnOutageUsesUpNoActivations(t *testing.T) {
 		e.queue.entries = nil
 		return v
 	}
+
 	for range defaultTries {
 		require.Equal(t, untaken, try("no lease"))
 	}
+
 	for range defaultTries - 1 {
 		require.Equal(t, unready, try("activating it"))
 	}
+
 	require.Equal(t, givenUp, try("activating it"))
 }
 
@@ -134,14 +152,17 @@ func TestTheLaneOfABusyGrainIsNarrowForAWhile(t *testing.T) {
 			return &entry{grain: wire.NewID("Till", "a"), Reminder: wire.Reminder{Method: 1, Name: "Work", Post: true}, plan: once{}, slot: &slot{}, queue: q}
 		}
 		enters := func(e *entry) bool { return q.enter(e, s.limitPerGrain(e)) }
+
 		s.mu.Lock()
 		require.True(t, enters(call()))
 		s.settle(call(), wire.Tick{}, untaken, &wire.CallError{Cause: wire.ErrNotExecuted, Detail: wire.NoTurn})
 		require.Equal(t, []bool{true, true, false, false}, []bool{enters(call()), enters(call()), enters(call()), enters(call())})
 		s.mu.Unlock()
+
 		time.Sleep(busyFor + time.Second)
 		s.mu.Lock()
 		defer s.mu.Unlock()
+
 		require.Len(t, q.entries, 2, "the parked calls go on")
 		require.True(t, enters(call()))
 	})
@@ -155,6 +176,7 @@ func TestAnHeirJoinsTheOthersWhenTheEarlierTickHasEnded(t *testing.T) {
 		e.queue = s.queueOf(e)
 		return e
 	}
+
 	first := reminder()
 	s.setBusy(first, true)
 	overlapping := reminder()

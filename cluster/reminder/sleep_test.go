@@ -40,7 +40,9 @@ func setRoom(t *testing.T, n int) {
 func TestTicksSleepOutsideOfMemoryAndComeOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var mu sync.Mutex
-		want, got, began := map[string][]time.Duration{}, map[string][]time.Duration{}, time.Now()
+		want := map[string][]time.Duration{}
+		got := map[string][]time.Duration{}
+		began := time.Now()
 		run := method(1, "Run", wire.Traits{Reminder: true}, ticks)
 		run.Do = func(_ context.Context, impl any, _ wire.Tick) (struct{}, error) {
 			mu.Lock()
@@ -49,21 +51,25 @@ func TestTicksSleepOutsideOfMemoryAndComeOnce(t *testing.T) {
 			got[key] = append(got[key], time.Since(began).Truncate(time.Second))
 			return struct{}{}, nil
 		}
+
 		c := graintest.Start(t, 3, []grains.Kind{wire.NewKind("Job", wire.KindOptions{}, func(*wire.Grain) *clock { return &clock{} }, run)})
 		set := func(n int, at time.Duration) {
 			want[fmt.Sprint(n)] = []time.Duration{at}
 			require.NoError(t, wire.SetReminder(t.Context(), wire.NewRef(c, "Job", fmt.Sprint(n)), run, grains.At(began.Add(at))))
 		}
+
 		until := func(at time.Duration) { c.Advance(time.Until(began.Add(at))) }
 		for n := range 60 {
 			set(n, time.Duration(1+n%3)*time.Hour+time.Duration(n%4)*31*time.Second)
 		}
+
 		until(time.Minute)
 		for i := range 3 {
 			metrics := httptest.NewRecorder()
 			c.Silo(i).Handler().ServeHTTP(metrics, httptest.NewRequest("GET", "/metrics", nil))
 			require.Contains(t, metrics.Body.String(), "\nmartinelli_reminders 0\n")
 		}
+
 		set(1, 10*time.Minute) // before all that sleep
 		until(time.Hour - 10*time.Second)
 		set(0, 4*time.Hour)           // it was fetched, and sleeps again
@@ -73,8 +79,10 @@ func TestTicksSleepOutsideOfMemoryAndComeOnce(t *testing.T) {
 		until(2*time.Hour + 10*time.Second)
 		c.Restart(0)
 		until(5 * time.Hour)
+
 		mu.Lock()
 		defer mu.Unlock()
+
 		require.Equal(t, want, got)
 	})
 }
@@ -91,6 +99,7 @@ func gauges(c *graintest.Cluster, name string) (all []int) {
 		_, _ = fmt.Sscan(rest, &n)
 		all = append(all, n)
 	}
+
 	return all
 }
 
@@ -105,19 +114,24 @@ func recurAndSleep(t *testing.T, ledgers int) {
 	synctest.Test(t, func(t *testing.T) {
 		var due atomic.Int64
 		kinds, run := job(&due)
-		began, c := time.Now(), graintest.StartWith(t, graintest.Config{Silos: 3, Ledgers: ledgers, Grains: kinds})
+		began := time.Now()
+		c := graintest.StartWith(t, graintest.Config{Silos: 3, Ledgers: ledgers, Grains: kinds})
 		until := func(at time.Duration) { c.Advance(time.Until(began.Add(at))) }
+
 		for n := range 60 {
 			when := []grains.Schedule{grains.Each(time.Hour), grains.Cron("@hourly")}[n%2]
 			require.NoError(t, wire.SetReminder(t.Context(), wire.NewRef(c, "Job", fmt.Sprint(n)), run, when))
 		}
+
 		until(90 * time.Minute)
 		require.EqualValues(t, 60, due.Load())
 		require.Zero(t, gauge(c, "reminders"))
+
 		until(2*time.Hour - time.Second)
 		c.Kill(0) // its ticks are overdue when its slots move
 		until(150 * time.Minute)
 		require.EqualValues(t, 120, due.Load())
+
 		c.Restart(0)
 		until(210 * time.Minute)
 		require.EqualValues(t, 180, due.Load())
@@ -142,26 +156,32 @@ func TestCallsThatAreStuckLeaveMemoryAndHoldUpNoOthers(t *testing.T) {
 			case strings.HasPrefix(key, "bad") && !mended.Load():
 				return none, errors.New("no such address")
 			}
+
 			made.Add(1)
 			return none, nil
 		}
+
 		c := graintest.Start(t, 3, []grains.Kind{wire.NewKind("Mail", wire.KindOptions{}, func(*wire.Grain) *clock { return &clock{} }, send)})
 		post := func(n int, key func(int) string) {
 			for i := range n {
 				require.NoError(t, wire.Post(t.Context(), wire.NewRef(c, "Mail", key(i)), send, struct{}{}))
 			}
 		}
+
 		// Postponed calls are in memory for their tries, at multiples of five seconds. The looks below lie between those.
 		time.Sleep(time.Until(time.Now().Truncate(5 * time.Second).Add(5600 * time.Millisecond)))
 		post(90, func(i int) string { return fmt.Sprint("bad", i) })
+
 		for range 5 {
 			time.Sleep(3 * time.Second)
 			require.LessOrEqual(t, gauge(c, "durable_calls_in_memory"), 12)
 		}
+
 		post(80, func(int) string { return "slow" })
 		post(20, func(i int) string { return fmt.Sprint("good", i) })
 		time.Sleep(20 * time.Second)
 		require.EqualValues(t, 20, made.Load())
+
 		mended.Store(true)
 		close(unblocked)
 		c.Advance(10 * time.Minute)
@@ -183,11 +203,13 @@ func TestPostponedCallsLookLikeOthers(t *testing.T) {
 			for i := range 60 {
 				require.NoError(t, wire.Post(t.Context(), wire.NewRef(c, "Mail", fmt.Sprint(i/3)), send, struct{}{}))
 			}
+
 			time.Sleep(time.Minute)
 			require.Eventually(t, func() bool { // the count is exact while no call comes into memory or leaves it
 				n := gauges(c, "durable_calls_pending")
 				return n[0]+n[1]+n[2] == 60 && gauge(c, "durable_calls_in_memory") <= 4
 			}, 10*time.Minute, 7*time.Second)
+
 			for i := range 20 {
 				calls, err := grains.Reminders(t.Context(), wire.NewRef(c, "Mail", fmt.Sprint(i)))
 				require.NoError(t, err)
@@ -204,15 +226,18 @@ func TestABlockThatOutlivesTheSiloOfItsReminderLosesNoTick(t *testing.T) {
 			var due atomic.Int64
 			kinds, run := job(&due)
 			c := graintest.StartWith(t, graintest.Config{Silos: 3, Ledgers: ledgers, Grains: kinds})
-			late, neighbour := wire.NewID("Job", "late"), 0
+			late := wire.NewID("Job", "late")
+			neighbour := 0
 			for view.Slot(wire.NewID("Job", fmt.Sprint(neighbour))) != view.Slot(late) {
 				neighbour++
 			}
+
 			set := func(ctx context.Context, key string) error {
 				return wire.SetReminder(ctx, wire.NewRef(c, "Job", key), run, grains.Each(40*time.Second))
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 			defer cancel()
+
 			require.NoError(t, set(ctx, fmt.Sprint(neighbour))) // its ticks move the slot's progress
 			require.NoError(t, txn.Atomic(ctx, c, func(ctx context.Context) error {
 				require.Zero(t, due.Load(), "the block runs once")
@@ -221,8 +246,10 @@ func TestABlockThatOutlivesTheSiloOfItsReminderLosesNoTick(t *testing.T) {
 				owner, _ := c.View().Owner(late)
 				c.Kill(slices.IndexFunc([]int{0, 1, 2}, func(i int) bool { return c.Silo(i).Addr() == owner.Addr }))
 				time.Sleep(15 * time.Second)
+
 				return err
 			}))
+
 			time.Sleep(30 * time.Second)
 			require.EqualValues(t, 6, due.Load())
 		})
@@ -235,10 +262,14 @@ func TestABlockThatOutlivesTwoHoldersOfItsReminderLosesNoTick(t *testing.T) {
 			var due atomic.Int64
 			kinds, run := job(&due)
 			c := graintest.StartWith(t, graintest.Config{Silos: 3, Ledgers: ledgers, Grains: kinds})
-			late, neighbour, began := wire.NewID("Job", "late"), 0, time.Now()
+			late := wire.NewID("Job", "late")
+			neighbour := 0
+			began := time.Now()
+
 			for view.Slot(wire.NewID("Job", fmt.Sprint(neighbour))) != view.Slot(late) {
 				neighbour++
 			}
+
 			set := func(ctx context.Context, key string) error {
 				return wire.SetReminder(ctx, wire.NewRef(c, "Job", key), run, grains.Each(40*time.Second))
 			}
@@ -247,20 +278,25 @@ func TestABlockThatOutlivesTwoHoldersOfItsReminderLosesNoTick(t *testing.T) {
 				owner, _ := c.View().Owner(late)
 				return slices.IndexFunc([]int{0, 1, 2}, func(i int) bool { return c.Silo(i).Addr() == owner.Addr })
 			}
+
 			ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 			defer cancel()
+
 			require.NoError(t, set(ctx, fmt.Sprint(neighbour))) // its ticks move the slot's progress
 			require.NoError(t, txn.Atomic(ctx, c, func(ctx context.Context) error {
 				require.Zero(t, due.Load(), "the block runs once")
-				first, err := holder(), set(ctx, late.Key())
+				first := holder()
+				err := set(ctx, late.Key())
 				c.Kill(first) // it has told nobody of the reminder
 				until(45 * time.Second)
 				c.Restart(first)
 				until(85 * time.Second)
 				c.Kill(holder())
 				until(100 * time.Second)
+
 				return err
 			}))
+
 			until(130 * time.Second)
 			require.EqualValues(t, 6, due.Load())
 		})
@@ -271,19 +307,23 @@ func TestConfirmedRemindersLeaveMemoryAndRepeatNoBlock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var due atomic.Int64
 		kinds, run := job(&due)
-		began, c := time.Now(), graintest.Start(t, 3, kinds)
+		began := time.Now()
+		c := graintest.Start(t, 3, kinds)
 		ref := func(n int) wire.Ref { return wire.NewRef(c, "Job", fmt.Sprintf("%0500d", n)) } // too long for one write
 		for n := range 150 {
 			require.NoError(t, wire.SetReminder(t.Context(), ref(n), run, grains.Cron("1 * * * *")))
 		}
+
 		time.Sleep(time.Until(began.Add(65 * time.Second)))
 		require.EqualValues(t, 150, due.Load())
 		require.Zero(t, gauge(c, "reminders"))
+
 		runs := 0
 		require.NoError(t, txn.Atomic(t.Context(), c, func(ctx context.Context) error {
 			runs++
 			return wire.ClearReminder(ctx, ref(0), run)
 		}))
+
 		require.Equal(t, 1, runs)
 	})
 }

@@ -50,21 +50,27 @@ func (o *slot) undelivered(now time.Time) progress {
 	p := o.claimed(now)
 	p.after, p.tries = map[name]time.Time{}, maps.Clone(o.tries)
 	maps.Copy(p.after, o.after)
+
 	for e := range o.entries {
 		_, single := e.plan.(once)
 		if single && (e.try == 0 || len(p.tries) >= mostTried) {
 			continue
 		}
+
 		if e.busy || e.try > 0 || o.partial && e.named || !p.implies(e, e.after, e.due) {
 			delete(p.tries, e.name())
-			p.after[e.name()], e.named = e.after, true
+			p.after[e.name()] = e.after
+			e.named = true
 			t := tries{count: e.try}
 			if !single {
-				t.due, t.missed = e.due, e.missed
+				t.due = e.due
+				t.missed = e.missed
 			}
+
 			p.tried(e.name(), t)
 		}
 	}
+
 	return p
 }
 
@@ -72,7 +78,8 @@ func (o *slot) undelivered(now time.Time) progress {
 func (o *slot) freeze(now time.Time) {
 	if o.frozen == nil {
 		p := o.undelivered(now)
-		o.frozen, o.frozenAt = &p, now
+		o.frozen = &p
+		o.frozenAt = now
 	}
 }
 
@@ -81,6 +88,7 @@ func (o *slot) delivered(e *entry, tick wire.Tick) {
 	if o.frozen == nil {
 		return
 	}
+
 	delete(o.frozen.tries, e.name())
 	if o.frozen.implies(e, tick.Due, e.plan.next(tick.Due)) {
 		delete(o.frozen.after, e.name())

@@ -34,24 +34,29 @@ func (s *Service) Groups(kind string) (all []Group, _ error) {
 		if err != nil {
 			return nil, err
 		}
+
 		for _, l := range page.Lengths {
 			counts[l.List] += l.Length
 		}
 	}
+
 	for _, list := range slices.Sorted(maps.Keys(counts)) {
 		is := map[string]string{tickList: "once", roundList: "recurring", callList: "durable call", delayList: DelayedCalls}[list[:1]]
 		if sampleOf(kind, list).IsAlwaysActive() {
 			is = "always active"
 		}
+
 		digits, receiver, _ := strings.Cut(list[1:], " ")
 		if receiver == "" {
 			receiver = kind
 		}
+
 		number, err := strconv.ParseUint(digits, 10, 32)
 		if k := s.Kinds[receiver].Grain(); err == nil && k != nil && k.Method(uint32(number)) != nil {
 			all = append(all, Group{Kind: kind, List: list, Is: is, Method: k.Method(uint32(number)).Info().Name, Count: counts[list]})
 		}
 	}
+
 	return all, nil
 }
 
@@ -65,6 +70,7 @@ func (s *Service) Members(q commit.ListQuery) (all commit.ListPage, _ error) {
 		}
 		all.Merge(page, q.Size)
 	}
+
 	return all, nil
 }
 
@@ -73,8 +79,10 @@ func (s *Service) ledgersWithReminders() (numbers []int) {
 	if !ledgers.Whole {
 		return []int{0}
 	}
+
 	for n := 1; n <= ledgers.Count; n++ {
 		numbers = append(numbers, n)
 	}
+
 	return numbers
 }

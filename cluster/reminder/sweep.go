@@ -34,12 +34,16 @@ type finished struct {
 func (f *finished) add(grain wire.ID, r wire.Reminder) (first bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	if f.grains == nil {
 		f.grains = map[wire.ID]map[uint64]uint32{}
 	}
-	if first = f.grains[grain] == nil; first {
+
+	first = f.grains[grain] == nil
+	if first {
 		f.grains[grain] = map[uint64]uint32{}
 	}
+
 	f.grains[grain][r.ID] = r.Method
 	return first
 }
@@ -48,13 +52,16 @@ func (f *finished) add(grain wire.ID, r wire.Reminder) (first bool) {
 func (f *finished) next(grain wire.ID, swept map[uint64]uint32) map[uint64]uint32 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	left := f.grains[grain]
 	for id := range swept {
 		delete(left, id)
 	}
+
 	if len(left) == 0 {
 		delete(f.grains, grain)
 	}
+
 	return maps.Clone(left)
 }
 
@@ -92,21 +99,28 @@ func (s *Service) sweep(grain wire.ID) {
 		if len(left) == 0 {
 			return
 		}
+
 		err := s.clear(grain, left)
-		if s.sweeping.NoteFor(err, 2*time.Minute); err == nil {
-			swept, failed = left, 0
+		s.sweeping.NoteFor(err, 2*time.Minute)
+		if err == nil {
+			swept = left
+			failed = 0
 			continue
 		}
+
 		s.mu.Lock()
 		over := s.over
 		s.mu.Unlock()
+
 		if over { // Stop tries once more
 			return
 		}
 		if !backoff.Sleep(s.life, backoff.Doubled(soonest, failed, latest)) {
 			return
 		}
-		swept, failed = nil, failed+1
+
+		swept = nil
+		failed = failed + 1
 	}
 }
 
@@ -116,19 +130,25 @@ func (s *Service) clear(grain wire.ID, ids map[uint64]uint32) error {
 	if err != nil {
 		return err
 	}
+
 	for id, method := range ids {
 		if !has(value, id) { // the source has shown it before and never goes back, so it was removed
 			continue
 		}
+
 		if s.Active(grain) {
 			ctx, cancel := context.WithTimeout(s.life, turnWithin)
 			err := wire.EndReminder(ctx, wire.NewRef(s.Caller, grain.Kind(), grain.Key()), wire.Reminder{Method: method, ID: id})
-			if cancel(); err == nil && s.Active(grain) { // this silo removes all finished work then; another would remove only this ID
+			cancel()
+
+			if err == nil && s.Active(grain) { // this silo removes all finished work then; another would remove only this ID
 				return nil
 			}
 		}
+
 		return s.remove(s.life, grain)
 	}
+
 	return nil
 }
 
@@ -147,22 +167,27 @@ func (s *Service) rewrite(ctx context.Context, grain wire.ID, change func(wire.R
 	if err != nil {
 		return err
 	}
+
 	for tries := 1; ; tries++ {
 		all, err := wire.ReminderCodec.Decode(value)
 		if err != nil {
 			return fmt.Errorf("%s: %w", grain, err)
 		}
+
 		all, changed := change(all)
 		if !changed {
 			return nil
 		}
+
 		_, err = s.Blocks.Write(ctx, []commit.Read{{Key: key, Version: version}}, []commit.Write{s.Blocks.Replacing(key, wire.ReminderCodec.Append(nil, all))})
 		if err == nil {
 			return nil
 		}
+
 		if errors.Is(err, host.ErrStale) && tries < 4 {
 			version, value, err = s.load(ctx, key)
 		}
+
 		if err != nil {
 			return fmt.Errorf("%s: %w", grain, err)
 		}
@@ -177,5 +202,6 @@ func (s *Service) handOver(ctx context.Context, leaves func(wire.ID) bool) {
 			removing.Go(func() { s.sweeping.NoteFor(s.remove(ctx, grain), time.Minute) })
 		}
 	}
+
 	removing.Wait()
 }

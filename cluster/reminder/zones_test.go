@@ -25,10 +25,12 @@ func job(due *atomic.Int64) ([]grains.Kind, wire.Handler) {
 		due.Add(1 + t.Missed)
 		return struct{}{}, nil
 	}
+
 	run.Args = wire.Codec[wire.Tick]{
 		Append: func(b []byte, t wire.Tick) []byte { return append(b, byte(t.Missed)) },
 		Decode: func(b []byte) (wire.Tick, error) { return wire.Tick{Missed: int64(b[0])}, nil },
 	}
+
 	return []grains.Kind{wire.NewKind("Job", wire.KindOptions{}, func(*wire.Grain) *clock { return &clock{} }, run)}, run
 }
 
@@ -51,6 +53,7 @@ func TestMain(m *testing.M) {
 		panic(err)
 	}
 	defer os.RemoveAll(folder)
+
 	os.Setenv("ZONEINFO", folder)
 	m.Run()
 }
@@ -66,6 +69,7 @@ func TestTicksWaitForASiloThatHasTheirZone(t *testing.T) {
 		time.Sleep(time.Until(time.Now().Truncate(time.Minute).Add(61 * time.Second)))
 		set := time.Now()
 		require.NoError(t, wire.SetReminder(t.Context(), wire.NewRef(c, "Job", "rent"), run, grains.Cron("CRON_TZ=Factory_floor * * * * *")))
+
 		c.Kill(0)
 		require.NoError(t, os.Remove(file))
 		c.Restart(0)

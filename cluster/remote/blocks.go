@@ -50,6 +50,7 @@ func (e *engine) attemptOf(ctx context.Context) (*attempt, error) {
 	if a, ok := b.(*attempt); ok && a.engine == e {
 		return a, nil
 	}
+
 	return nil, errForeignBlock
 }
 
@@ -84,10 +85,13 @@ func (e *engine) Atomic(ctx context.Context, c wire.Closure) error {
 	} else if in != nil {
 		return in.pending.Run(ctx, c.Run)
 	}
+
 	ctx, cancel := calling.Bounded(ctx)
 	defer cancel()
+
 	ctx, abandon := context.WithCancel(ctx) // The request must end if the function panics.
 	defer abandon()
+
 	// The block is tried a second time only if the ledger has forgotten this node's number (ErrClientGone). The next id gets
 	// a new one.
 	for renewed := false; ; renewed = true {
@@ -96,6 +100,7 @@ func (e *engine) Atomic(ctx context.Context, c wire.Closure) error {
 		if !wire.AsksAbout(err, id) {
 			e.ids.Answer(id)
 		}
+
 		if renewed || !errors.Is(err, wire.ErrClientGone) || !errors.Is(err, wire.ErrAborted) {
 			if !c.ReadOnly && (err == nil || wire.AsksAbout(err, id)) {
 				wire.RecordChange(ctx)
@@ -104,6 +109,7 @@ func (e *engine) Atomic(ctx context.Context, c wire.Closure) error {
 			e.retries.TransactionFailed(err)
 			return err
 		}
+
 		e.ids.Gone(id.Client) // This node was quiet for long. Nothing under that id has taken effect.
 	}
 }
@@ -115,9 +121,12 @@ func (e *engine) atomic(ctx context.Context, c wire.Closure) (id wire.BlockID, e
 		return id, fmt.Errorf("beginning an atomic block: %w: %w", wire.ErrAborted, err)
 	}
 	defer n.exit()
-	if id, err = e.ids.Next(ctx, n); err != nil {
+
+	id, err = e.ids.Next(ctx, n)
+	if err != nil {
 		return id, aborted(ctx, "beginning an atomic block", err)
 	}
+
 	x := &execution{attempts: make(chan *attempt), over: make(chan struct{})}
 	e.blocks.Store(id, x)
 	defer e.blocks.Delete(id)
@@ -128,12 +137,15 @@ func (e *engine) atomic(ctx context.Context, c wire.Closure) (id wire.BlockID, e
 	decided := make(chan struct{})
 	go func() { // It ends with ctx, also if the function panics.
 		defer close(decided)
+
 		r := &protocol.Request{ID: id, Answered: e.ids.Answered(id)}
 		if c.ReadOnly {
 			r.Op = protocol.Read
 		}
+
 		reply, lost = n.ask(ctx, session.ServiceAtomic, session.Calls, r)
 	}()
+
 	var last uint64
 	var failed error   // of the last attempt
 	mayCommit := false // the silo may submit the last attempt
@@ -145,11 +157,14 @@ func (e *engine) atomic(ctx context.Context, c wire.Closure) (id wire.BlockID, e
 				a.answer <- &protocol.Reply{Status: protocol.Failed}
 				continue
 			}
-			last, a.siloSession = a.number, n
+
+			last = a.number
+			a.siloSession = n
 			mayCommit, failed = a.run(ctx, c, &cancellations)
 			continue
 		case <-decided:
 		}
+
 		switch {
 		case lost != nil && mayCommit:
 			return id, &wire.InDoubt{ID: id}
@@ -161,6 +176,7 @@ func (e *engine) atomic(ctx context.Context, c wire.Closure) (id wire.BlockID, e
 		case reply.Status == protocol.Failed:
 			return id, aborted(ctx, fmt.Sprintf("atomic block %v", id), errors.New("its last attempt was given up"))
 		}
+
 		return id, reply.Error
 	}
 }
@@ -212,6 +228,7 @@ func aborted(ctx context.Context, what string, err error) error {
 	if ctx.Err() != nil && !errors.Is(err, ctx.Err()) {
 		err = fmt.Errorf("%v: %w", err, ctx.Err())
 	}
+
 	return fmt.Errorf("%s: %w: %w", what, wire.ErrAborted, err)
 }
 
@@ -223,10 +240,12 @@ func (e *engine) serveRun(ctx context.Context, b []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	found, ok := e.blocks.Load(r.ID)
 	if !ok {
 		return nil, errBlockOver
 	}
+
 	x := found.(*execution)
 	a := &attempt{engine: e, id: r.ID, number: r.Block, wanted: ctx, answer: make(chan *protocol.Reply, 1)} // one: its only answer
 	select {
@@ -235,5 +254,6 @@ func (e *engine) serveRun(ctx context.Context, b []byte) ([]byte, error) {
 	case <-x.over:
 	case <-ctx.Done():
 	}
+
 	return nil, errBlockOver
 }

@@ -22,10 +22,12 @@ import (
 // Call implements wire.Engine.
 func (e *engine) Call(ctx context.Context, to wire.ID, inv wire.Invocation) error {
 	if around := e.link.config.Outgoing; len(around) > 0 {
-		return wire.InterceptOutgoing(ctx, around, e, wire.TurnOf(ctx), to, inv, func(ctx context.Context, e wire.Engine, to wire.ID, inv wire.Invocation) error {
-			return e.(*engine).call(ctx, to, inv)
-		})
+		return wire.InterceptOutgoing(ctx, around, e, wire.TurnOf(ctx), to, inv,
+			func(ctx context.Context, e wire.Engine, to wire.ID, inv wire.Invocation) error {
+				return e.(*engine).call(ctx, to, inv)
+			})
 	}
+
 	return e.call(ctx, to, inv)
 }
 
@@ -42,11 +44,13 @@ func (e *engine) call(ctx context.Context, to wire.ID, inv wire.Invocation) erro
 	if wire.ConsistencyOf(ctx).Validated {
 		c.Op = protocol.ValidatedCall
 	}
+
 	// The application repeats a call by txn.Retry. It keeps its id, so that its block commits once.
 	id, err := e.retries.Resolve(ctx, e, to, inv)
 	if err != nil {
 		return err
 	}
+
 	if !id.IsZero() {
 		c.ID = id
 		c.Retry = true
@@ -62,12 +66,15 @@ func (e *engine) call(ctx context.Context, to wire.ID, inv wire.Invocation) erro
 	case err != nil:
 		return c.fail(ctx, err)
 	}
+
 	c.Body = inv.AppendArgs(nil)
 	if c.Method.OneWay && !wire.IsOrdered(inv.Method()) {
 		return recordChange(ctx, c.Method.Traits, e.send(ctx, c))
 	}
+
 	ctx, cancel := calling.Bounded(ctx)
 	defer cancel()
+
 	if in != nil {
 		reply, err := in.ask(ctx, session.ServiceCalls, session.Calls, &c.Request)
 		if errors.Is(err, calling.ErrFinished) {
@@ -76,11 +83,14 @@ func (e *engine) call(ctx context.Context, to wire.ID, inv wire.Invocation) erro
 		if err != nil {
 			return c.fail(ctx, err)
 		}
+
 		return c.result(ctx, reply)
 	}
+
 	root, err := e.deliver(ctx, c)
 	err = c.earlier.Judge(err, to, inv, c.ID)
 	err = e.retries.Settle(ctx, e, e.ids, c.earlier, to, inv, root, err)
+
 	return recordChange(ctx, c.Method.Traits, err)
 }
 
@@ -104,21 +114,26 @@ func (e *engine) deliver(ctx context.Context, c *call) (root wire.BlockID, _ err
 		if err != nil {
 			return root, c.fail(ctx, err)
 		}
+
 		if first == nil {
 			first = n
 		}
+
 		// The call and its id belong to one cluster and one principal.
 		if n.Identity() != first.Identity() {
 			n.exit()
 			return root, c.fail(ctx, fmt.Errorf("the next session is with another cluster or principal: %w", wire.ErrNotExecuted))
 		}
+
 		if root.IsZero() && c.earlier == calling.None && calling.HasID(ctx, c.Method.Traits) {
 			root = e.ids.OfCall(ctx, n)
 			c.ID = root
 		}
+
 		c.Answered = e.ids.Answered(c.ID)
 		reply, err := n.ask(ctx, session.ServiceCalls, session.Calls, &c.Request)
 		n.exit()
+
 		switch {
 		case err == nil:
 			return root, c.result(ctx, reply)
@@ -141,12 +156,14 @@ func (c *call) result(ctx context.Context, reply *protocol.Reply) error {
 	if reply.Status == protocol.MethodError {
 		err = c.inv.DecodeError(reply.Body)
 	}
+
 	if err != nil || c.Method.OneWay {
 		return err
 	}
 	if err := c.inv.DecodeResult(reply.Body); err != nil {
 		return c.fail(ctx, fmt.Errorf("it ran, and its result cannot be decoded here: %v", err))
 	}
+
 	return nil
 }
 

@@ -63,9 +63,11 @@ func (c Config) urls() ([]string, error) {
 			return nil, &ConfigError{"URLs", reason}
 		}
 	}
+
 	if i := slices.IndexFunc(c.Outgoing, func(f wire.Interceptor) bool { return f == nil }); i >= 0 {
 		return nil, &ConfigError{"Outgoing", fmt.Sprintf("has a nil function at index %d. Remove it", i)}
 	}
+
 	return urls, nil
 }
 
@@ -74,18 +76,22 @@ func (c Config) wrong(url string) string {
 	if inBrowser && strings.HasPrefix(url, "/") && !strings.HasPrefix(url, "//") {
 		return ""
 	}
+
 	scheme, host, _ := strings.Cut(url, "://")
 	if end := strings.IndexAny(host, `/?#\`); end >= 0 {
 		host = host[:end]
 	}
+
 	switch {
 	case strings.Contains(host, "@"):
 		return "a URL holds a user or a password. Set Token instead"
 	case scheme != "ws" && scheme != "wss" || host == "":
 		return fmt.Sprintf("%q is no WebSocket URL. Write it like wss://shop.example/edge", url)
 	case scheme == "ws" && !c.TrustNetwork && !loopback(host):
-		return fmt.Sprintf("%q is not encrypted, and not on this machine: anybody on the network could read and change everything. Use wss://. If you trust everybody on the network, set TrustNetwork", url)
+		return fmt.Sprintf("%q is not encrypted, and not on this machine: anybody on the network could read and change everything. "+
+			"Use wss://. If you trust everybody on the network, set TrustNetwork", url)
 	}
+
 	return ""
 }
 
@@ -94,9 +100,11 @@ func loopback(host string) bool {
 	if i := strings.LastIndexByte(host, ':'); i > strings.LastIndexByte(host, ']') {
 		host = host[:i]
 	}
+
 	if strings.EqualFold(host, "localhost") || host == "[::1]" {
 		return true
 	}
+
 	parts := strings.Split(host, ".")
 	return len(parts) == 4 && parts[0] == "127" && !slices.ContainsFunc(parts, func(part string) bool {
 		_, err := strconv.ParseUint(part, 10, 8)

@@ -47,11 +47,13 @@ func (e *engine) attach(n *siloSession) {
 func (e *engine) close() {
 	ctx, cancel := context.WithTimeout(context.Background(), calling.CloseTime)
 	defer cancel()
+
 	e.outbox.Drain(ctx)
 	e.observers.clear()
 	e.link.mu.Lock()
 	n, _ := e.link.state()
 	e.link.mu.Unlock()
+
 	if n != nil {
 		e.endIDs(n)
 	}
@@ -65,11 +67,14 @@ func (e *engine) enter(ctx context.Context) (*siloSession, error) {
 	n, _ := l.state()
 	begun := l.begun
 	l.mu.Unlock()
+
 	if n != nil && n.enter() {
 		return n, nil
 	}
+
 	patient, cancel := context.WithTimeout(ctx, l.config.Patience)
 	defer cancel()
+
 	l.skipPause()
 	for {
 		// A refusal counts only if a round that began after this call has met it: the user may have logged in since.
@@ -80,9 +85,11 @@ func (e *engine) enter(ctx context.Context) (*siloSession, error) {
 			}
 			return nil, err
 		}
+
 		if n.enter() {
 			return n, nil
 		}
+
 		// The silo is stopping. Wait for the end of its session, and then for the next.
 		select {
 		case <-n.Context().Done():
@@ -99,13 +106,16 @@ func (e *engine) ask(ctx context.Context, service session.Service, class session
 		if err != nil {
 			return nil, err
 		}
+
 		if harmless { // A silo that stops need not wait for it.
 			n.exit()
 		}
+
 		reply, err := n.ask(ctx, service, class, r)
 		if !harmless {
 			n.exit()
 		}
+
 		// Go round again only if the session has ended, and the request is harmless or surely has not run.
 		if err == nil || ctx.Err() != nil || n.isUp() || !harmless && !errors.Is(err, wire.ErrNotExecuted) {
 			return reply, err
@@ -121,6 +131,7 @@ func (e *engine) Follow(ctx context.Context, node string) (wire.Followed, error)
 	if err := e.Barred(); err != nil { // its copies do not change any more
 		return nil, err
 	}
+
 	return e.link.config.Follow(ctx, node)
 }
 

@@ -29,8 +29,10 @@ func (e *engine) endIDs(n *siloSession) {
 	if number == 0 {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
+
 	// If the ledger does not hear this, it forgets the number later.
 	_, _ = n.ask(ctx, session.ServiceLedger, session.Calls, &protocol.Request{Op: protocol.End, ID: wire.BlockID{Client: number}})
 }
@@ -40,9 +42,11 @@ func (e *engine) Outcome(ctx context.Context, id wire.BlockID) (wire.Outcome, er
 	if id.IsZero() {
 		return 0, errors.New("txn: the zero ID names no atomic block")
 	}
+
 	reply, err := e.ask(ctx, session.ServiceLedger, session.Calls, &protocol.Request{Op: protocol.Outcome, ID: id}, true)
 	if err != nil {
 		return 0, fmt.Errorf("asking for the outcome of atomic block %v: %w", id, err)
 	}
+
 	return wire.Outcome(reply.Number), reply.Error
 }

@@ -55,19 +55,23 @@ func Keep(c Config) (*Link, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if c.Dial == nil {
 		c.Dial = session.Dial
 	}
 	if c.Patience <= 0 {
 		c.Patience = 3 * time.Second
 	}
+
 	l := &Link{
 		config: c, urls: urls, why: errConnecting,
 		done: make(chan struct{}), retryNow: make(chan struct{}, 1), changed: make(chan struct{}),
 	}
+
 	l.life, l.end = context.WithCancel(context.Background())
 	l.engine = newEngine(l)
 	go l.keep()
+
 	return l, nil
 }
 
@@ -96,6 +100,7 @@ func (l *Link) state() (*siloSession, error) {
 	case l.siloSession != nil:
 		return nil, ended(l.siloSession)
 	}
+
 	return nil, l.why
 }
 
@@ -118,9 +123,11 @@ func (l *Link) Try(ctx context.Context) error {
 	n, _ := l.state()
 	begun := l.begun
 	l.mu.Unlock()
+
 	if n != nil {
 		return nil
 	}
+
 	l.skipPause()
 	_, err := l.await(ctx, func(error) bool { return l.failed > begun })
 	return err
@@ -131,11 +138,14 @@ func (l *Link) await(ctx context.Context, enough func(why error) bool) (*siloSes
 	for {
 		l.mu.Lock()
 		n, why := l.state()
-		over, changed := n != nil || l.life.Err() != nil || enough(why), l.changed
+		over := n != nil || l.life.Err() != nil || enough(why)
+		changed := l.changed
 		l.mu.Unlock()
+
 		if over {
 			return n, why
 		}
+
 		select {
 		case <-changed:
 		case <-l.life.Done():
@@ -149,9 +159,11 @@ func (l *Link) await(ctx context.Context, enough func(why error) bool) (*siloSes
 func (l *Link) fits(size int) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if l.siloSession == nil {
 		return nil
 	}
+
 	return l.siloSession.fits(size)
 }
 
@@ -174,9 +186,11 @@ func (l *Link) skipPause() {
 func (l *Link) networkIsBack() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if l.giveUp != nil {
 		l.giveUp()
 	}
+
 	l.skipPause()
 }
 
@@ -186,6 +200,7 @@ func (l *Link) Close() error {
 		l.engine.close()
 		l.end()
 	})
+
 	<-l.done
 	return nil
 }
@@ -194,25 +209,31 @@ func (l *Link) Close() error {
 func (l *Link) keep() {
 	defer close(l.done)
 	defer onOnline(l.networkIsBack)()
-	since, next := time.Now(), 0
+
+	since := time.Now()
+	next := 0
 	for l.life.Err() == nil {
 		n, err := l.round(&next)
 		if err == nil {
 			began := time.Now()
+
 			// After silence or a refusal, the next round begins with the next URL.
-			if err = l.stayOnline(n); !errors.Is(err, session.ErrSilent) && !errors.As(err, new(*Refused)) {
+			err = l.stayOnline(n)
+			if !errors.Is(err, session.ErrSilent) && !errors.As(err, new(*Refused)) {
 				next = (next + len(l.urls) - 1) % len(l.urls) // The same silo first: it has this node's observers.
 			}
 			if time.Since(began) > time.Second { // Sessions that end at once count as one outage.
 				since = time.Now()
 			}
 		}
+
 		pause := time.NewTimer(backoff(time.Since(since), err))
 		select {
 		case <-pause.C:
 		case <-l.retryNow:
 		case <-l.life.Done():
 		}
+
 		pause.Stop()
 	}
 }
@@ -229,6 +250,7 @@ func backoff(outage time.Duration, why error) time.Duration {
 	if over, ok := errors.AsType[*wire.OverQuota](why); ok {
 		most = max(most, 2*over.Wait)
 	}
+
 	most = min(most, longest)
 	return most/2 + rand.N(most/2)
 }
@@ -254,6 +276,7 @@ func (l *Link) round(next *int) (n *siloSession, why error) {
 	default:
 	}
 	l.mu.Unlock()
+
 	for range l.urls {
 		url := l.urls[*next]
 		*next = (*next + 1) % len(l.urls)
@@ -261,10 +284,12 @@ func (l *Link) round(next *int) (n *siloSession, why error) {
 		if err == nil {
 			return n, nil
 		}
+
 		if !isLasting(why) { // Keep a lasting refusal: it says more than that another silo is down.
 			why = err
 		}
 	}
+
 	l.set(nil, why)
 	return nil, why
 }
@@ -276,13 +301,16 @@ const connectTime = 10 * time.Second
 func (l *Link) connect(url string) (*siloSession, error) {
 	ctx, cancel := context.WithTimeout(l.life, connectTime)
 	defer cancel()
+
 	l.mu.Lock()
 	l.giveUp = cancel
 	l.mu.Unlock()
+
 	c, welcome, err := l.greet(ctx, url)
 	if err != nil {
 		return nil, offline(url, err)
 	}
+
 	// States of variables and views may be far larger than calls.
 	s := session.New(c, session.Config{MaxMessage: max(256<<20, 2*welcome.MaxMessage), Panicked: l.panicked})
 	n := &siloSession{Session: s, Welcome: welcome}
@@ -292,12 +320,15 @@ func (l *Link) connect(url string) (*siloSession, error) {
 			return []byte(token), err
 		})
 	}
+
 	if l.config.Attach != nil {
-		if n.detach, err = l.config.Attach(s, welcome); err != nil {
+		n.detach, err = l.config.Attach(s, welcome)
+		if err != nil {
 			s.Close(err)
 			return nil, offline(url, err)
 		}
 	}
+
 	l.engine.attach(n)
 	s.Start()
 	return n, nil
@@ -306,19 +337,26 @@ func (l *Link) connect(url string) (*siloSession, error) {
 func (l *Link) greet(ctx context.Context, url string) (c session.Conn, w session.Welcome, err error) {
 	var hello session.Hello
 	if l.config.Token != nil {
-		if hello.Token, err = l.config.Token(ctx); err != nil {
+		hello.Token, err = l.config.Token(ctx)
+		if err != nil {
 			return nil, w, fmt.Errorf("getting the token: %w", err)
 		}
 	}
-	if c, err = l.config.Dial(ctx, url); err != nil {
+
+	c, err = l.config.Dial(ctx, url)
+	if err != nil {
 		return nil, w, err
 	}
+
 	if l.config.Past != nil {
 		hello.Seen = l.config.Past()
 	}
-	if w, err = session.Greet(ctx, c, hello); err != nil {
+
+	w, err = session.Greet(ctx, c, hello)
+	if err != nil {
 		_ = c.Close() // It is of no use either way.
 	}
+
 	return c, w, err
 }
 
@@ -330,9 +368,11 @@ func (l *Link) stayOnline(n *siloSession) error {
 	case <-l.life.Done():
 		n.Close(nil)
 	}
+
 	if n.detach != nil {
 		n.detach()
 	}
+
 	why := ended(n)
 	l.set(nil, why)
 	return why
@@ -341,22 +381,29 @@ func (l *Link) stayOnline(n *siloSession) error {
 // set changes the state, wakes those who wait, logs, and calls Config.Changed.
 func (l *Link) set(n *siloSession, why error) {
 	l.mu.Lock()
+
 	// Equal sessions are both nil here, so neither error is.
 	news := n != l.siloSession || why.Error() != l.why.Error()
+
 	// Offline before and after: a round has failed.
 	if n == nil && l.siloSession == nil {
 		l.failed = l.begun
 	}
+
 	flipped := n != l.siloSession
-	l.siloSession, l.why = n, why
+	l.siloSession = n
+	l.why = why
+
 	// Silos of another cluster bar the link. A session has no why, and so lifts the bar.
 	barred := errors.Is(why, wire.ErrOtherCluster) && l.Barred() == nil
 	if n != nil || barred {
 		l.engine.Bar(why)
 	}
+
 	close(l.changed)
 	l.changed = make(chan struct{})
 	l.mu.Unlock()
+
 	if log := l.config.Logger; log != nil && flipped && l.life.Err() == nil {
 		if n != nil {
 			log.Debug("connected to a silo", "principal", n.Principal)
@@ -364,6 +411,7 @@ func (l *Link) set(n *siloSession, why error) {
 			log.Info("the connection to the silo has ended: connecting again", "why", why)
 		}
 	}
+
 	if log := l.config.Logger; log != nil && barred {
 		log.Error("this client refuses all calls", "why", why)
 	}
@@ -386,6 +434,7 @@ func offline(what string, err error) error {
 	if refused, ok := errors.AsType[*Refused](err); ok {
 		return refused
 	}
+
 	return fmt.Errorf("%s: %w: %w", what, err, ErrOffline)
 }
 

@@ -25,9 +25,11 @@ type server struct {
 }
 
 func (s *server) dial(_ context.Context, url string) (session.Conn, error) {
-	if s.dials.Add(1); s.down.Load() || url == "wss://dead" {
+	s.dials.Add(1)
+	if s.down.Load() || url == "wss://dead" {
 		return nil, errors.New("no route")
 	}
+
 	near, far := session.Pipe()
 	go func() {
 		ctx := context.Background()
@@ -36,21 +38,27 @@ func (s *server) dial(_ context.Context, url string) (session.Conn, error) {
 			session.Refuse(ctx, far, why)
 			return
 		}
+
 		there := session.New(far, session.Config{})
-		if s.last.Store(there); s.prepare != nil {
+		s.last.Store(there)
+		if s.prepare != nil {
 			s.prepare(there)
 		}
+
 		_ = session.Admit(ctx, far, session.Welcome{Cluster: "c"})
 		there.Start()
 	}()
+
 	return near, nil
 }
 
 func keep(t *testing.T, s *server, c Config) *Link {
-	c.URLs, c.Dial = "wss://dead, wss://alive", s.dial
+	c.URLs = "wss://dead, wss://alive"
+	c.Dial = s.dial
 	l, err := Keep(c)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, l.Close()) })
+
 	return l
 }
 
@@ -66,7 +74,12 @@ func TestReconnects(t *testing.T) {
 			return func() { attached.Add(-1) }, nil
 		}})
 		require.NoError(t, l.Try(t.Context()))
-		for outage, within := range map[time.Duration]time.Duration{time.Second: 500 * time.Millisecond, 4 * time.Minute: 500 * time.Millisecond, 5 * time.Hour: 15 * time.Second} {
+
+		for outage, within := range map[time.Duration]time.Duration{
+			time.Second:     500 * time.Millisecond,
+			4 * time.Minute: 500 * time.Millisecond,
+			5 * time.Hour:   15 * time.Second,
+		} {
 			<-time.After(time.Minute)
 			s.down.Store(true)
 			s.last.Load().Close(nil)
@@ -74,11 +87,13 @@ func TestReconnects(t *testing.T) {
 			<-time.After(outage)
 			require.ErrorIs(t, l.Try(t.Context()), ErrOffline)
 			require.LessOrEqual(t, changes.Load(), int32(2), "Changed is called for every attempt")
+
 			s.down.Store(false)
 			back := time.Now()
 			require.NoError(t, l.Await(t.Context()))
 			require.LessOrEqual(t, time.Since(back), within)
 		}
+
 		require.NoError(t, l.Close())
 		require.Zero(t, attached.Load())
 		require.ErrorIs(t, l.Await(t.Context()), ErrOffline)
@@ -88,7 +103,8 @@ func TestReconnects(t *testing.T) {
 func TestRefusedAndOffline(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		s, why := new(server), &Refused{Reason: session.Denied, Detail: "who?"}
+		s := new(server)
+		why := &Refused{Reason: session.Denied, Detail: "who?"}
 		s.refuse.Store(why)
 		l := keep(t, s, Config{})
 		began := time.Now()
@@ -116,16 +132,20 @@ func TestRefusedAndOffline(t *testing.T) {
 func TestAttemptThatHangsEndsWhenTheNetworkIsBack(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		s, hung := new(server), false
+		s := new(server)
+		hung := false
 		l, err := Keep(Config{URLs: "wss://alive", Dial: func(ctx context.Context, url string) (session.Conn, error) {
-			if hung = !hung; hung {
+			hung = !hung
+			if hung {
 				<-ctx.Done()
 				return nil, ctx.Err()
 			}
+
 			return s.dial(ctx, url)
 		}})
 		require.NoError(t, err)
 		defer l.Close()
+
 		synctest.Wait()
 		back := time.Now()
 		l.networkIsBack()
@@ -140,6 +160,7 @@ func TestErrorOfAttachIsTheState(t *testing.T) {
 		wrong := errors.New("another cluster")
 		l := keep(t, new(server), Config{Attach: func(*session.Session, session.Welcome) (func(), error) { return nil, wrong }})
 		require.ErrorIs(t, l.Try(t.Context()), wrong)
+
 		online, why := l.State()
 		require.False(t, online)
 		require.ErrorIs(t, why, ErrOffline)
@@ -159,14 +180,20 @@ func TestAttemptThatComesLateDoesNotRun(t *testing.T) {
 				return nil, err
 			})
 		}}, Config{})
+
 		attempts := 0
-		require.NoError(t, l.Engine().Atomic(t.Context(), wire.Closure{Run: func(context.Context) error { attempts++; return nil }}))
+		require.NoError(t, l.Engine().Atomic(t.Context(), wire.Closure{Run: func(context.Context) error {
+			attempts++
+			return nil
+		}}))
+
 		require.Equal(t, 1, attempts)
 	})
 }
 
 func TestURLs(t *testing.T) {
 	t.Parallel()
+
 	for url, good := range map[string]bool{
 		"wss://shop.example/edge": true, "ws://localhost:80/e": true, "ws://127.0.0.1:8": true, "ws://[::1]:8/e": true, "ws://[::1]": true,
 		"": false, "/edge": inBrowser, "https://shop.example": false, "wss://": false, "wss://a,": false, "wss://me:secret@shop.example": false,
@@ -175,6 +202,7 @@ func TestURLs(t *testing.T) {
 		_, err := Config{URLs: url}.urls()
 		require.Equal(t, good, err == nil, "%q: %v", url, err)
 	}
+
 	_, err := Config{URLs: "ws://shop.example", TrustNetwork: true}.urls()
 	require.NoError(t, err)
 }
@@ -203,9 +231,11 @@ func TestOneWayCallsAreBounded(t *testing.T) {
 			for range room {
 				require.NoError(t, send())
 			}
+
 			require.ErrorIs(t, send(), wire.ErrOverloaded)
 			require.NoError(t, l.Close())
 			require.ErrorIs(t, send(), ErrOffline)
+
 			synctest.Wait()
 			require.Equal(t, wire.OneWayCounts{Undelivered: room, Refused: 1}, l.OneWay())
 		})
@@ -215,11 +245,13 @@ func TestOneWayCallsAreBounded(t *testing.T) {
 // A silo without memory for a call refuses it with an error that is no *wire.CallError.
 func TestARetryThatFindsNoRoomStaysUnknown(t *testing.T) {
 	t.Parallel()
+
 	l := keep(t, &server{prepare: func(s *session.Session) {
 		s.Handle(session.ServiceCalls, func(context.Context, []byte) ([]byte, error) {
 			return (&protocol.Reply{Error: wire.ErrOverloaded}).Append(nil), nil
 		})
 	}}, Config{Patience: time.Minute})
+
 	id := wire.BlockID{Client: 3, Seq: 7}
 	err := l.Engine().Call(wire.WithRetry(t.Context(), id), someGrain, poke{})
 	require.NotErrorIs(t, err, wire.ErrNotExecuted)
@@ -235,6 +267,7 @@ func (idempotentPoke) DecodeResult([]byte) error { return nil }
 // Only its id keeps the transaction of a repeated call from committing twice.
 func TestAnIdempotentCallIsRepeatedOnlyWithAnID(t *testing.T) {
 	t.Parallel()
+
 	call := func(ledger protocol.Reply) (_ int32, err error) {
 		var attempts atomic.Int32
 		synctest.Test(t, func(t *testing.T) {
@@ -247,10 +280,13 @@ func TestAnIdempotentCallIsRepeatedOnlyWithAnID(t *testing.T) {
 					return new(protocol.Reply).Append(nil), nil
 				})
 			}}, Config{})
+
 			err = l.Engine().Call(t.Context(), someGrain, idempotentPoke{})
 		})
+
 		return attempts.Load(), err
 	}
+
 	attempts, err := call(protocol.Reply{Error: wire.ErrNoLease})
 	require.ErrorIs(t, err, wire.ErrUnknown)
 	require.EqualValues(t, 1, attempts)

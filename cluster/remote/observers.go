@@ -34,30 +34,37 @@ type observers struct {
 func (e *engine) Observe(hear wire.Hear) (ref wire.ObserverRef, stop func(), err error) {
 	ctx, cancel := calling.Bounded(e.link.life)
 	defer cancel()
+
 	n, err := e.enter(ctx)
 	if err != nil {
 		return ref, nil, fmt.Errorf("observing: %w", err)
 	}
 	defer n.exit()
+
 	o := &e.observers
 	o.claiming.Lock()
 	defer o.claiming.Unlock()
+
 	if err := e.claim(ctx, n); err != nil {
 		return ref, nil, fmt.Errorf("observing: %w", err)
 	}
+
 	number := o.add(calling.NewObserver(e.link.life, hear, OrDiscard(e.link.config.Logger)))
 	stop = sync.OnceFunc(func() {
 		o.remove(number)
 		go e.forget(number)
 	})
+
 	reply, err := n.ask(ctx, session.ServiceObservers, session.Calls, &protocol.Request{Op: protocol.Observe, Observer: number, Key: o.key})
 	if err == nil {
 		err = reply.Error
 	}
+
 	if err != nil {
 		stop()
 		return ref, nil, fmt.Errorf("observing: %w", err)
 	}
+
 	return reply.Observer, stop, nil
 }
 
@@ -69,9 +76,11 @@ func (e *engine) Tell(context.Context, wire.ObserverRef, wire.Told) error {
 func (o *observers) add(one *calling.Observer) uint64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	if o.all == nil {
 		o.all = map[uint64]*calling.Observer{}
 	}
+
 	o.last++
 	o.all[o.last] = one
 	return o.last
@@ -80,6 +89,7 @@ func (o *observers) add(one *calling.Observer) uint64 {
 func (o *observers) remove(number uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	if one := o.all[number]; one != nil {
 		one.End()
 		delete(o.all, number)
@@ -90,9 +100,11 @@ func (o *observers) remove(number uint64) {
 func (o *observers) clear() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	for _, one := range o.all {
 		one.End()
 	}
+
 	some := len(o.all) > 0
 	o.all = nil
 	return some
@@ -110,14 +122,18 @@ func (e *engine) resume(n *siloSession) {
 	o := &e.observers
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	if len(o.all) == 0 {
 		return
 	}
+
 	go func() {
 		ctx, cancel := calling.Bounded(n.Context())
 		defer cancel()
+
 		o.claiming.Lock()
 		defer o.claiming.Unlock()
+
 		if err := e.claim(ctx, n); err != nil {
 			n.Close(fmt.Errorf("claiming the observers: %w", err)) // The next session tries again.
 		}
@@ -131,22 +147,27 @@ func (e *engine) claim(ctx context.Context, n *siloSession) error {
 	if o.at == n {
 		return nil
 	}
+
 	if o.at != nil {
 		reply, err := n.ask(ctx, session.ServiceObservers, session.Calls, &protocol.Request{Op: protocol.Resume, Key: o.key})
 		if err == nil {
 			err = reply.Error
 		}
+
 		if err != nil {
 			return err
 		}
+
 		if reply.Status != protocol.Gone {
 			o.at = n
 			return nil
 		}
+
 		if lost := e.link.config.ObserversLost; o.clear() && lost != nil {
 			go lost()
 		}
 	}
+
 	// The runtime seeds this generator from the system's randomness. Package crypto/rand would enlarge the WebAssembly.
 	o.at, o.key = n, strconv.FormatUint(rand.Uint64(), 36)+"."+strconv.FormatUint(rand.Uint64(), 36)
 	return nil
@@ -158,17 +179,21 @@ func (e *engine) handleObserverCall(b []byte) error {
 	if err != nil {
 		return err
 	}
+
 	t, err := wire.DecodeTold(r.Body)
 	if err != nil {
 		return fmt.Errorf("a call of an observer: %w", err)
 	}
+
 	o := &e.observers
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	if one := o.all[r.Observer]; one != nil {
 		one.Tell(t)
 	} else {
 		go e.forget(r.Observer)
 	}
+
 	return nil
 }

@@ -19,14 +19,17 @@ func (e *engine) send(ctx context.Context, c *call) error {
 	if err := e.link.fits(len(c.Body)); err != nil {
 		return c.fail(ctx, err)
 	}
+
 	own, cancel, err := e.outbox.Begin(ctx, len(c.Body), calling.MaxCalls, calling.MaxBytes)
 	if err == calling.ErrStopped {
 		return c.fail(ctx, errClosed)
 	} else if err != nil {
 		return c.fail(ctx, fmt.Errorf("%w: %w", err, wire.ErrOverloaded))
 	}
+
 	go func() {
 		defer cancel()
+
 		err := wire.ErrNotExecuted
 		select {
 		case e.sending <- struct{}{}:
@@ -34,10 +37,13 @@ func (e *engine) send(ctx context.Context, c *call) error {
 			<-e.sending
 		case <-own.Done():
 		}
+
 		if err != nil && calling.Failed(err, c.To) { // No method runs here: the call was not let in.
 			err = &wire.CallError{To: c.To, Cause: err}
 		}
+
 		e.outbox.End(c.To, len(c.Body), c.earlier.Judge(err, c.To, c.inv, c.ID))
 	}()
+
 	return nil
 }

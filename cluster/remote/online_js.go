@@ -9,10 +9,12 @@ func onOnline(f func()) (stop func()) {
 	if js.Global().Get("addEventListener").Type() != js.TypeFunction {
 		return func() {}
 	}
+
 	listener := js.FuncOf(func(js.Value, []js.Value) any {
 		f()
 		return nil
 	})
+
 	js.Global().Call("addEventListener", "online", listener)
 	return func() {
 		js.Global().Call("removeEventListener", "online", listener)

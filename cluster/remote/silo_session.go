@@ -34,9 +34,11 @@ func (n *siloSession) Identity() calling.Identity {
 func (n *siloSession) enter() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	if !n.leaving {
 		n.users.Add(1)
 	}
+
 	return !n.leaving
 }
 
@@ -65,9 +67,11 @@ func (n *siloSession) ask(ctx context.Context, service session.Service, class se
 	if err := n.fits(len(r.Body)); err != nil {
 		return nil, err
 	}
+
 	b, err := n.Insist(ctx, service, class, r.Append(make([]byte, 0, 128+len(r.Body))))
 	if err != nil {
 		return nil, err
 	}
+
 	return protocol.DecodeReply(b)
 }

@@ -31,11 +31,15 @@ func (e *engine) lattice(kind string) (wire.Lattice, error) {
 // answered with an error, it returns the reply too.
 func (e *engine) askVariable(ctx context.Context, class session.Class, r *protocol.Request) (reply *protocol.Reply, err error) {
 	how := wire.ConsistencyOf(ctx)
-	if r.Level, r.Session = how.Level, how.Session != nil; r.Session {
-		if r.Stamps, err = how.Session.Stamps(r.To); err != nil {
+	r.Level = how.Level
+	r.Session = how.Session != nil
+	if r.Session {
+		r.Stamps, err = how.Session.Stamps(r.To)
+		if err != nil {
 			return nil, err
 		}
 	}
+
 	in, err := e.attemptOf(ctx)
 	if in != nil {
 		reply, err = in.ask(ctx, session.ServiceVariables, class, r)
@@ -44,14 +48,17 @@ func (e *engine) askVariable(ctx context.Context, class session.Class, r *protoc
 		harmless := r.Op.Reads() || r.Once != "" && r.Silo == "" && r.Only == ""
 		reply, err = e.ask(ctx, session.ServiceVariables, class, r, harmless)
 	}
+
 	if err != nil {
 		return nil, fmt.Errorf("variable %v: %w", r.To, err)
 	}
+
 	if r.Session {
 		for _, stamp := range reply.Stamps {
 			how.Session.Saw(r.To, r.Stamps, stamp)
 		}
 	}
+
 	return reply, reply.Error
 }
 
@@ -60,6 +67,7 @@ func (e *engine) Mutate(ctx context.Context, variable wire.ID, op []byte) error 
 	if _, err := e.lattice(variable.Kind()); err != nil {
 		return err
 	}
+
 	if wire.BlockOf(ctx) == nil {
 		wire.RecordChange(ctx)
 	}
@@ -70,24 +78,30 @@ func (e *engine) Mutate(ctx context.Context, variable wire.ID, op []byte) error 
 		_, err := e.askVariable(ctx, session.Calls, r)
 		return err
 	}
-	r.Once, r.Silo = once.ID, once.Silo
+
+	r.Once = once.ID
+	r.Silo = once.Silo
 	reply, err := e.askVariable(ctx, session.Calls, r)
 	if reply == nil || reply.Status != protocol.Choose {
 		return err
 	}
+
 	// Only the replica that has made a write can tell a repetition. So this node names one at a time.
 	for _, r.Only = range reply.Texts {
 		var answer *protocol.Reply
-		if answer, err = e.askVariable(ctx, session.Calls, r); answer != nil {
+		answer, err = e.askVariable(ctx, session.Calls, r)
+		if answer != nil {
 			once.Silo = answer.Silo
 		} else if !errors.Is(err, wire.ErrNotExecuted) {
 			once.Silo = r.Only
 		}
+
 		// Try the next replica only if the silo has answered that this one surely has not made the write.
 		if answer == nil || once.Silo != "" || !errors.Is(err, wire.ErrNotExecuted) {
 			break
 		}
 	}
+
 	return err
 }
 
@@ -95,9 +109,11 @@ func (e *engine) Mutate(ctx context.Context, variable wire.ID, op []byte) error 
 func (e *engine) MaxChange() int {
 	e.link.mu.Lock()
 	defer e.link.mu.Unlock()
+
 	if e.link.siloSession == nil {
 		return 0
 	}
+
 	return e.link.siloSession.MaxMessage
 }
 
@@ -107,26 +123,35 @@ func (e *engine) Read(ctx context.Context, variable wire.ID, use func(wire.Objec
 	if err != nil {
 		return err
 	}
+
 	r := &protocol.Request{Op: protocol.Read, To: variable}
 	if wire.ConsistencyOf(ctx).Validated {
 		r.Op = protocol.Validate
 	}
+
 	class := session.Changes // A state may be large, and must not keep calls waiting.
+
 	// A replica may answer a question in place of sending the whole state. One that is too large is not sent.
 	question := wire.QuestionOf(ctx)
 	if question != nil {
 		if b := question.Encode(); len(b) > 0 && e.link.fits(len(b)) == nil {
-			r.Body, class = b, session.Calls
+			r.Body = b
+			class = session.Calls
 		}
 	}
+
 	tail := wire.ConsistencyOf(ctx).Tail
 	if tail != nil {
-		r.Tail, r.Trail, r.Number = true, tail.Trail, tail.Number
+		r.Tail = true
+		r.Trail = tail.Trail
+		r.Number = tail.Number
 	}
+
 	reply, err := e.askVariable(ctx, class, r)
 	if err != nil {
 		return err
 	}
+
 	switch {
 	case reply.Status == protocol.Answer && question != nil:
 		err = question.Answered(reply.Body)
@@ -142,12 +167,15 @@ func (e *engine) Read(ctx context.Context, variable wire.ID, use func(wire.Objec
 	case tail == nil:
 		err = errors.New("it has neither a state nor an answer")
 	}
+
 	if err != nil {
 		return fmt.Errorf("variable %v: the reply of the silo: %w", variable, &wire.DecodeFailure{Err: err})
 	}
+
 	if tail != nil {
 		*tail = wire.Tail{Trail: reply.Trail, Number: reply.Number, Novelties: reply.Novelties}
 	}
+
 	return nil
 }
 

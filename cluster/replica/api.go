@@ -82,20 +82,24 @@ func (c Config) withDefaults() Config {
 	if c.Shares == nil {
 		c.Shares = func(wire.ID, machine.NodeID) bool { return true }
 	}
+
 	set := func(field *int, value int) {
 		if *field <= 0 {
 			*field = value
 		}
 	}
+
 	set(&c.Window, 4<<20)
 	set(&c.MaxMessage, 256<<10)
 	set(&c.MaxDelta, 3<<20)
+
 	if c.Fetching == nil {
 		c.Fetching = func(machine.NodeID) bool { return false }
 	}
 	if c.MaxDeltaTo == nil {
 		c.MaxDeltaTo = func(machine.NodeID) int { return c.MaxDelta }
 	}
+
 	set(&c.MaxPage, 128<<10)
 	if c.Retry <= 0 {
 		c.Retry = 500 * time.Millisecond
@@ -103,6 +107,7 @@ func (c Config) withDefaults() Config {
 	if c.AntiEntropy == 0 {
 		c.AntiEntropy = tuning.Get().AntiEntropy
 	}
+
 	return c
 }
 

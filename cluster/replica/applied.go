@@ -69,12 +69,15 @@ func (m *Machine) onApplied(deltas []Delta) {
 	if len(deltas) == 0 {
 		return
 	}
+
 	a := applied{deltas: deltas, since: m.now}
 	for _, d := range deltas {
 		a.bytes += frame{key: d.Key, delta: d.Bytes}.size()
 	}
+
 	m.reach.pos = max(m.reach.pos, deltas[len(deltas)-1].Pos)
 	m.applied.push(a)
+
 	// Deltas do not wait if the queue is full, or if tuning has switched waiting off.
 	for m.applied.bytes += a.bytes; m.applied.bytes > m.cfg.Window || m.applied.len() > 0 && !tuning.Get().SendLate; {
 		m.releaseApplied()
@@ -87,6 +90,7 @@ func (m *Machine) tendApplied() {
 		// The acknowledgement carries the reach, and told is the position that the last one had.
 		p.ackDue = p.ackDue || p.told != m.reach.pos
 	}
+
 	for m.applied.len() > 0 {
 		if a := m.applied.first(); m.now-a.since < m.cfg.Retry/holdPart && !m.reachedByAll(a.deltas) {
 			return
@@ -106,6 +110,7 @@ func (m *Machine) releaseApplied() {
 	if m.reachedByAll(a.deltas) {
 		return
 	}
+
 	var have []machine.NodeID
 	for _, d := range a.deltas {
 		have = have[:0]
@@ -114,9 +119,11 @@ func (m *Machine) releaseApplied() {
 				have = append(have, p.id)
 			}
 		}
+
 		if len(have) == len(m.order) || len(d.Bytes) == 0 {
 			continue
 		}
+
 		if e := m.entry(d.Key, m.cfg.Self); e != nil {
 			// spread skips the neighbours in also. true marks the novelty as spare.
 			m.spread(logging{entry: e, novelty: d.Bytes, from: m.cfg.Self, also: have}, true)

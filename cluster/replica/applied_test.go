@@ -27,6 +27,7 @@ func TestWhatAllTakeFromTheLogDoesNotTravel(t *testing.T) {
 			m.s.RunFor(100 * time.Millisecond)
 			m.apply(pos+1, 1)
 		}
+
 		require.True(t, m.s.RunUntil(m.done, 200*time.Millisecond))
 		require.Zero(t, m.tally)
 	}
@@ -54,6 +55,7 @@ func TestANodeIsSentWhatItDidNotTakeFromTheLog(t *testing.T) {
 // An older build neither says how far it is, nor hears it.
 func TestANodeThatDoesNotSayHowFarItIsIsSentAll(t *testing.T) {
 	t.Parallel()
+
 	m := newMesh(t, 3, nil, Config{}, hooks{})
 	m.treeless = []machine.NodeID{3}
 	m.apply(1, m.ids...)
@@ -63,10 +65,12 @@ func TestANodeThatDoesNotSayHowFarItIsIsSentAll(t *testing.T) {
 
 func TestWhatWaitsForNeighboursToReachItIsBounded(t *testing.T) {
 	t.Parallel()
+
 	m := newMesh(t, 3, nil, Config{Window: 1000}, hooks{})
 	for pos := range uint64(200) {
 		m.apply(pos+1, 1)
 		require.LessOrEqual(t, m.hosts[1].m.applied.bytes, 1000)
 	}
+
 	require.True(t, m.s.RunUntil(m.done, 10*time.Second))
 }

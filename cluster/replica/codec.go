@@ -30,18 +30,23 @@ const (
 // encode returns the message's bytes. It encodes the body first, to learn its kinds.
 func (m *message) encode() []byte {
 	var k kinds
-	size, rest := 48, *m
+	size := 48
+	rest := *m
+
 	if m.batch != nil {
 		for _, f := range m.batch.frames {
 			size += f.sentSize()
 		}
 	}
-	rest.to, rest.trees = 0, false
+
+	rest.to = 0
+	rest.trees = false
 	body := putMessage(make([]byte, 0, size), &rest, &k)
 	out := putMessage(make([]byte, 0, len(body)+64), &message{to: m.to, trees: m.trees}, &k)
 	for _, kind := range k.list {
 		out = wire.AppendText(protowire.AppendTag(out, fieldKinds, protowire.BytesType), kind)
 	}
+
 	return append(out, body...)
 }
 
@@ -59,15 +64,18 @@ func oneBody(_ *message, b []byte) error {
 	bodies := 0
 	err := wire.EachField(b, func(f wire.Field) error {
 		if f.Number >= firstBody && f.Number <= lastBody && f.Number != fieldTrees {
-			if bodies++; bodies > 1 || f.Type != protowire.BytesType {
+			bodies++
+			if bodies > 1 || f.Type != protowire.BytesType {
 				return errBody
 			}
 		}
+
 		return nil
 	})
 	if err == nil && bodies == 0 {
 		return errBody
 	}
+
 	return err
 }
 
@@ -83,16 +91,20 @@ func (k *kinds) number(kind string) uint64 {
 	if len(k.list) > 0 && k.last == kind {
 		return k.at
 	}
+
 	n, ok := k.index[kind]
 	if !ok {
 		if k.index == nil {
 			k.index = map[string]uint64{}
 		}
+
 		n = uint64(len(k.list))
 		k.index[kind] = n
 		k.list = append(k.list, kind)
 	}
-	k.last, k.at = kind, n
+
+	k.last = kind
+	k.at = n
 	return n
 }
 
@@ -107,6 +119,7 @@ func (k *kinds) first(v any, _ []byte) error {
 	if len(k.list) == 0 {
 		return errKind
 	}
+
 	id := wire.NewID(k.list[0], "")
 	switch v := v.(type) {
 	case *payload:
@@ -122,6 +135,7 @@ func (k *kinds) first(v any, _ []byte) error {
 	case *omission:
 		v.kind = id.Kind()
 	}
+
 	return nil
 }
 
@@ -161,11 +175,14 @@ func (k *kinds) decodeKind(b []byte) (string, error) {
 func (k *kinds) appendFrame(b []byte, f frame) []byte {
 	p := payload{key: f.key, delta: f.delta}
 	if f.news != nil {
-		p.root, p.circle = f.news.root, f.news.circle
+		p.root = f.news.root
+		p.circle = f.news.circle
 	}
+
 	if len(f.delta) == 0 && f.key.Key() == "" && k.number(f.key.Kind()) == 0 { // it would be read as a mark
 		b = append(protowire.AppendTag(b, 1, protowire.VarintType), 0)
 	}
+
 	return putPayload(b, &p, k)
 }
 
@@ -176,6 +193,7 @@ func (k *kinds) decodeFrame(b []byte) (frame, error) {
 	if p.root != 0 {
 		f.news = &news{root: p.root, circle: p.circle}
 	}
+
 	return f, err
 }
 
@@ -192,6 +210,7 @@ func (k *kinds) appendFrames(b []byte, n protowire.Number, all []frame) []byte {
 			b = wire.AppendElement(b, n, f, k.appendFrame)
 		}
 	}
+
 	return b
 }
 
@@ -199,6 +218,7 @@ func (k *kinds) addFrame(all []frame, f wire.Field) ([]frame, error) {
 	if n := len(all); n > 0 && all[n-1].mark() {
 		return nil, errRange // a mark ends its message
 	}
+
 	id, b := f.Raw()
 	switch {
 	case f.Number == fieldLazy:
@@ -206,6 +226,7 @@ func (k *kinds) addFrame(all []frame, f wire.Field) ([]frame, error) {
 	case len(b) == 0:
 		return append(all, frame{}), nil
 	}
+
 	one, err := k.decodeFrame(b)
 	return append(all, one), err
 }
@@ -232,9 +253,11 @@ func addSums(all []uint64, f wire.Field) ([]uint64, error) {
 	if len(b)%8 != 0 {
 		return nil, f.Errorf("a sum is cut short")
 	}
+
 	for sum := range slices.Chunk(b, 8) {
 		all = append(all, binary.LittleEndian.Uint64(sum))
 	}
+
 	return all, nil
 }
 

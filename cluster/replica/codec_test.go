@@ -19,10 +19,12 @@ func drawMessage(t *rapid.T) *message {
 		}
 		return b
 	})
+
 	id := rapid.Custom(func(t *rapid.T) wire.ID {
 		return wire.NewID(rapid.SampledFrom([]string{"a.A", "b.B", ""}).Draw(t, "kind"), rapid.String().Draw(t, "key"))
 	})
 	m := &message{to: machine.Incarnation(number.Draw(t, "to")), trees: rapid.Bool().Draw(t, "trees")}
+
 	payload := rapid.Custom(func(t *rapid.T) frame {
 		f := frame{key: id.Draw(t, "key"), delta: append(data.Draw(t, "delta"), 1)}
 		if rapid.Bool().Draw(t, "news") {
@@ -30,6 +32,7 @@ func drawMessage(t *rapid.T) *message {
 		}
 		return f
 	})
+
 	switch rapid.IntRange(0, 8).Draw(t, "body") {
 	case 0:
 		first := rapid.Uint64Range(1, math.MaxUint64-100).Draw(t, "first")
@@ -41,6 +44,7 @@ func drawMessage(t *rapid.T) *message {
 			}
 			m.batch.frames = append(m.batch.frames, f)
 		}
+
 		if rapid.Bool().Draw(t, "mark") {
 			m.batch.frames = append(m.batch.frames, frame{})
 		}
@@ -94,6 +98,7 @@ func drawMessage(t *rapid.T) *message {
 			m.unequal.kinds = append(m.unequal.kinds, id.Draw(t, "kind").Kind())
 		}
 	}
+
 	return m
 }
 
@@ -109,11 +114,13 @@ func TestCodecRoundTrip(t *testing.T) {
 
 func TestCodecRefuses(t *testing.T) {
 	t.Parallel()
+
 	whole := (&message{to: 1, batch: &batch{stream: 1, base: 1, first: 1, frames: []frame{{key: key(1), delta: []byte("x")}}}}).encode()
 	for cut := range whole {
 		_, err := decode(whole[:cut])
 		require.Error(t, err, "cut at %d", cut)
 	}
+
 	for name, m := range map[string]*message{
 		"stream 0":             {batch: &batch{base: 1, first: 1}},
 		"base 0":               {batch: &batch{stream: 1, first: 1}},
@@ -128,6 +135,7 @@ func TestCodecRefuses(t *testing.T) {
 		_, err := decode(m.encode())
 		require.Error(t, err, name)
 	}
+
 	two := append(whole, whole...)
 	_, err := decode(two)
 	require.ErrorIs(t, err, errBody)
@@ -147,12 +155,14 @@ func FuzzReceive(f *testing.F) {
 	f.Add((&message{to: 1, trees: true, batch: &batch{stream: 1, base: 1, first: 1, frames: []frame{{news: &news{id: 7}, lazy: true}}}}).encode())
 	f.Add((&message{to: 1, note: &note{grafts: []uint64{7}, prunes: []uint64{0}, settled: []uint64{7},
 		supplies: []frame{{key: key(1), delta: []byte{2, 1, 0}, news: &news{root: 5}}}}}).encode())
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		p := newPair(t)
 		p.a.step(Local{Key: key(1), Novelty: p.a.set(key(1)).add(dot{1, 1}, "x")})
 		p.a.step(Received{2, 1, b})
 		p.a.step(Tick{})
 		p.exchangeFor(200) // a neighbour that lied about its numbers may repeat itself for ever
+
 		if m, err := decode(b); err == nil {
 			again, err := decode(m.encode())
 			require.NoError(t, err)
@@ -164,6 +174,7 @@ func FuzzReceive(f *testing.F) {
 // The empty state of a user's type may have no bytes, and a variable that is no family has no key.
 func TestAFrameWithoutBytesIsNoMark(t *testing.T) {
 	t.Parallel()
+
 	id := wire.NewID("a.A", "")
 	m := &message{batch: &batch{stream: 1, base: 1, first: 1, frames: []frame{{key: id}, {key: id, delta: []byte{1}}}}}
 	got, err := decode(m.encode())

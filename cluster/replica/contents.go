@@ -15,7 +15,9 @@ func ContentsOf(message []byte) (c Contents, err error) {
 	if err != nil {
 		return c, err
 	}
-	c.Acknowledgement, c.Note = m.ack != nil, m.note != nil
+
+	c.Acknowledgement = m.ack != nil
+	c.Note = m.note != nil
 	var frames []frame
 	switch {
 	case m.batch != nil:
@@ -27,6 +29,7 @@ func ContentsOf(message []byte) (c Contents, err error) {
 			frames = append(frames, frame{delta: a.delta})
 		}
 	}
+
 	c.Comparison = m.batch == nil && m.ack == nil && m.note == nil
 	for _, f := range frames {
 		if f.lazy {
@@ -35,6 +38,7 @@ func ContentsOf(message []byte) (c Contents, err error) {
 			c.Deltas = append(c.Deltas, f.delta)
 		}
 	}
+
 	return c, nil
 }
 

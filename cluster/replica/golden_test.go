@@ -9,11 +9,13 @@ import (
 
 func TestGoldenBytes(t *testing.T) {
 	t.Parallel()
+
 	type item struct {
 		key          wire.ID
 		delta        []byte
 		root, circle uint64
 	}
+
 	frames := func(i item) []frame {
 		return []frame{{key: i.key, delta: i.delta, news: &news{root: i.root, circle: i.circle}}}
 	}

@@ -39,15 +39,18 @@ func (m *Machine) notePayload(p *peer, e *entry, f frame, supplied bool) *news {
 	if f.news == nil && len(m.sharersOf(e)) <= maxFlooded && m.missing.Len() == 0 {
 		return nil
 	}
+
 	id := newsID(e.position, f.delta)
 	known := m.sawNews(id)
 	m.missing.Arrived(id)
+
 	if f.news == nil { // from a repair, say; an announcement may still name the same delta
 		if known == nil {
 			m.seen.Put(id, &news{id: id, entry: e})
 		}
 		return nil
 	}
+
 	// Update the root's tree. A spare novelty has none. The root itself, or a neighbour that supplies what was missing,
 	// becomes this node's parent, which is never pruned. Any other neighbour is pruned if it brings a duplicate from the
 	// same root.
@@ -60,11 +63,15 @@ func (m *Machine) notePayload(p *peer, e *entry, f frame, supplied bool) *news {
 			p.note.prunes = append(p.note.prunes, root)
 		}
 	}
+
 	if known != nil {
 		return nil
 	}
-	f.news.id, f.news.entry = id, e
+
+	f.news.id = id
+	f.news.entry = e
 	m.seen.Put(id, f.news)
+
 	return f.news
 }
 
@@ -77,9 +84,11 @@ func (m *Machine) await(p *peer, id uint64) bool {
 	if p.awaited.len() >= maxAwaited || !m.missing.Announced(m.now, id, p.id) {
 		return false
 	}
+
 	if !m.hooks.ackAnnounced.On() {
 		p.awaited.push(awaited{p.expected, id})
 	}
+
 	return true
 }
 
@@ -104,12 +113,14 @@ func (m *Machine) tendTrees() {
 		m.seen.Age()
 		m.seenUntil = m.now + seenTime*m.cfg.Retry
 	}
+
 	m.releaseDue()
 	m.missing.Due(m.now, func(id uint64, from machine.NodeID) {
 		if p := m.peers[from]; p.up {
 			p.note.grafts = append(p.note.grafts, id)
 		}
 	})
+
 	for _, p := range m.order {
 		m.releaseAcks(p)
 		m.sendNote(p)
@@ -125,9 +136,11 @@ func (m *Machine) sendNote(p *peer) {
 		*list = (*list)[n:]
 		return part
 	}
+
 	for n := &p.note; len(n.grafts)+len(n.prunes)+len(n.settled) > 0; {
 		m.send(p, message{note: &note{grafts: cut(&n.grafts), prunes: cut(&n.prunes), settled: cut(&n.settled)}})
 	}
+
 	p.note = note{}
 }
 
@@ -135,14 +148,17 @@ func (m *Machine) onNote(p *peer, n *note) {
 	for _, root := range n.prunes {
 		m.trees.Of(root).Prune(p.id)
 	}
+
 	for _, id := range n.settled {
 		if known := m.sawNews(id); known != nil && known.root == p.tag {
 			known.settled = true
 		}
 	}
+
 	if len(n.grafts) > 0 {
 		m.supply(p, n.grafts)
 	}
+
 	for _, f := range n.supplies {
 		if e := m.sharedEntry(f.key, p); e != nil {
 			m.join(p, e, f, true)
@@ -150,5 +166,6 @@ func (m *Machine) onNote(p *peer, n *note) {
 			m.missing.Withdraw(newsID(position(f.key), f.delta), p.id)
 		}
 	}
+
 	m.releaseAcks(p)
 }

@@ -24,13 +24,16 @@ func (p packet) String() string {
 	if p.bytes == nil {
 		return "alive " + p.incarnation.String()
 	}
+
 	m, err := decode(p.bytes)
 	if err != nil {
 		return err.Error()
 	}
+
 	switch {
 	case m.note != nil:
-		return fmt.Sprintf("%v→%v note: grafts %x prunes %x settled %x supplies %d", p.incarnation, m.to, m.note.grafts, m.note.prunes, m.note.settled, len(m.note.supplies))
+		return fmt.Sprintf("%v→%v note: grafts %x prunes %x settled %x supplies %d",
+			p.incarnation, m.to, m.note.grafts, m.note.prunes, m.note.settled, len(m.note.supplies))
 	case m.batch != nil:
 		return fmt.Sprintf("%v→%v batch s%d base %d first %d frames %d", p.incarnation, m.to, m.batch.stream, m.batch.base, m.batch.first, len(m.batch.frames))
 	case m.ack != nil:
@@ -42,12 +45,14 @@ func (p packet) String() string {
 	case m.digests != nil:
 		return fmt.Sprintf("%v→%v digests %d: %d", p.incarnation, m.to, m.digests.id, len(m.digests.items))
 	}
+
 	if m.totals != nil {
 		return fmt.Sprintf("%v→%v totals %d: %v", p.incarnation, m.to, m.totals.id, m.totals.kinds)
 	}
 	if m.unequal != nil {
 		return fmt.Sprintf("%v→%v unequal %d: %v", p.incarnation, m.to, m.unequal.id, m.unequal.kinds)
 	}
+
 	return fmt.Sprintf("%v→%v answers %d: %d", p.incarnation, m.to, m.answers.id, len(m.answers.items))
 }
 
@@ -55,6 +60,7 @@ func packetType(p packet) string {
 	if p.bytes == nil {
 		return "alive"
 	}
+
 	m, err := decode(p.bytes)
 	switch {
 	case err != nil:
@@ -76,6 +82,7 @@ func packetType(p packet) string {
 	case m.unequal != nil:
 		return "unequal"
 	}
+
 	return "answers"
 }
 
@@ -146,12 +153,15 @@ func (c *cluster) boot(env *sim.Env[packet]) sim.Handler[packet] {
 	h := &host{env: env, c: c, heard: map[machine.NodeID]time.Duration{}, rest: map[wire.ID]*set{}}
 	c.hosts[env.ID()] = h
 	cfg := c.cfg
-	cfg.Self, cfg.Incarnation = env.ID(), env.Incarnation()
+	cfg.Self = env.ID()
+	cfg.Incarnation = env.Incarnation()
 	cfg.Open = func(key wire.ID) (Object, error) { return h.open(key), nil }
 	cfg.Empty = func(wire.ID) Object { return newSet() }
+
 	if cfg.AntiEntropy == 0 {
 		cfg.AntiEntropy = -1 // what a test shows must not be the safety net's doing
 	}
+
 	if c.follows != nil {
 		h.knows = c.follows.clone()
 		cfg.Shares = func(k wire.ID, peer machine.NodeID) bool {
@@ -159,14 +169,17 @@ func (c *cluster) boot(env *sim.Env[packet]) sim.Handler[packet] {
 			return here && there || here && h.knows[peer][k.Kind()] || there && c.follows[env.ID()][k.Kind()]
 		}
 	}
+
 	h.m = New(cfg)
 	h.m.hooks = c.hooks
+
 	for _, r := range env.Disk().Records() {
 		r := r.(record)
 		h.m.Add(r.key, newSet())
 		_, err := h.m.Object(r.key).Join(r.novelty)
 		require.NoError(c.t, err)
 	}
+
 	env.Every(50*time.Millisecond, func() {
 		for _, id := range c.ids {
 			if id != env.ID() && (c.edges == nil || c.edges(id, env.ID())) {
@@ -177,11 +190,13 @@ func (c *cluster) boot(env *sim.Env[packet]) sim.Handler[packet] {
 				}
 			}
 		}
+
 		h.step(Tick{})
 		if c.rests {
 			h.putToRest()
 		}
 	})
+
 	return h
 }
 
@@ -193,8 +208,10 @@ func (h *host) putToRest() {
 		if h.rest[key] != nil || len(s.dots) == 0 || len(s.elems()) > 0 || !h.m.Rest(key) {
 			continue
 		}
+
 		h.c.rested++
-		if h.rest[key] = s; h.c.forgets {
+		h.rest[key] = s
+		if h.c.forgets {
 			h.rest[key] = newSet()
 		}
 	}
@@ -203,9 +220,11 @@ func (h *host) putToRest() {
 // open returns a variable's set, one that is at rest or a new one.
 func (h *host) open(key wire.ID) *set {
 	s := h.rest[key]
-	if delete(h.rest, key); s == nil {
+	delete(h.rest, key)
+	if s == nil {
 		return newSet()
 	}
+
 	h.c.risen++
 	return s
 }
@@ -217,6 +236,7 @@ func (h *host) states() map[wire.ID]*set {
 		key := e.key
 		all[key] = e.object.(*set)
 	}
+
 	return all
 }
 
@@ -267,6 +287,7 @@ func (h *host) set(key wire.ID) *set {
 	if s == nil {
 		s = h.open(key)
 	}
+
 	h.m.Add(key, s)
 	return s
 }
@@ -283,9 +304,11 @@ func (c *cluster) equal() bool {
 			if w, ok := want[key]; ok && w != h {
 				return false
 			}
+
 			want[key] = h
 		}
 	}
+
 	for _, id := range c.ids {
 		states := c.hosts[id].states()
 		for key, h := range want {
@@ -297,6 +320,7 @@ func (c *cluster) equal() bool {
 			}
 		}
 	}
+
 	return true
 }
 
@@ -311,11 +335,13 @@ func (c *cluster) holds(id machine.NodeID, key wire.ID) bool {
 	if c.follows != nil {
 		return c.keeps(id, key) || c.follows[id][key.Kind()]
 	}
+
 	for _, other := range c.ids {
 		if other != id && (c.cfg.Shares == nil || c.cfg.Shares(key, other) && c.cfg.Shares(key, id)) {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -326,6 +352,7 @@ func (c *cluster) settled() bool {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -340,8 +367,10 @@ func (c *cluster) describe() (text string) {
 			text += fmt.Sprintf("\n   %v%v up=%v window=%d (%d..%d..%d) dirty=%d asked=%d stuck=%d in=%d/%d gaps=%d pass=%+v", p.id, p.incarnation,
 				p.up, p.window.len(), p.base, p.sent, p.next, p.dirty.len(), len(p.asked), len(p.stuck), p.durable, p.expected, len(p.gaps), p.pass)
 		}
+
 		text += "\n"
 	}
+
 	return text
 }
 

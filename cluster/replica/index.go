@@ -74,11 +74,13 @@ func (x *index) at(i uint64) *bucket {
 	if lower := &x.buckets[i&^1]; lower.double {
 		higher := &x.buckets[i|1]
 		half := uint64(1) << x.shift()
-		lower.double, higher.counted = false, lower.counted
+		lower.double = false
+		higher.counted = lower.counted
 		lower.entries, higher.entries = split(lower.entries, func(e *entry) bool { return e.position&half == 0 })
 		higher.resting = lower.resting.where(nil, func(r resting) bool { return r.position&half != 0 })
 		lower.resting = lower.resting.where(lower.resting[:0], func(r resting) bool { return r.position&half == 0 })
 	}
+
 	return &x.buckets[i]
 }
 
@@ -87,6 +89,7 @@ func (x *index) add(e *entry) {
 	if x.len > bucketSize*len(x.buckets) {
 		x.grow()
 	}
+
 	b := x.bucket(e.position)
 	b.entries = append(b.entries, e)
 }
@@ -97,6 +100,7 @@ func (x *index) grow() {
 	for i := 0; i < len(x.buckets); i += 2 {
 		x.at(uint64(i))
 	}
+
 	old := x.buckets
 	x.bits++
 	x.buckets = make([]bucket, 2*len(old))
@@ -115,6 +119,7 @@ func split[E any](all []E, first func(E) bool) (yes, no []E) {
 			n++
 		}
 	}
+
 	return all[:n:n], all[n:]
 }
 
@@ -144,8 +149,10 @@ func (x *index) walk(lo, last uint64, f func(last uint64, inside bucket) bool) {
 					inside.entries = append(inside.entries, e)
 				}
 			}
+
 			inside.resting = b.resting.where(nil, func(r resting) bool { return r.position >= lo && r.position <= last })
 		}
+
 		if !f(min(bucketLast, last), inside) || i == end {
 			return
 		}
@@ -166,11 +173,13 @@ func (m *Machine) entry(key wire.ID, onBehalfOf machine.NodeID) *entry {
 	if e := m.byKey.Get(key); e != nil {
 		return e
 	}
+
 	object, err := m.cfg.Open(key)
 	if err != nil {
 		m.failed(key, onBehalfOf, &ObjectError{Key: key, Peer: onBehalfOf, Op: "open", Err: err})
 		return nil
 	}
+
 	return m.add(key, object)
 }
 
@@ -180,9 +189,11 @@ func (m *Machine) sharedEntry(key wire.ID, p *peer) *entry {
 	if e == nil && m.cfg.Shares(key, p.id) {
 		e = m.entry(key, p.id)
 	}
+
 	if e == nil || !m.shares(e, p) {
 		return nil
 	}
+
 	return e
 }
 
@@ -193,6 +204,7 @@ func (m *Machine) add(key wire.ID, object Object) *entry {
 		k = newKind(key.Kind())
 		m.kinds[key.Kind()] = k
 	}
+
 	m.dropResting(k, key)
 	e := &entry{key: key, of: k, position: position(key), object: object}
 	m.byKey.Put(e)
@@ -200,6 +212,7 @@ func (m *Machine) add(key wire.ID, object Object) *entry {
 	k.index.add(e)
 	k.uncounted++
 	k.noteChanged(e)
+
 	return e
 }
 
@@ -207,7 +220,8 @@ func (m *Machine) add(key wire.ID, object Object) *entry {
 // either case.
 func (m *Machine) evict(e *entry) {
 	m.uncount(e)
-	e.gone, e.object = true, nil
+	e.gone = true
+	e.object = nil
 	e.of.uncounted--
 	e.of.noteEvicted(e)
 	m.byKey.Delete(e.key)

@@ -20,18 +20,22 @@ func TestAnIndexGrowsInPlace(t *testing.T) {
 			x.add(e)
 		}
 	}
+
 	add(10_000)
 	require.LessOrEqual(t, testing.AllocsPerRun(1, x.grow), 1.0)
 	add(10_000)
 
-	lo, seen := uint64(0), 0
+	lo := uint64(0)
+	seen := 0
 	x.walk(0, math.MaxUint64, func(last uint64, b bucket) bool {
 		for _, e := range b.entries {
 			require.True(t, all[e] && e.position >= lo && e.position <= last)
 			seen++
 		}
+
 		lo = last + 1
 		return true
 	})
+
 	require.Equal(t, len(all), seen)
 }

@@ -60,11 +60,14 @@ func (m *Machine) uncount(e *entry) bool {
 	if !e.counted || e.generation != e.of.generation {
 		return false
 	}
+
 	e.counted = false
 	e.of.uncounted++
+
 	for _, p := range e.sharers {
 		e.of.sums[p] -= summand(e.position, e.hash)
 	}
+
 	return true
 }
 
@@ -81,8 +84,11 @@ func (k *kind) noteEvicted(e *entry) {
 	if !e.listed {
 		return
 	}
-	if k.evicted++; k.evicted > len(k.changed)/2 {
-		k.changed, k.evicted = slices.DeleteFunc(k.changed, func(e *entry) bool { return e.gone }), 0
+
+	k.evicted++
+	if k.evicted > len(k.changed)/2 {
+		k.changed = slices.DeleteFunc(k.changed, func(e *entry) bool { return e.gone })
+		k.evicted = 0
 	}
 }
 
@@ -97,12 +103,14 @@ func summand(position, hash uint64) uint64 {
 // hash returns the hash of a variable's state.
 func (m *Machine) hash(e *entry) uint64 {
 	if !e.hashed { // then it is in no sum
-		if e.hashed = true; faults.Compiled && m.hooks.hash != nil {
+		e.hashed = true
+		if faults.Compiled && m.hooks.hash != nil {
 			e.hash = m.hooks.hash(e.object)
 		} else {
 			e.hash = e.object.Hash()
 		}
 	}
+
 	return e.hash
 }
 
@@ -113,8 +121,10 @@ func (m *Machine) count(e *entry) {
 	if e.counted {
 		return
 	}
+
 	e.counted = true
 	e.of.uncounted--
+
 	for _, p := range sharers {
 		e.of.sums[p] += summand(e.position, e.hash)
 	}
@@ -132,7 +142,9 @@ func (m *Machine) total(k *kind, p *peer) (sum uint64, known bool) {
 		}
 		k.changed[i] = nil
 	}
-	k.changed, k.evicted = k.changed[:0], 0
+
+	k.changed = k.changed[:0]
+	k.evicted = 0
 	return k.sums[p], k.uncounted == 0
 }
 
@@ -140,18 +152,22 @@ func (m *Machine) total(k *kind, p *peer) (sum uint64, known bool) {
 // clears entry.counted, because the sums were cleared when that generation began.
 func (m *Machine) sharersOf(e *entry) []*peer {
 	if e.generation != e.of.generation {
-		e.generation, e.counted = e.of.generation, false
+		e.generation = e.of.generation
+		e.counted = false
 		sharers := make([]*peer, 0, 8)
 		for _, p := range m.order {
 			if m.cfg.Shares(e.key, p.id) {
 				sharers = append(sharers, p)
 			}
 		}
+
 		if !slices.Equal(sharers, e.of.sharers) {
 			e.of.sharers = append([]*peer(nil), sharers...)
 		}
+
 		e.sharers = e.of.sharers
 	}
+
 	return e.sharers
 }
 
@@ -166,18 +182,21 @@ func (m *Machine) askTotals(p *peer) {
 		if t.only && !slices.Contains(ps.only, name) {
 			continue
 		}
+
 		if sum, known := m.total(k, p); known {
 			t.kinds = append(t.kinds, kindSum{name, sum})
 		} else if !slices.Contains(ps.unknown, name) {
 			ps.unknown = append(ps.unknown, name)
 		}
 	}
+
 	// The neighbour may have variables of a kind that is unknown here. The sum of such a kind is 0.
 	for _, name := range ps.only {
 		if m.kinds[name] == nil {
 			t.kinds = append(t.kinds, kindSum{kind: name})
 		}
 	}
+
 	slices.SortFunc(t.kinds, func(a, b kindSum) int { return cmp.Compare(a.kind, b.kind) })
 	m.send(p, message{totals: t})
 }
@@ -187,6 +206,7 @@ func (m *Machine) onTotals(p *peer, t *totals) {
 	if m.cfg.Fetching(p.id) {
 		return // it asks again
 	}
+
 	p.pass.wait = 0 // the neighbour has ignored questions while it was fetching, so repeat an open one at once
 	m.serving(p)
 	answer := &unequal{id: t.id}
@@ -202,15 +222,18 @@ func (m *Machine) onTotals(p *peer, t *totals) {
 			answer.kinds = append(answer.kinds, theirs.kind)
 		}
 	}
+
 	for name, k := range m.kinds {
 		// What remains is the kinds that the asker has not named, in a question about all kinds.
 		if t.only || named[name] {
 			continue
 		}
+
 		if sum, known := m.total(k, p); !known || sum != 0 {
 			answer.kinds = append(answer.kinds, name)
 		}
 	}
+
 	slices.Sort(answer.kinds)
 	m.send(p, message{unequal: answer})
 }
@@ -222,7 +245,9 @@ func (m *Machine) onUnequal(p *peer, u *unequal) {
 	if ps.request == 0 || u.id != ps.request || ps.told {
 		return
 	}
-	ps.request, ps.told = 0, true
+
+	ps.request = 0
+	ps.told = true
 	ps.todo = append(ps.unknown, u.kinds...)
 	slices.Sort(ps.todo)
 	ps.todo = slices.Compact(ps.todo)
@@ -237,5 +262,6 @@ func (m *Machine) scope(kind string) *index {
 	if k := m.kinds[kind]; k != nil {
 		return &k.index
 	}
+
 	return &m.none
 }

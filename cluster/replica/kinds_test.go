@@ -25,11 +25,20 @@ func countedPair(t *testing.T, c *counted, cfg Config) *pair {
 		c.shares++
 		return shares == nil || shares(k, p)
 	}
+
 	p := newPairOf(t, cfg)
 	for _, x := range []*end{p.a, p.b} {
-		x.m.hooks.hash = func(o Object) uint64 { c.hashes++; return o.Hash() }
-		x.look = func(_ *end, s Send) { c.messages++; c.bytes += len(s.Message) }
+		x.m.hooks.hash = func(o Object) uint64 {
+			c.hashes++
+			return o.Hash()
+		}
+
+		x.look = func(_ *end, s Send) {
+			c.messages++
+			c.bytes += len(s.Message)
+		}
 	}
+
 	return p
 }
 
@@ -37,6 +46,7 @@ func countedPair(t *testing.T, c *counted, cfg Config) *pair {
 // look at none of them. One that has changed is found.
 func TestIdleNodesCompareAtOnce(t *testing.T) {
 	t.Parallel()
+
 	idle := func(n int) counted {
 		var c counted
 		p := countedPair(t, &c, Config{AntiEntropy: 2 * time.Second})
@@ -44,28 +54,36 @@ func TestIdleNodesCompareAtOnce(t *testing.T) {
 			p.a.m.Add(key(i), newSet())
 			p.a.change(key(i), func(s *set) []byte { return s.add(dot{1, 1}, "x") })
 		}
+
 		for p.exchangeFor(20); !p.a.m.Idle() || !p.b.m.Idle() || p.b.m.Len() < n; {
 			p.exchangeFor(1)
 		}
+
 		p.exchangeFor(200) // each side has made a pass
 		c = counted{}
+
 		for end := p.now + time.Minute; p.now < end; {
 			p.exchangeFor(1)
 		}
+
 		minute := c
 		p.b.change(key(7), func(s *set) []byte { return s.add(dot{2, 1}, "lost") })
 		p.exchangeFor(200)
 		require.Equal(t, []string{"lost", "x"}, p.a.set(key(7)).elems())
+
 		return minute
 	}
+
 	few := idle(300)
 	many := idle(3000)
 	t.Logf("%+v, %+v", few, many)
 	require.NotZero(t, few.messages)
+
 	for _, c := range []counted{few, many} {
 		require.Zero(t, c.hashes)
 		require.Zero(t, c.shares)
 	}
+
 	require.InDelta(t, few.messages, many.messages, 6, "the minute may begin in the middle of a pass")
 	require.InDelta(t, few.bytes, many.bytes, 200)
 }
@@ -73,17 +91,21 @@ func TestIdleNodesCompareAtOnce(t *testing.T) {
 // A change during a pass over all variables does not require another such pass.
 func TestChangesAreListedAgainAfterTooMany(t *testing.T) {
 	t.Parallel()
+
 	const n = 2 * maxChanged
 	m := newPairOf(t, Config{}).a.m
 	for i := range n {
 		m.Add(key(i), newSet())
 	}
+
 	k := m.kinds[key(0).Kind()]
 	_, known := m.total(k, nil)
 	require.False(t, known)
+
 	for i := range n {
 		m.Count(key(i))
 	}
+
 	m.Add(key(n-1), nil)
 	_, known = m.total(k, nil)
 	require.True(t, known)
@@ -92,6 +114,7 @@ func TestChangesAreListedAgainAfterTooMany(t *testing.T) {
 // When one kind is shared anew, no other is looked at.
 func TestOneKindIsComparedAlone(t *testing.T) {
 	t.Parallel()
+
 	const many, few = 3000, 20
 	other := func(i int) wire.ID { return wire.NewID("other", fmt.Sprint(i)) }
 	var c counted
@@ -100,25 +123,32 @@ func TestOneKindIsComparedAlone(t *testing.T) {
 	for i := range many {
 		p.a.change(key(i), func(s *set) []byte { return s.add(dot{1, 1}, "x") })
 	}
+
 	for i := range few {
 		p.a.change(other(i), func(s *set) []byte { return s.add(dot{1, 1}, "x") })
 	}
+
 	p.exchange()
 	require.True(t, p.a.m.Idle())
 	require.Equal(t, many, p.b.m.Len())
+
 	c = counted{}
 	shared = true
 	p.b.step(Replaced{Peer: 1, Kind: "other"}) // it follows; the other side hears of that later
 	require.False(t, p.b.m.Synced(1))
+
 	p.exchange()
 	p.a.step(Replaced{Peer: 2, Kind: "other"})
 	require.False(t, p.a.m.Synced(2))
+
 	p.exchange()
 	require.True(t, p.a.m.Synced(2))
 	require.True(t, p.b.m.Synced(1))
+
 	for i := range few {
 		require.Equal(t, []string{"x"}, p.b.set(other(i)).elems())
 	}
+
 	t.Logf("%+v", c)
 	require.LessOrEqual(t, c.hashes, 4*few)
 	require.LessOrEqual(t, c.shares, 8*few)
@@ -142,6 +172,7 @@ func (f followed) clone() followed {
 			c.add(id, kind)
 		}
 	}
+
 	return c
 }
 
@@ -151,10 +182,12 @@ func (c *cluster) follow(id machine.NodeID, kind string) {
 	if c.s.Up(id) {
 		c.hosts[id].step(Replaced{Kind: kind})
 	}
+
 	for _, other := range c.ids {
 		if other == id {
 			continue
 		}
+
 		c.s.After(time.Duration(c.s.Rand().IntN(300))*time.Millisecond, func() {
 			if h := c.hosts[other]; c.s.Up(other) && !h.knows[id][kind] {
 				h.knows.add(id, kind)
@@ -172,23 +205,29 @@ func TestSimulatedFollowing(t *testing.T) {
 	for faulty, faults := range map[string]sim.Faults{"calm": {}, "faults": {Partition: time.Second, Crash: time.Second, Pause: time.Second}} {
 		t.Run(faulty, func(t *testing.T) {
 			t.Parallel()
+
 			net := simConfig()
 			if faulty == "faults" {
-				net.Loss, net.Duplicate = 0.1, 0.1
+				net.Loss = 0.1
+				net.Duplicate = 0.1
 			}
+
 			sim.Run(t, 12, net, func(t *testing.T, s *sim.Sim[packet]) {
 				c := newCluster(t, s, 4, small, hooks{})
 				c.follows = followed{}
 				c.key = func(i int) wire.ID { return wire.NewID(fmt.Sprintf("kind%d", i%4), fmt.Sprint(i)) }
 				c.start()
+
 				for range 8 {
 					at := time.Duration(s.Rand().IntN(4000)) * time.Millisecond
 					id, kind := c.ids[s.Rand().IntN(4)], fmt.Sprintf("kind%d", s.Rand().IntN(4))
 					s.After(at, func() { c.follow(id, kind) })
 				}
+
 				if faulty == "faults" {
 					s.Disturb(4*time.Second, faults)
 				}
+
 				c.traffic(5*time.Second, 400, 60)
 				c.verify(t, false)
 			})

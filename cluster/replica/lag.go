@@ -20,13 +20,16 @@ func (m *Machine) Lag(id machine.NodeID, now time.Duration) (l Lag) {
 	if p == nil {
 		return l
 	}
+
 	l = Lag{Changes: p.window.len(), Bytes: p.bytes, Variables: p.dirty.len() + len(p.stuck) + len(p.bringing)}
 	for _, q := range p.asked {
 		l.Variables += len(q.about)
 	}
+
 	if l.Changes > 0 {
 		l.Silent = max(0, now-p.lagSince)
 	}
+
 	return l
 }
 

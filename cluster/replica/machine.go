@@ -140,7 +140,9 @@ func (m *Machine) Len() (n int) {
 // Step takes one input. See machine.Machine. Its cost is that of what the input carries, of one bounded
 // message and, for Tick, of a look at each neighbour and at each payload that is missing.
 func (m *Machine) Step(now time.Duration, in Input, out []Effect) []Effect {
-	m.now, m.out = max(m.now, now), out
+	m.now = max(m.now, now)
+	m.out = out
+
 	switch in := in.(type) {
 	case Local:
 		m.local(in)
@@ -167,6 +169,7 @@ func (m *Machine) Step(now time.Duration, in Input, out []Effect) []Effect {
 			delete(p.stuck, in.Key)
 			delete(p.bringing, in.Key)
 		}
+
 		if e := m.byKey.Get(in.Key); e != nil {
 			m.evict(e)
 		} else if k := m.kinds[in.Key.Kind()]; k != nil {
@@ -186,13 +189,17 @@ func (m *Machine) Step(now time.Duration, in Input, out []Effect) []Effect {
 	default:
 		panic(fmt.Sprintf("replica: unknown input %T", in))
 	}
+
 	for i := 0; i < len(m.touched); i++ { // pumping may touch again: the end of a pass is a frame
 		p := m.touched[i]
 		p.touched = false
 		m.pump(p)
 	}
+
 	m.touched = m.touched[:0]
-	out, m.out = m.out, nil
+	out = m.out
+	m.out = nil
+
 	return out
 }
 
@@ -201,28 +208,35 @@ func (m *Machine) local(in Local) {
 	if e == nil || len(in.Novelty) == 0 {
 		return
 	}
+
 	m.changed(e)
 	if in.Spare {
 		e.spare = xxh3.Hash(in.Novelty)
 	}
+
 	m.spread(logging{entry: e, novelty: in.Novelty, from: m.cfg.Self}, in.Spare)
 }
 
 // join merges what a neighbour sent, has the novelty logged, and returns it. supplied says that it answers a graft.
 func (m *Machine) join(p *peer, e *entry, f frame, supplied bool) []byte {
-	delta, news := f.delta, m.notePayload(p, e, f, supplied)
+	delta := f.delta
+	news := m.notePayload(p, e, f, supplied)
+
 	// Skip the join if the state has this very delta: as its last spare novelty, or as one that waits for the log.
 	if e.spare != 0 && e.spare == xxh3.Hash(delta) || m.sentTwice(p, e, delta) {
 		return nil
 	}
+
 	novelty, err := e.object.Join(delta)
 	if err != nil {
 		m.failed(e.key, p.id, &ObjectError{Key: e.key, Peer: p.id, Op: "join", Err: err})
 		return nil
 	}
+
 	if len(novelty) == 0 {
 		return nil
 	}
+
 	m.changed(e)
 	m.ticket++
 	e.logging++
@@ -230,6 +244,7 @@ func (m *Machine) join(p *peer, e *entry, f frame, supplied bool) []byte {
 	if news != nil && !bytes.Equal(novelty, delta) {
 		l.whole = bytes.Clone(delta) // or it would keep its message in memory
 	}
+
 	m.logging.push(l)
 	m.effect(Log{Key: e.key, Novelty: novelty, Ticket: m.ticket})
 	return novelty
@@ -244,9 +259,11 @@ func (m *Machine) onLogged(ticket uint64) {
 		if l.entry.gone {
 			continue
 		}
+
 		m.effect(Changed{Key: l.entry.key, Novelty: l.novelty, From: l.from})
 		m.spread(l, false)
 	}
+
 	for _, p := range m.order {
 		m.releaseAcks(p)
 	}
@@ -257,19 +274,24 @@ func (m *Machine) receive(in Received) {
 	if p == nil || in.Incarnation < p.incarnation {
 		return // not a neighbour yet, or an earlier incarnation of one
 	}
+
 	msg, err := decode(in.Message)
 	if err != nil {
 		m.failed(wire.ID{}, in.From, &MessageError{From: in.From, Why: err.Error()})
 		return
 	}
+
 	if msg.to != m.cfg.Incarnation {
 		return // meant for the process that ran here before
 	}
+
 	if in.Incarnation > p.incarnation {
 		m.begin(p, in.Incarnation)
 	}
+
 	m.touch(p)
 	p.trees = msg.trees
+
 	switch {
 	case msg.note != nil:
 		m.onNote(p, msg.note)
@@ -296,6 +318,7 @@ func (m *Machine) peerUp(in PeerUp) {
 	if in.ID == 0 || in.ID == m.cfg.Self || in.Incarnation == 0 {
 		return
 	}
+
 	p := m.peers[in.ID]
 	if p == nil {
 		p = &peer{id: in.ID}
@@ -304,6 +327,7 @@ func (m *Machine) peerUp(in PeerUp) {
 		m.order = slices.Insert(m.order, at, p)
 		m.sharingChanged("")
 	}
+
 	switch {
 	case in.Incarnation > p.incarnation:
 		m.begin(p, in.Incarnation)
@@ -311,6 +335,7 @@ func (m *Machine) peerUp(in PeerUp) {
 		p.up = true
 		m.resendAll(p)
 	}
+
 	m.touch(p)
 }
 
@@ -319,6 +344,7 @@ func (m *Machine) peerRemoved(id machine.NodeID) {
 	if p == nil {
 		return
 	}
+
 	p.up = false
 	m.stopAwaiting(p)
 	m.trees.Forget(id)
@@ -365,6 +391,7 @@ func (m *Machine) Idle() bool {
 			return false
 		}
 	}
+
 	return m.logging.len() == 0 && m.held.len() == 0 && m.applied.len() == 0
 }
 
@@ -376,7 +403,8 @@ func (m *Machine) failed(key wire.ID, peer machine.NodeID, err error) {
 
 func (m *Machine) send(p *peer, msg message) {
 	if p.up {
-		msg.to, msg.trees = p.incarnation, true
+		msg.to = p.incarnation
+		msg.trees = true
 		repair := msg.batch == nil && msg.ack == nil && msg.note == nil
 		m.effect(Send{To: p.id, Message: msg.encode(), Repair: repair, Stateless: !msg.hasDelta()})
 	}
@@ -400,16 +428,22 @@ func (q *fifo[T]) len() int    { return len(q.items) - q.head }
 func (q *fifo[T]) first() *T   { return &q.items[q.head] }
 func (q *fifo[T]) at(i int) *T { return &q.items[q.head+i] }
 func (q *fifo[T]) push(item T) { q.items = append(q.items, item) }
-func (q *fifo[T]) clear()      { q.items, q.head = nil, 0 }
+func (q *fifo[T]) clear() {
+	q.items = nil
+	q.head = 0
+}
 
 func (q *fifo[T]) pop() T {
 	var zero T
 	item := q.items[q.head]
 	q.items[q.head] = zero
-	if q.head++; q.head > len(q.items)/2 && q.head > 32 {
+	q.head++
+	if q.head > len(q.items)/2 && q.head > 32 {
 		n := copy(q.items, q.items[q.head:])
 		clear(q.items[n:])
-		q.items, q.head = q.items[:n], 0
+		q.items = q.items[:n]
+		q.head = 0
 	}
+
 	return item
 }

@@ -38,9 +38,11 @@ func (s *set) remove(elem string) (delta []byte) {
 			delta = appendDot(delta, d, state{})
 		}
 	}
+
 	if _, err := s.Join(delta); err != nil {
 		panic(err)
 	}
+
 	return delta
 }
 
@@ -50,6 +52,7 @@ func (s *set) elems() (all []string) {
 			all = append(all, st.elem)
 		}
 	}
+
 	slices.Sort(all)
 	return slices.Compact(all)
 }
@@ -59,6 +62,7 @@ func (s *set) sorted() []dot {
 	for d := range s.dots {
 		all = append(all, d)
 	}
+
 	slices.SortFunc(all, func(a, b dot) int { return cmp.Or(cmp.Compare(a.actor, b.actor), cmp.Compare(a.seq, b.seq)) })
 	return all
 }
@@ -68,6 +72,7 @@ func appendDot(b []byte, d dot, st state) []byte {
 	if !st.alive {
 		return append(b, 0)
 	}
+
 	b = append(b, 1)
 	b = binary.AppendUvarint(b, uint64(len(st.elem)))
 	return append(b, st.elem...)
@@ -77,26 +82,36 @@ func eachDot(b []byte, f func(dot, state)) error {
 	for len(b) > 0 {
 		var d dot
 		var st state
+
 		for _, field := range []*uint64{&d.actor, &d.seq} {
 			v, n := binary.Uvarint(b)
 			if n <= 0 {
 				return errSet
 			}
-			*field, b = v, b[n:]
+
+			*field = v
+			b = b[n:]
 		}
+
 		if len(b) == 0 || b[0] > 1 {
 			return errSet
 		}
-		st.alive, b = b[0] == 1, b[1:]
+
+		st.alive = b[0] == 1
+		b = b[1:]
 		if st.alive {
 			v, n := binary.Uvarint(b)
 			if n <= 0 || v > uint64(len(b)-n) {
 				return errSet
 			}
-			st.elem, b = string(b[n:n+int(v)]), b[n+int(v):]
+
+			st.elem = string(b[n : n+int(v)])
+			b = b[n+int(v):]
 		}
+
 		f(d, st)
 	}
+
 	return nil
 }
 
@@ -104,12 +119,14 @@ func (s *set) Join(delta []byte) (novelty []byte, err error) {
 	if err := eachDot(delta, func(dot, state) {}); err != nil {
 		return nil, err
 	}
+
 	err = eachDot(delta, func(d dot, st state) {
 		if known, ok := s.dots[d]; !ok || known.alive && !st.alive {
 			s.dots[d] = st
 			novelty = appendDot(novelty, d, st)
 		}
 	})
+
 	return novelty, err
 }
 
@@ -121,6 +138,7 @@ func (s *set) hash(lives bool) (sum uint64) {
 		}
 		sum += h
 	}
+
 	return sum
 }
 
@@ -141,12 +159,14 @@ func (s *set) Since(digest []byte) (delta []byte, err error) {
 	if err := eachDot(digest, func(d dot, st state) { theirs[d] = st.alive }); err != nil {
 		return nil, err
 	}
+
 	for _, d := range s.sorted() {
 		alive, seen := theirs[d]
 		if st := s.dots[d]; !seen || alive && !st.alive {
 			delta = appendDot(delta, d, st)
 		}
 	}
+
 	return delta, nil
 }
 

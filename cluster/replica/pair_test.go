@@ -34,20 +34,25 @@ func newPair(t testing.TB) *pair { return newPairOf(t, Config{AntiEntropy: -1}) 
 
 func newPairOf(t testing.TB, cfg Config) *pair {
 	p := &pair{t: t}
-	p.a, p.b = &end{p: p, id: 1, cfg: cfg}, &end{p: p, id: 2, cfg: cfg}
+	p.a = &end{p: p, id: 1, cfg: cfg}
+	p.b = &end{p: p, id: 2, cfg: cfg}
 	p.a.restart()
 	p.b.restart()
 	p.a.step(PeerUp{2, p.b.incarnation})
 	p.b.step(PeerUp{1, p.a.incarnation})
+
 	return p
 }
 
 func (e *end) restart() {
 	e.incarnation++
-	e.cfg.Self, e.cfg.Incarnation = e.id, e.incarnation
+	e.cfg.Self = e.id
+	e.cfg.Incarnation = e.incarnation
+
 	if e.cfg.Open == nil {
 		e.cfg.Open = func(wire.ID) (Object, error) { return newSet(), nil }
 	}
+
 	e.m = New(e.cfg)
 	e.effects = nil
 }
@@ -83,14 +88,17 @@ func (p *pair) exchange() {
 func (p *pair) exchangeFor(rounds int) bool {
 	for quiet := 0; quiet < 100; {
 		quiet++
-		if rounds--; rounds < 0 {
+		rounds--
+		if rounds < 0 {
 			return false
 		}
+
 		for _, x := range []*end{p.a, p.b} {
 			other := p.a
 			if x == p.a {
 				other = p.b
 			}
+
 			for _, e := range x.take() {
 				quiet = 0
 				switch e := e.(type) {
@@ -112,12 +120,14 @@ func (p *pair) exchangeFor(rounds int) bool {
 				}
 			}
 		}
+
 		if quiet > 0 {
 			p.now += 100 * time.Millisecond
 			p.a.step(Tick{})
 			p.b.step(Tick{})
 		}
 	}
+
 	return true
 }
 
@@ -126,6 +136,7 @@ func (p *pair) carry(from, to *end, key wire.ID) {
 	if !slices.Contains(p.brought, from.id) {
 		p.brought = append(p.brought, from.id)
 	}
+
 	delta, err := from.set(key).Since(to.set(key).Digest())
 	if err == nil {
 		_, err = to.set(key).Join(delta)
@@ -133,6 +144,7 @@ func (p *pair) carry(from, to *end, key wire.ID) {
 	if err != nil {
 		p.t.Fatal(err)
 	}
+
 	to.m.Add(key, to.set(key))
 	from.step(Brought{key, to.id})
 }

@@ -59,19 +59,23 @@ func (m *Machine) pumpPass(p *peer) {
 		ps.at = m.now
 		return
 	}
+
 	if ps.wanted && !ps.running && m.now >= ps.at {
 		// While complete is set, only the timer has asked for this pass, so it is slow.
 		*ps = pass{running: true, at: m.now, complete: ps.complete, slow: ps.complete, only: ps.only}
 		ps.routine = ps.slow && len(p.stuck)+len(p.bringing) == 0
 		p.passes++
+
 		if len(ps.only) == 0 {
 			clear(p.stuck) // what still cannot be brought over is found again
 			clear(p.bringing)
 		}
 	}
+
 	if !ps.running || ps.listed {
 		return
 	}
+
 	switch {
 	case ps.request != 0: // repeat the open question, with its id
 		if m.now-ps.sentAt < ps.wait {
@@ -82,9 +86,13 @@ func (m *Machine) pumpPass(p *peer) {
 		return
 	default:
 		m.requests++
-		ps.request, ps.wait, ps.last = m.requests, m.cfg.Retry, 0
+		ps.request = m.requests
+		ps.wait = m.cfg.Retry
+		ps.last = 0
 	}
-	if ps.sentAt = m.now; ps.told {
+
+	ps.sentAt = m.now
+	if ps.told {
 		m.compare(p)
 	} else {
 		m.askTotals(p)
@@ -99,10 +107,12 @@ func (m *Machine) compareAnew(p *peer, kind string) {
 		*ps = pass{wanted: true, at: m.now}
 		return
 	}
+
 	only := ps.only
 	if !slices.Contains(only, kind) {
 		only = append(slices.Clip(only), kind)
 	}
+
 	*ps = pass{wanted: true, at: m.now, only: only}
 }
 
@@ -118,29 +128,35 @@ func (m *Machine) compare(p *peer) {
 		compared += b.len()
 		return len(s.sums) < passRanges && compared < passEntries
 	})
+
 	if ps.slow {
 		// Pause in proportion, so that all variables together take Config.AntiEntropy.
 		part := float64(compared) / float64(max(1, m.Len()))
 		ps.at = m.now + time.Duration(part*float64(m.cfg.AntiEntropy))
 	}
+
 	m.send(p, message{sums: s})
 }
 
 // sum adds up the states of what is shared with p. A variable in its empty state counts as absent.
 func (m *Machine) sum(p *peer, x *index, b bucket) (sum uint64) {
 	for _, e := range b.entries {
-		if m.count(e); m.shares(e, p) {
+		m.count(e)
+		if m.shares(e, p) {
 			sum += summand(e.position, e.hash)
 		}
 	}
+
 	if len(b.resting) > 0 {
 		m.countResting(x.of, x.bucket(b.resting.first().position))
 	}
+
 	for r := range b.resting.all {
 		if m.cfg.Shares(x.of.id(r), p.id) {
 			sum += summand(r.position, r.hash)
 		}
 	}
+
 	return sum
 }
 
@@ -168,6 +184,7 @@ func (m *Machine) onSums(p *peer, s *sums) {
 	if m.cfg.Fetching(p.id) {
 		return // it asks again
 	}
+
 	m.serving(p)
 	x := m.scope(s.kind)
 	answer := &pages{id: s.id, last: s.last(), stalled: m.stalled(p)}
@@ -180,37 +197,46 @@ func (m *Machine) onSums(p *peer, s *sums) {
 				answer.last = last
 				break
 			}
+
 			lo = last + 1
 			continue
 		}
+
 		seg := segment{lo: lo, last: last}
 		x.walk(lo, last, func(bucketLast uint64, b bucket) bool {
 			list := func(key wire.ID, hash uint64) {
 				seg.entries = append(seg.entries, keyHash{key, hash})
 				size += len(key.Key()) + 16
 			}
+
 			for _, e := range b.entries {
-				if m.count(e); e.hash != 0 && m.shares(e, p) {
+				m.count(e)
+				if e.hash != 0 && m.shares(e, p) {
 					list(e.key, e.hash)
 				}
 			}
+
 			for r := range b.resting.all {
 				if id := x.of.id(r); m.cfg.Shares(id, p.id) {
 					list(id, r.hash)
 				}
 			}
+
 			visited += b.len()
 			seg.last = bucketLast
 			return size < m.cfg.MaxPage && visited <= passEntries
 		})
+
 		answer.segments = append(answer.segments, seg)
 		size += 24
 		if seg.last < last || size >= m.cfg.MaxPage || visited > passEntries {
 			answer.last = seg.last
 			break
 		}
+
 		lo = last + 1
 	}
+
 	m.send(p, message{pages: answer})
 }
 
@@ -220,12 +246,14 @@ func (m *Machine) differs(p *peer, x *index, lo, last, want uint64, visited *int
 	if x.count(lo, last) > 64 {
 		return true
 	}
+
 	var sum uint64
 	x.walk(lo, last, func(_ uint64, b bucket) bool {
 		sum += m.sum(p, x, b)
 		*visited += b.len()
 		return true
 	})
+
 	return sum != want
 }
 
@@ -235,18 +263,23 @@ func (m *Machine) onPages(p *peer, pg *pages) {
 	if pg.id != ps.request || ps.request == 0 || !ps.told {
 		return
 	}
+
 	if pg.last < ps.cursor || pg.last > ps.last {
 		m.failed(wire.ID{}, p.id, &MessageError{From: p.id, Why: "an answer to another comparison than was asked for"})
 		return
 	}
+
 	cursor := ps.cursor
 	x := m.scope(ps.todo[0])
 	ps.request = 0
 	ps.cursor = pg.last + 1
 	if pg.last == math.MaxUint64 {
-		ps.cursor, ps.last, ps.todo = 0, 0, ps.todo[1:]
+		ps.cursor = 0
+		ps.last = 0
+		ps.todo = ps.todo[1:]
 		ps.listed = len(ps.todo) == 0
 	}
+
 	for _, s := range pg.segments {
 		if s.lo <= s.last && s.lo >= cursor && s.last <= pg.last {
 			m.differing(p, x, s, pg.stalled || m.stalled(p))
@@ -261,6 +294,7 @@ func (m *Machine) differing(p *peer, x *index, s segment, stalled bool) {
 	for _, kh := range s.entries {
 		theirs[kh.key] = kh.hash
 	}
+
 	var others []wire.ID // resting variables of which the neighbour has another state
 	x.walk(s.lo, s.last, func(_ uint64, b bucket) bool {
 		for _, e := range b.entries {
@@ -269,6 +303,7 @@ func (m *Machine) differing(p *peer, x *index, s segment, stalled bool) {
 			}
 			delete(theirs, e.key)
 		}
+
 		for r := range b.resting.all {
 			id := x.of.id(r)
 			if m.cfg.Shares(id, p.id) && theirs[id] != r.hash {
@@ -276,18 +311,22 @@ func (m *Machine) differing(p *peer, x *index, s segment, stalled bool) {
 			}
 			delete(theirs, id)
 		}
+
 		return true
 	})
+
 	// Opening a resting variable changes its bucket, so this comes after the walk.
 	for _, id := range others {
 		if e := m.entry(id, p.id); e != nil {
 			m.markDirty(p, e)
 		}
 	}
+
 	for _, kh := range s.entries { // what this side does not know yet
 		if _, unknown := theirs[kh.key]; !unknown || !m.cfg.Shares(kh.key, p.id) {
 			continue
 		}
+
 		delete(theirs, kh.key)
 		if e := m.entry(kh.key, p.id); e != nil {
 			m.markDirty(p, e)
@@ -307,6 +346,7 @@ func (m *Machine) postponed(p *peer, e *entry, stalled bool) bool {
 	if !p.pass.routine || m.retryPeriod() >= e.busy {
 		return false
 	}
+
 	p.pass.differed = true
 	turns := uint64(len(e.sharers)+1) / 2
 	return stalled || !p.differed || ((m.tag^p.tag)%turns+p.passes)%turns != 0
@@ -318,14 +358,17 @@ func (m *Machine) finishPass(p *peer) {
 	if !ps.running || !ps.listed {
 		return
 	}
+
 	p.differed = ps.differed
 	*ps = pass{complete: true}
 	if m.cfg.AntiEntropy > 0 {
-		ps.wanted, ps.at = true, m.now+m.cfg.AntiEntropy
+		ps.wanted = true
+		ps.at = m.now + m.cfg.AntiEntropy
 		if m.cfg.Self > p.id {
 			ps.at = m.now + 2*m.cfg.AntiEntropy
 		}
 	}
+
 	// Synced waits until this ticket is logged. The empty frame is the mark.
 	p.caughtUp = m.ticket
 	m.append(p, frame{})

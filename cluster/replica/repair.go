@@ -58,8 +58,15 @@ type dirtySet struct {
 
 func (d *dirtySet) len() int          { return d.queue.len() }
 func (d *dirtySet) has(e *entry) bool { return d.in[e] }
-func (d *dirtySet) pop() *entry       { e := d.queue.pop(); delete(d.in, e); return e }
-func (d *dirtySet) clear()            { d.queue.clear(); clear(d.in) }
+func (d *dirtySet) pop() *entry {
+	e := d.queue.pop()
+	delete(d.in, e)
+	return e
+}
+func (d *dirtySet) clear() {
+	d.queue.clear()
+	clear(d.in)
+}
 func (d *dirtySet) add(e *entry) {
 	if !d.in[e] {
 		d.in[e] = true
@@ -83,6 +90,7 @@ func (m *Machine) markDirty(p *peer, e *entry) {
 		p.pass = pass{wanted: true, at: m.now}
 		return
 	}
+
 	p.dirty.add(e)
 }
 
@@ -92,6 +100,7 @@ func (m *Machine) pumpRepair(p *peer) {
 	for p.coming.len() > 0 && p.coming.first().at <= m.now {
 		m.markDirty(p, p.coming.pop().entry)
 	}
+
 	p.asked = slices.DeleteFunc(p.asked, func(q *question) bool {
 		if m.now-q.sentAt >= q.wait {
 			q.sentAt, q.wait = m.now, backoff.Next(q.wait, maxBackoff*m.cfg.Retry)
@@ -99,21 +108,27 @@ func (m *Machine) pumpRepair(p *peer) {
 		}
 		return len(q.about) == 0
 	})
+
 	for len(p.asked) < maxFlight && p.dirty.len() > 0 && p.bytes <= m.cfg.Window/2 {
 		m.requests++
 		q := &question{id: m.requests, sentAt: m.now, wait: m.cfg.Retry}
-		if m.ask(p, q); len(q.about) > 0 {
+		m.ask(p, q)
+
+		if len(q.about) > 0 {
 			p.asked = append(p.asked, q)
 		}
 	}
+
 	if p.dirty.len() > 0 || len(p.asked) > 0 {
 		return
 	}
+
 	// The variables of a dropped window are repaired. A mark tells the neighbour so.
 	if p.collapsed {
 		p.collapsed = false
 		m.append(p, frame{})
 	}
+
 	m.finishPass(p)
 }
 
@@ -126,16 +141,19 @@ func (m *Machine) ask(p *peer, q *question) {
 		if e.gone || !m.shares(e, p) {
 			return true
 		}
+
 		digest := e.object.Digest()
 		if len(digest) > m.cfg.MaxDelta {
 			m.failed(e.key, p.id, &TooLargeError{Key: e.key, Peer: p.id, Size: len(digest), Limit: m.cfg.MaxDelta})
 			p.stuck[e.key] = true
 			return true
 		}
+
 		d.items = append(d.items, keyDigest{e.key, digest})
 		size += len(digest) + len(e.key.Key()) + 16
 		return false
 	}
+
 	if len(q.about) > 0 {
 		q.about = slices.DeleteFunc(q.about, impossible)
 	} else {
@@ -145,6 +163,7 @@ func (m *Machine) ask(p *peer, q *question) {
 			}
 		}
 	}
+
 	if len(d.items) > 0 {
 		m.send(p, message{digests: d})
 	}
@@ -158,11 +177,15 @@ func (m *Machine) onDigests(p *peer, d *digests) {
 	size := 0
 	for _, item := range d.items {
 		one, bytes := m.answer(p, item, u)
-		if size += bytes; size > m.cfg.MaxMessage && len(a.items) > 0 {
+		size += bytes
+		if size > m.cfg.MaxMessage && len(a.items) > 0 {
 			break
 		}
-		a.items, a.owes = append(a.items, one), a.owes || len(u[item.key]) > 0
+
+		a.items = append(a.items, one)
+		a.owes = a.owes || len(u[item.key]) > 0
 	}
+
 	m.send(p, message{answers: a})
 }
 
@@ -179,26 +202,34 @@ func (m *Machine) answer(p *peer, item keyDigest, u underWay) (answer, int) {
 		one.refused = true
 		return one, size
 	}
+
 	var delta []byte
 	var err error
-	if one.coming = p.bringing[e.key]; !one.coming {
+	one.coming = p.bringing[e.key]
+	if !one.coming {
 		delta, err = m.lacking(e, item.digest, u)
 	}
+
 	if err != nil {
 		m.failed(e.key, p.id, &ObjectError{Key: e.key, Peer: p.id, Op: "since", Err: err})
 		one.refused = true
 		return one, size
 	}
-	if one.digest = e.object.Digest(); len(one.digest) > m.cfg.MaxDelta {
+
+	one.digest = e.object.Digest()
+	if len(one.digest) > m.cfg.MaxDelta {
 		m.failed(e.key, p.id, &TooLargeError{Key: e.key, Peer: p.id, Size: len(one.digest), Limit: m.cfg.MaxDelta})
-		one.digest, one.refused = nil, true
+		one.digest = nil
+		one.refused = true
 		return one, size
 	}
+
 	if m.fits(p, e.key, len(delta)) {
 		one.delta = delta
 	} else {
 		one.coming = true
 	}
+
 	return one, size + len(one.delta) + len(one.digest)
 }
 
@@ -208,17 +239,21 @@ func (m *Machine) onAnswers(p *peer, a *answers) {
 	if at < 0 {
 		return
 	}
+
 	q := p.asked[at]
 	open := make(map[wire.ID]*entry, len(q.about))
 	for _, e := range q.about {
 		open[e.key] = e
 	}
+
 	m.announceAll(p)
 	before, u := len(open), m.underWay(p, a.at)
+
 	// The neighbour has left out what its stream brings. Synced must wait for that stream up to this point.
 	if a.owes && !p.pass.complete && (a.at.gives.stream != p.owed.stream || a.at.gives.number > p.owed.number) {
 		p.owed = a.at.gives
 	}
+
 	for _, item := range a.items {
 		if e := open[item.key]; e != nil {
 			delete(open, item.key)
@@ -227,10 +262,12 @@ func (m *Machine) onAnswers(p *peer, a *answers) {
 			}
 		}
 	}
+
 	// open now has the variables without an answer. If some had one, the others did not fit, and become dirty again.
 	if len(open) == before {
 		return // asked again when the wait is over
 	}
+
 	p.asked = slices.Delete(p.asked, at, at+1)
 	for _, e := range q.about {
 		if open[e.key] != nil {
@@ -248,33 +285,41 @@ func (m *Machine) onAnswer(p *peer, e *entry, item answer, u underWay) {
 		m.failed(e.key, p.id, &TooLargeError{Key: e.key, Peer: m.cfg.Self, Size: int(min(item.tooLarge, 1<<40)), Limit: m.cfg.MaxDelta})
 		p.stuck[e.key] = true
 	}
+
 	if item.coming {
 		p.stuck[e.key] = true
 		p.coming.push(recheck{e, m.now + maxBackoff*m.cfg.Retry})
 	}
+
 	if item.refused {
 		return
 	}
+
 	if len(item.delta) > 0 {
 		m.join(p, e, frame{key: e.key, delta: item.delta}, false)
 	}
+
 	lacking, err := m.lacking(e, item.digest, u)
 	if err != nil {
 		m.failed(e.key, p.id, &ObjectError{Key: e.key, Peer: p.id, Op: "since", Err: err})
 		p.stuck[e.key] = true
 		return
 	}
+
 	if len(lacking) == 0 {
 		return
 	}
+
 	// If the delta is too large, fits asks the host to send it.
 	if !m.fits(p, e.key, len(lacking)) {
 		return
 	}
+
 	f := frame{key: e.key, delta: lacking}
 	if p.bytes > 0 && p.bytes+f.size() > m.cfg.Window {
 		m.markDirty(p, e) // asked again when the window has drained
 		return
 	}
+
 	m.append(p, f)
 }

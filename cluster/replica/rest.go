@@ -52,7 +52,8 @@ func (s restingList) first() resting {
 func (s restingList) all(yield func(resting) bool) {
 	for len(s) > 0 {
 		r := s.first()
-		if s = s[restingHead+len(r.key):]; !yield(r) {
+		s = s[restingHead+len(r.key):]
+		if !yield(r) {
 			return
 		}
 	}
@@ -72,6 +73,7 @@ func (s restingList) where(b restingList, keep func(resting) bool) restingList {
 			b = r.append(b)
 		}
 	}
+
 	return b
 }
 
@@ -81,6 +83,7 @@ func (s restingList) find(key string) (resting, bool) {
 			return r, true
 		}
 	}
+
 	return resting{}, false
 }
 
@@ -95,20 +98,25 @@ func (m *Machine) Rest(key wire.ID) bool {
 	if !m.quiet(e) && !m.hooks.restEarly.On() {
 		return false
 	}
+
 	if m.hash(e) == 0 { // it counts as absent
 		m.evict(e)
 		return true
 	}
+
 	r := resting{e.position, e.hash, []byte(key.Key())}
 	k, sharers := e.of, m.sharersOf(e)
+
 	// evict takes the entry out of k.sums, k.uncounted and k.index.len. The record then goes in as counted, so the rest of its
 	// bucket must be counted first.
 	m.evict(e)
 	b := k.index.bucket(r.position)
 	m.countResting(k, b)
+
 	for _, p := range sharers {
 		k.sums[p] += summand(r.position, r.hash)
 	}
+
 	b.resting = r.append(b.resting)
 	k.index.len++
 	return true
@@ -120,12 +128,14 @@ func (m *Machine) quiet(e *entry) bool {
 	if e.logging > 0 || e.held > 0 {
 		return false
 	}
+
 	for _, p := range m.order {
 		asked := func(q *question) bool { return slices.Contains(q.about, e) }
 		if p.dirty.has(e) || p.stuck[e.key] || p.bringing[e.key] || slices.ContainsFunc(p.asked, asked) {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -152,11 +162,13 @@ func (m *Machine) dropResting(k *kind, key wire.ID) {
 	if !found {
 		return
 	}
+
 	if b.counted == k.generation {
 		m.addResting(k, r, -summand(r.position, r.hash))
 	} else {
 		k.uncounted--
 	}
+
 	b.resting = b.resting.where(b.resting[:0], func(other resting) bool { return string(other.key) != key.Key() })
 	k.index.len--
 }
@@ -166,6 +178,7 @@ func (m *Machine) countResting(k *kind, b *bucket) {
 	if b.counted == k.generation {
 		return
 	}
+
 	b.counted = k.generation
 	for r := range b.resting.all {
 		k.uncounted--

@@ -17,23 +17,29 @@ import (
 // kept the variable once, and keeps it again. If hosts forgot what rests, it would bring the element back.
 func TestWhatRestsStaysRemoved(t *testing.T) {
 	t.Parallel()
+
 	run := func(forgets bool) []string {
 		kept := []machine.NodeID{1, 2, 4}
 		s := sim.New(4, simConfig())
 		c := newCluster(t, s, 4, Config{Shares: func(_ wire.ID, peer machine.NodeID) bool { return slices.Contains(kept, peer) }}, hooks{})
-		c.rests, c.forgets = true, forgets
+		c.rests = true
+		c.forgets = forgets
 		c.start()
+
 		place := func(on ...machine.NodeID) {
 			kept = on
 			for _, id := range c.ids {
 				c.hosts[id].step(Replaced{})
 			}
+
 			// A node that does not keep a variable hears nothing of it, whatever it has.
 			require.True(t, s.RunUntil(c.settled, time.Minute))
 		}
+
 		s.RunFor(time.Second)
 		c.hosts[1].add(key(1), "x")
 		require.True(t, s.RunUntil(func() bool { return c.settled() && len(c.hosts[4].set(key(1)).elems()) == 1 }, time.Minute))
+
 		place(1, 2, 3)
 		c.hosts[1].remove(key(1), "x")
 		atRest := func() bool {
@@ -61,16 +67,20 @@ func TestNothingRestsTooEarly(t *testing.T) {
 			c.rests = true
 			c.start()
 			s.RunFor(time.Second)
+
 			for i := range 50 {
 				c.hosts[1].add(key(i), "x")
 				s.RunFor(20 * time.Millisecond)
 				c.hosts[1].remove(key(i), "x")
 			}
+
 			if !s.RunUntil(c.done, 30*time.Second) {
 				return fmt.Sprintf("seed %d: a removal has not arrived everywhere", seed)
 			}
+
 			require.NotZero(t, c.rested)
 		}
+
 		return ""
 	})
 }
@@ -79,6 +89,7 @@ func TestNothingRestsTooEarly(t *testing.T) {
 // and open nothing.
 func TestWhatRestsIsComparedAsBefore(t *testing.T) {
 	t.Parallel()
+
 	const n = 3000
 	p := newPairOf(t, Config{AntiEntropy: time.Second})
 	for _, x := range []*end{p.a, p.b} {
@@ -89,6 +100,7 @@ func TestWhatRestsIsComparedAsBefore(t *testing.T) {
 			s.remove("x")
 		}
 	}
+
 	for i := range n { // the sums are made before for some, and after for others
 		if i == n/2 {
 			p.exchangeFor(100)
@@ -96,6 +108,7 @@ func TestWhatRestsIsComparedAsBefore(t *testing.T) {
 		require.True(t, p.a.m.Rest(key(i)))
 		require.True(t, i%2 == 0 || p.b.m.Rest(key(i)))
 	}
+
 	require.Equal(t, n, p.a.m.Len())
 	for _, replaced := range []Input{Tick{}, Replaced{}, Replaced{Kind: "test.Var"}} {
 		p.a.step(replaced)
@@ -104,13 +117,18 @@ func TestWhatRestsIsComparedAsBefore(t *testing.T) {
 		require.Zero(t, p.a.m.byKey.Len())
 		require.Equal(t, n/2, p.b.m.byKey.Len())
 	}
+
 	for _, x := range []*end{p.a, p.b} {
 		for _, k := range x.m.kinds {
 			for _, other := range x.m.order {
 				sum, known := x.m.total(k, other)
 				require.True(t, known)
 				k.sharingChanged()
-				k.index.walk(0, 1<<64-1, func(_ uint64, b bucket) bool { x.m.sum(other, &k.index, b); return true })
+				k.index.walk(0, 1<<64-1, func(_ uint64, b bucket) bool {
+					x.m.sum(other, &k.index, b)
+					return true
+				})
+
 				require.Equal(t, sum, k.sums[other])
 			}
 		}

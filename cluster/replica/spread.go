@@ -81,20 +81,24 @@ type announcementQueue struct {
 // If it came as news (l.news), the whole delta travels on in the root's tree. Otherwise this node becomes its root, unless
 // it has so few sharers that plain frames do.
 func (m *Machine) spread(l logging, spare bool) {
-	e, sharers := l.entry, m.sharersOf(l.entry)
+	e := l.entry
+	sharers := m.sharersOf(l.entry)
 	f := frame{key: e.key, delta: l.novelty}
 	var t *tree.Tree[machine.NodeID]
 	switch {
 	case l.news != nil:
-		f.delta, f.news = l.whole, l.news
+		f.delta = l.whole
+		f.news = l.news
 		t = m.trees.Of(f.news.root)
 	case len(sharers) > maxFlooded:
 		f.news = m.originate(e, f.delta, spare)
 	}
+
 	if f.news != nil {
 		// For up to two periods of Config.Retry, slow passes expect this variable to differ: see postponed.
 		e.busy = m.retryPeriod() + 2
 	}
+
 	h := pendingAnnouncement{frame: f, since: m.now, covered: t != nil && (f.news.circle == m.circle(sharers) || m.hooks.trustCircles.On())}
 	for _, p := range sharers {
 		switch {
@@ -109,6 +113,7 @@ func (m *Machine) spread(l logging, spare bool) {
 			m.push(p, e, f, spare)
 		}
 	}
+
 	if len(h.to) > 0 {
 		m.hold(h)
 	}
@@ -126,6 +131,7 @@ func (h *pendingAnnouncement) lazy(t *tree.Tree[machine.NodeID], p *peer) bool {
 	case h.covered:
 		return !t.Grafted(p.id)
 	}
+
 	return t != nil && !t.Eager(p.id)
 }
 
@@ -135,6 +141,7 @@ func (m *Machine) originate(e *entry, novelty []byte, spare bool) *news {
 	if !spare {
 		n.root, n.circle, n.sharers = m.tag, m.circle(e.sharers), e.sharers
 	}
+
 	m.seen.Put(n.id, n)
 	m.missing.Arrived(n.id)
 	return n
@@ -146,9 +153,12 @@ func (m *Machine) acknowledged(n *news) {
 	if n.owed == 0 {
 		return
 	}
-	if n.owed--; n.owed > 0 && !m.hooks.settleEarly.On() {
+
+	n.owed--
+	if n.owed > 0 && !m.hooks.settleEarly.On() {
 		return
 	}
+
 	for _, p := range n.sharers {
 		if p.up && p.trees {
 			p.note.settled = append(p.note.settled, n.id)
@@ -183,6 +193,7 @@ func (m *Machine) release() {
 	h := m.held.pop()
 	h.news.entry.held--
 	m.held.bytes -= h.size()
+
 	if !h.needless() {
 		for _, p := range h.to {
 			// Otherwise announceAll has put it into p's stream already.
@@ -191,6 +202,7 @@ func (m *Machine) release() {
 			}
 		}
 	}
+
 	m.held.first++
 }
 
@@ -201,13 +213,15 @@ func (m *Machine) announceAll(p *peer) {
 			m.announce(p, h.frame)
 		}
 	}
+
 	p.announced = m.held.first + uint64(m.held.len())
 }
 
 // announce puts an announcement into a stream. Its payload stays in the window until the neighbour has logged it, from
 // whomever it came. A neighbour whose build knows no trees is sent the payload.
 func (m *Machine) announce(p *peer, f frame) {
-	if f.lazy = p.trees; m.shares(f.news.entry, p) {
+	f.lazy = p.trees
+	if m.shares(f.news.entry, p) {
 		m.push(p, f.news.entry, f, false)
 	}
 }
@@ -219,6 +233,7 @@ func (m *Machine) supply(p *peer, ids []uint64) {
 	for _, id := range ids {
 		wanted[id] = true
 	}
+
 	var frames []frame
 	size := 0
 	for i := 0; i < p.window.len() && len(wanted) > 0; i++ {
@@ -226,15 +241,20 @@ func (m *Machine) supply(p *peer, ids []uint64) {
 		if !f.lazy || !wanted[f.news.id] {
 			continue
 		}
+
 		delete(wanted, f.news.id)
 		m.trees.Of(f.news.root).Graft(p.id)
-		if size += f.size(); size > m.cfg.MaxMessage && len(frames) > 0 {
+		size += f.size()
+		if size > m.cfg.MaxMessage && len(frames) > 0 {
 			m.send(p, message{note: &note{supplies: frames}})
-			frames, size = nil, f.size()
+			frames = nil
+			size = f.size()
 		}
+
 		f.lazy = false
 		frames = append(frames, f)
 	}
+
 	if len(frames) > 0 {
 		m.send(p, message{note: &note{supplies: frames}})
 	}

@@ -86,9 +86,11 @@ type ackWait struct{ next, ticket uint64 }
 // begin starts a session with a new incarnation: nothing of what was agreed with the one before holds.
 func (m *Machine) begin(p *peer, incarnation machine.Incarnation) {
 	if m.hooks.trustOld.On() && p.incarnation != 0 {
-		p.incarnation, p.up = incarnation, true
+		p.incarnation = incarnation
+		p.up = true
 		return
 	}
+
 	m.stopAwaiting(p)
 	m.trees.Forget(p.id)
 	m.streams++
@@ -98,6 +100,7 @@ func (m *Machine) begin(p *peer, incarnation machine.Incarnation) {
 		repair: newRepair(),
 		pass:   pass{wanted: true, at: m.now},
 	}
+
 	if m.cfg.Self > p.id { // the other one begins; this one goes first only if nothing comes
 		p.pass.at = m.now + passGrace*m.cfg.Retry
 	}
@@ -108,13 +111,18 @@ func (m *Machine) begin(p *peer, incarnation machine.Incarnation) {
 
 // resendAll repeats at once all that has no answer, since the neighbour can be reached again.
 func (m *Machine) resendAll(p *peer) {
-	p.sent, p.wait = p.base, m.cfg.Retry
+	p.sent = p.base
+	p.wait = m.cfg.Retry
 	p.flight.clear()
+
 	for _, q := range p.asked {
-		q.sentAt, q.wait = m.now-m.cfg.Retry, m.cfg.Retry
+		q.sentAt = m.now - m.cfg.Retry
+		q.wait = m.cfg.Retry
 	}
+
 	if p.pass.request != 0 {
-		p.pass.sentAt, p.pass.wait = m.now-m.cfg.Retry, m.cfg.Retry
+		p.pass.sentAt = m.now - m.cfg.Retry
+		p.pass.wait = m.cfg.Retry
 	}
 }
 
@@ -129,6 +137,7 @@ func (m *Machine) push(p *peer, e *entry, f frame, spare bool) {
 	if !m.fits(p, e.key, len(f.delta)) {
 		return
 	}
+
 	if p.bytes+f.size() > m.cfg.Window && !m.hooks.noCollapse.On() {
 		m.collapse(p)
 		if !m.hooks.forget.On() {
@@ -136,6 +145,7 @@ func (m *Machine) push(p *peer, e *entry, f frame, spare bool) {
 		}
 		return
 	}
+
 	// append makes all frames urgent. A spare frame may wait for others, so that is undone.
 	urgent := p.urgent
 	m.append(p, f)
@@ -150,10 +160,12 @@ func (m *Machine) fits(p *peer, key wire.ID, size int) bool {
 	if size <= m.cfg.MaxDeltaTo(p.id) {
 		return true
 	}
+
 	if !p.bringing[key] {
 		p.bringing[key] = true
 		m.effect(Large{key, p.id})
 	}
+
 	return false
 }
 
@@ -161,6 +173,7 @@ func (m *Machine) append(p *peer, f frame) {
 	if p.window.len() == 0 {
 		p.lagSince = m.now
 	}
+
 	p.window.push(f)
 	p.bytes += f.size()
 	p.next++
@@ -177,9 +190,12 @@ func (m *Machine) collapse(p *peer) {
 			m.markDirty(p, e)
 		}
 	}
+
 	p.window.clear()
 	p.flight.clear()
-	p.bytes, p.base, p.sent = 0, p.next, p.next
+	p.bytes = 0
+	p.base = p.next
+	p.sent = p.next
 	p.collapsed = true
 	m.touch(p)
 }
@@ -189,8 +205,10 @@ func (m *Machine) pump(p *peer) {
 	if !p.up {
 		return
 	}
+
 	p.given.expire(m.now - m.cfg.Retry)
 	p.taken.expire(m.now - m.cfg.Retry)
+
 	// Frames count as lost once later ones have waited for them a while. The acknowledgement then names them.
 	lost := len(p.gaps) > 0 && m.now-p.gapSince >= m.cfg.Retry/reorderPart
 	if p.ackDue || lost && !p.gapTold {
@@ -198,37 +216,48 @@ func (m *Machine) pump(p *peer) {
 		if p.told != m.reach.pos {
 			a.reach, p.told = m.reach, m.reach.pos
 		}
-		if p.gapTold = lost; lost {
+
+		p.gapTold = lost
+		if lost {
 			a.missing, a.until = p.expected, p.gaps[0].first
 			for _, g := range p.gaps {
 				a.until = min(a.until, g.first)
 			}
 		}
+
 		m.send(p, message{ack: a})
 		p.ackDue = false
 	}
+
 	// No acknowledgement has come in time. The first timeouts only probe. Later ones send the whole window again.
 	if p.flight.len() > 0 && m.now-p.waitingSince >= p.wait {
-		if p.lastResent, p.waitingSince = 0, m.now; p.wait <= 4*m.cfg.Retry {
+		p.lastResent = 0
+		p.waitingSince = m.now
+		if p.wait <= 4*m.cfg.Retry {
 			// Perhaps only the acknowledgement was lost. A message without frames has the neighbour say what it lacks.
 			m.sendFrames(p, p.sent, p.sent)
 		} else {
 			p.sent = p.base
 			p.flight.clear()
 		}
+
 		p.wait = backoff.Next(p.wait, maxBackoff*m.cfg.Retry)
 	}
+
 	if m.now >= p.gathers || p.bytes >= m.cfg.MaxMessage {
 		p.urgent = p.next
 	}
+
 	for p.sent < p.urgent && p.flight.len() < maxFlight {
 		p.gathers = m.now + tuning.Get().SpareTime
 		if p.flight.len() == 0 {
 			p.waitingSince = m.now
 		}
+
 		p.sent = m.sendFrames(p, p.sent, p.next)
 		p.flight.push(p.sent)
 	}
+
 	m.pumpPass(p)
 	m.pumpRepair(p)
 }
@@ -237,18 +266,22 @@ func (m *Machine) pump(p *peer) {
 // its last.
 func (m *Machine) sendFrames(p *peer, first, end uint64) uint64 {
 	b := &batch{stream: p.stream, base: p.base, first: first}
-	size, at := 0, first
+	size := 0
+	at := first
 	for ; at < end; at++ {
 		f := p.window.at(int(at - p.base))
-		if size += f.sentSize(); size > m.cfg.MaxMessage && len(b.frames) > 0 {
+		size += f.sentSize()
+		if size > m.cfg.MaxMessage && len(b.frames) > 0 {
 			break
 		}
+
 		b.frames = append(b.frames, *f)
 		if f.mark() {
 			at++
 			break
 		}
 	}
+
 	m.send(p, message{batch: b})
 	return at
 }
@@ -258,31 +291,40 @@ func (m *Machine) onAck(p *peer, a *ack) {
 	if a.pos > p.reach.pos {
 		p.reach = a.reach
 	}
+
 	if a.stream != p.stream {
 		return
 	}
+
 	if a.next > p.next { // one of the two has lost count: neither can be believed
 		m.failed(wire.ID{}, p.id, &MessageError{From: p.id, Why: "it acknowledges what was never sent; the exchange begins anew"})
 		m.begin(p, p.incarnation)
 		m.touch(p)
 		return
 	}
+
 	if a.next > p.base {
 		for p.base < a.next {
 			f := p.window.pop()
 			if f.news != nil {
 				m.acknowledged(f.news)
 			}
+
 			p.given.add(recentFrame{frame: f, at: point{p.stream, p.base}, when: m.now})
 			p.bytes -= f.size()
 			p.base++
 		}
+
 		p.sent = max(p.sent, p.base)
 		for p.flight.len() > 0 && *p.flight.first() <= p.base {
 			p.flight.pop()
 		}
-		p.waitingSince, p.wait, p.lagSince = m.now, m.cfg.Retry, m.now
+
+		p.waitingSince = m.now
+		p.wait = m.cfg.Retry
+		p.lagSince = m.now
 	}
+
 	// Send the frames that the neighbour misses, but not again for each acknowledgement that names the same gap.
 	if n := a.missing; n >= p.base && n < min(a.until, p.sent) && n != p.lastResent {
 		p.lastResent = n
@@ -296,13 +338,18 @@ func (m *Machine) onBatch(p *peer, b *batch, size int) {
 	if b.stream < p.inStream {
 		return
 	}
+
 	// The neighbour has begun a new stream. Nothing below its base will come.
 	if b.stream > p.inStream {
-		p.inStream, p.expected, p.durable = b.stream, b.base, b.base
-		p.gaps, p.gapBytes = nil, 0
+		p.inStream = b.stream
+		p.expected = b.base
+		p.durable = b.base
+		p.gaps = nil
+		p.gapBytes = 0
 		p.acks.clear()
 		m.stopAwaiting(p)
 	}
+
 	p.ackDue = true
 	if b.base > p.expected { // the sender left them to repair
 		p.expected = b.base
@@ -310,20 +357,27 @@ func (m *Machine) onBatch(p *peer, b *batch, size int) {
 	if p.awaited.len() > 0 && b.base > p.awaited.first().number { // likewise, with its whole window
 		m.stopAwaiting(p)
 	}
+
 	if b.first > p.expected {
 		if len(p.gaps) == 0 {
-			p.gapSince, p.gapTold = m.now, false
+			p.gapSince = m.now
+			p.gapTold = false
 		}
+
 		known := slices.ContainsFunc(p.gaps, func(g earlyBatch) bool { return g.first == b.first && len(g.frames) >= len(b.frames) })
 		if !known && p.gapBytes+size <= m.cfg.Window {
 			p.gaps = append(p.gaps, earlyBatch{b, size})
 			p.gapBytes += size
 		}
+
 		return
 	}
+
 	if m.take(p, b) {
-		p.gapSince, p.gapTold = m.now, false
+		p.gapSince = m.now
+		p.gapTold = false
 	}
+
 	// Take the early batches that now follow without a gap. They are in no order, so repeat until none fits.
 	for progress := true; progress; {
 		progress = false
@@ -333,12 +387,15 @@ func (m *Machine) onBatch(p *peer, b *batch, size int) {
 				rest = append(rest, g)
 				continue
 			}
+
 			p.gapBytes -= g.size
 			progress = m.take(p, g.batch) || progress
 		}
+
 		clear(p.gaps[len(rest):])
 		p.gaps = rest
 	}
+
 	m.queueAck(p)
 	m.releaseAcks(p)
 }
@@ -353,6 +410,7 @@ func (m *Machine) queueAck(p *peer) {
 	if m.hooks.ackEarly.On() {
 		a.ticket = 0
 	}
+
 	p.acks.push(a)
 }
 
@@ -361,12 +419,14 @@ func (m *Machine) take(p *peer, b *batch) bool {
 	if end := b.first + uint64(len(b.frames)); end <= p.expected {
 		return false
 	}
+
 	for _, f := range b.frames[p.expected-b.first:] {
 		if f.mark() {
 			m.onMark(p)
 			p.expected++
 			continue
 		}
+
 		if f.lazy {
 			if !m.await(p, f.news.id) {
 				return false
@@ -374,16 +434,20 @@ func (m *Machine) take(p *peer, b *batch) bool {
 			p.expected++
 			continue
 		}
+
 		before := m.ticket
 		if e := m.sharedEntry(f.key, p); e != nil {
 			novelty := m.join(p, e, f, false)
 			p.taken.add(recentFrame{frame{key: e.key, delta: novelty}, point{p.inStream, p.expected}, m.now, xxh3.Hash(f.delta)})
 		}
+
 		if m.hooks.noopsStall.On() && m.ticket == before {
 			return true
 		}
+
 		p.expected++ // also for what brought nothing, or did not decode: the sender must not wait for it
 	}
+
 	return true
 }
 
@@ -392,10 +456,12 @@ func (m *Machine) releaseAcks(p *peer) {
 	if m.dropArrived(p) {
 		m.queueAck(p)
 	}
+
 	for p.acks.len() > 0 && p.acks.first().ticket <= m.logged {
 		p.durable = max(p.durable, p.acks.pop().next)
 		p.ackDue = true
 	}
+
 	if p.ackDue {
 		m.touch(p)
 	}

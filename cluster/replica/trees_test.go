@@ -24,22 +24,28 @@ func (c *cluster) sent(from machine.NodeID, s Send) []byte {
 	if c.look == nil && len(c.treeless) == 0 {
 		return s.Message
 	}
+
 	m, err := decode(s.Message)
 	require.NoError(c.t, err)
 	if c.look != nil {
 		c.look(from, s.To, m)
 	}
+
 	if !slices.Contains(c.treeless, from) && !slices.Contains(c.treeless, s.To) {
 		return s.Message
 	}
+
 	require.Nil(c.t, m.note, "an older build knows no notes")
-	if m.trees = false; m.ack != nil {
+	m.trees = false
+	if m.ack != nil {
 		m.ack.reach = reach{}
 	}
+
 	for i := 0; m.batch != nil && i < len(m.batch.frames); i++ {
 		require.False(c.t, m.batch.frames[i].lazy, "an older build knows no announcements")
 		m.batch.frames[i].news = nil
 	}
+
 	return m.encode()
 }
 
@@ -66,10 +72,12 @@ func newMesh(t *testing.T, nodes int, edges func(a, b machine.NodeID) bool, cfg 
 	m.start()
 	m.s.RunFor(time.Second)
 	require.True(t, m.done())
+
 	m.look = func(_, _ machine.NodeID, msg *message) {
 		c, err := ContentsOf(msg.encode())
 		require.NoError(t, err)
 		m.payloads, m.announcements = m.payloads+len(c.Deltas), m.announcements+c.Announcements
+
 		if msg.note != nil {
 			m.grafts += len(msg.note.grafts)
 		}
@@ -77,6 +85,7 @@ func newMesh(t *testing.T, nodes int, edges func(a, b machine.NodeID) bool, cfg 
 			m.digests++
 		}
 	}
+
 	return m
 }
 
@@ -86,6 +95,7 @@ func (m *mesh) write(writers ...machine.NodeID) tally {
 	for _, id := range writers {
 		m.add(id)
 	}
+
 	m.s.RunFor(time.Second)
 	return m.tally
 }
@@ -104,6 +114,7 @@ func (m *mesh) lacking() (problem string) {
 			problem += fmt.Sprintf("%v lacks a write; ", id)
 		}
 	}
+
 	return problem
 }
 
@@ -116,6 +127,7 @@ func TestOnAFullMeshAWriteReachesEachNodeOnceAndIsNotAnnounced(t *testing.T) {
 
 func TestOnAPartialMeshTheFirstWritesMakeTheTrees(t *testing.T) {
 	t.Parallel()
+
 	m := newMesh(t, 12, chords(12), Config{}, hooks{})
 	require.Greater(t, m.write(m.ids...).payloads, 2*12*11)
 	m.write(m.ids...)
@@ -134,12 +146,15 @@ func TestGraftsMendTheTreesOfANodeThatHasDied(t *testing.T) {
 		for range 3 {
 			m.write(1, 7)
 		}
+
 		if problem := m.lacking(); problem != "" {
 			return problem
 		}
+
 		m.s.Crash(2)
 		m.s.Crash(4)
 		require.NotZero(t, m.write(1, 7).grafts)
+
 		m.s.RunFor(time.Second)
 		require.Zero(t, m.write(1, 7).grafts)
 		return m.lacking()
@@ -156,6 +171,7 @@ func TestAWriteOutlivesItsRoot(t *testing.T) {
 		m.s.RunFor(150 * time.Millisecond)
 		m.s.Crash(1)
 		m.s.RunFor(350 * time.Millisecond)
+
 		return m.lacking()
 	})
 }
@@ -186,9 +202,11 @@ func TestAnAnnouncementIsAcknowledgedWhenItsPayloadIsLogged(t *testing.T) {
 		m.add(1)
 		m.s.RunFor(50 * time.Millisecond)
 		require.True(t, m.s.RunUntil(m.hosts[2].m.Idle, time.Second))
+
 		if len(m.s.Disk(6).Records()) == 0 {
 			return "the announcer is idle, and its neighbour has logged nothing"
 		}
+
 		return ""
 	})
 }
@@ -196,11 +214,13 @@ func TestAnAnnouncementIsAcknowledgedWhenItsPayloadIsLogged(t *testing.T) {
 // The ledger brings what a block did to all silos, but for one that lags.
 func TestSpareNoveltiesAreSentToWhoLacksThem(t *testing.T) {
 	t.Parallel()
+
 	m := newMesh(t, 6, nil, Config{}, hooks{})
 	for _, id := range m.ids[:5] {
 		h := m.hosts[id]
 		h.step(Local{Key: key(0), Novelty: h.set(key(0)).add(dot{9, 1}, "x"), Spare: true})
 	}
+
 	require.True(t, m.s.RunUntil(m.done, time.Second))
 	require.Equal(t, 1, m.payloads)
 }
@@ -208,21 +228,26 @@ func TestSpareNoveltiesAreSentToWhoLacksThem(t *testing.T) {
 // The safety net repairs a busy variable with few neighbours at a time, and finds what is lost all the same.
 func TestNeighboursTakeTurnsInRepairingABusyVariable(t *testing.T) {
 	t.Parallel()
+
 	const nodes, pairs, turns = 9, 9 * 8 / 2, 4
 	m := newMesh(t, nodes, nil, Config{AntiEntropy: time.Second}, hooks{})
 	m.write(1)
 	lost := m.hosts[nodes].set(key(0))
 	m.tally = tally{}
+
 	for i := range 1100 {
 		if i == 400 {
 			lost.add(dot{99, 1}, "lost")
 			m.hosts[nodes].m.Add(key(0), lost)
 		}
+
 		m.add(m.ids[i%nodes])
 		m.s.RunFor(4 * time.Millisecond)
 	}
+
 	require.NotZero(t, m.digests)
 	require.LessOrEqual(t, m.digests, pairs*5/turns)
+
 	for _, id := range m.ids {
 		require.Contains(t, m.hosts[id].set(key(0)).elems(), "lost")
 	}
@@ -238,10 +263,12 @@ func announcing(first uint64, ids ...uint64) Received {
 
 func TestAnnouncementsWithoutPayloadsAreBoundedAndEndWithTheirWindow(t *testing.T) {
 	t.Parallel()
+
 	ids := make([]uint64, maxAwaited+10)
 	for i := range ids {
 		ids[i] = uint64(i)
 	}
+
 	for name, end := range map[string]Input{
 		"collapsed": Received{From: 2, Incarnation: 1, Message: message{to: 1, batch: &batch{stream: 1, base: 1 << 20, first: 1 << 20}}.bytes()},
 		"restarted": PeerUp{2, 2},
@@ -251,6 +278,7 @@ func TestAnnouncementsWithoutPayloadsAreBoundedAndEndWithTheirWindow(t *testing.
 		a.step(announcing(1, ids...))
 		require.Equal(t, maxAwaited, a.m.missing.Len())
 		require.EqualValues(t, 1, a.m.peers[2].durable)
+
 		a.step(end)
 		require.Zero(t, a.m.missing.Len(), name)
 	}
@@ -259,6 +287,7 @@ func TestAnnouncementsWithoutPayloadsAreBoundedAndEndWithTheirWindow(t *testing.
 // An announcement has no key. Its payload may turn out to be of a variable that is not shared.
 func TestAPayloadThatIsNotSharedHoldsNothingUp(t *testing.T) {
 	t.Parallel()
+
 	a := newPairOf(t, Config{Shares: func(wire.ID, machine.NodeID) bool { return false }}).a
 	f := frame{key: key(1), delta: newSet().add(dot{1, 1}, "x"), news: &news{root: 7}}
 	a.step(announcing(1, newsID(position(f.key), f.delta)))
@@ -269,12 +298,14 @@ func TestAPayloadThatIsNotSharedHoldsNothingUp(t *testing.T) {
 
 func TestWhatWaitsToBeAnnouncedIsBoundedAndDoesNotRest(t *testing.T) {
 	t.Parallel()
+
 	m := newMesh(t, 4, nil, Config{Window: 1000}, hooks{})
 	h := m.hosts[1]
 	for i := range 200 {
 		h.step(Local{Key: key(i), Novelty: h.set(key(i)).add(dot{1, 1}, "x"), Spare: true})
 		require.LessOrEqual(t, h.m.held.bytes, 1000)
 	}
+
 	require.False(t, h.m.Rest(key(199)))
 	require.True(t, m.s.RunUntil(m.done, 10*time.Second))
 	require.True(t, h.m.Rest(key(199)))

@@ -60,7 +60,9 @@ func (l *recentFrames) add(a recentFrame) {
 	if len(a.delta) > maxRecentBytes {
 		a.delta = nil
 	}
-	if l.push(a); l.len() > maxRecent {
+
+	l.push(a)
+	if l.len() > maxRecent {
 		l.pop()
 	}
 }
@@ -95,20 +97,24 @@ func (m *Machine) underWay(p *peer, then standing) underWay {
 	if m.cfg.Empty == nil || then.gives.stream == 0 {
 		return nil
 	}
+
 	u := underWay{}
 	u.from(&p.given, then.takes) // what it has taken since
 	u.from(&p.taken, then.gives) // what it has sent since
+
 	for i := range min(p.window.len(), maxUnderWay) {
 		// Earlier frames do not count: the neighbour may have dropped one, because it did not share the variable then.
 		if then.takes.stream < p.stream || then.takes.number <= p.base+uint64(i) {
 			u.add(*p.window.at(i))
 		}
 	}
+
 	// These novelties are spread when they are logged.
 	for i := range min(m.logging.len(), maxUnderWay) {
 		l := m.logging.at(i)
 		u.add(frame{key: l.entry.key, delta: l.novelty})
 	}
+
 	return u
 }
 
@@ -118,6 +124,7 @@ func (m *Machine) lacking(e *entry, digest []byte, u underWay) ([]byte, error) {
 	if err != nil || len(delta) == 0 || len(delta) > m.cfg.MaxMessage || len(u[e.key]) == 0 {
 		return delta, err
 	}
+
 	// Subtract by joining: once known has all that is under way, the novelty of delta is the remainder.
 	known := m.cfg.Empty(e.key)
 	for _, d := range u[e.key] {
@@ -125,6 +132,7 @@ func (m *Machine) lacking(e *entry, digest []byte, u underWay) ([]byte, error) {
 			return nil, err
 		}
 	}
+
 	return known.Join(delta)
 }
 
@@ -136,6 +144,7 @@ func (m *Machine) sentTwice(p *peer, e *entry, delta []byte) bool {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -147,6 +156,7 @@ func (m *Machine) emptyCrossed(p *peer, first, end uint64) {
 		if f.news != nil {
 			continue // receivers compute the id of news from its delta, so the delta must stay
 		}
+
 		hash := xxh3.Hash(f.delta)
 		for i := range p.taken.len() {
 			if a := p.taken.at(i); a.hash == hash && a.key == f.key {

@@ -19,8 +19,10 @@ func (p *pair) copiesSent(elem string) (n int) {
 
 func TestARepairLeavesOutWhatIsUnderWay(t *testing.T) {
 	t.Parallel()
+
 	copies := func(empty func(wire.ID) Object) int {
-		p, k := newPairOf(t, Config{AntiEntropy: -1, Empty: empty}), wire.NewID("set", "k")
+		p := newPairOf(t, Config{AntiEntropy: -1, Empty: empty})
+		k := wire.NewID("set", "k")
 		p.exchange()
 		p.a.change(k, func(s *set) []byte { return s.add(dot{1, 1}, "missed") })
 		p.a.step(Local{Key: k, Novelty: p.a.set(k).add(dot{1, 2}, "under way")})
@@ -28,6 +30,7 @@ func TestARepairLeavesOutWhatIsUnderWay(t *testing.T) {
 		p.a.step(Replaced{})
 		n := p.copiesSent("under way")
 		require.ElementsMatch(t, []string{"missed", "under way"}, p.b.set(k).elems())
+
 		return n
 	}
 	require.Equal(t, 1, copies(func(wire.ID) Object { return newSet() }))
@@ -36,7 +39,9 @@ func TestARepairLeavesOutWhatIsUnderWay(t *testing.T) {
 
 func TestALostAcknowledgementRepeatsNoFrame(t *testing.T) {
 	t.Parallel()
-	p, k := newPair(t), wire.NewID("set", "k")
+
+	p := newPair(t)
+	k := wire.NewID("set", "k")
 	p.exchange()
 	p.a.step(Local{Key: k, Novelty: p.a.set(k).add(dot{1, 1}, "arrived")})
 	p.exchangeFor(1)

@@ -49,6 +49,7 @@ func (p *pipe) Read(ctx context.Context) ([]byte, error) {
 		return nil, ctx.Err()
 	case <-p.closed:
 	}
+
 	select {
 	case frame := <-p.in:
 		return frame, nil
@@ -61,11 +62,13 @@ func (p *pipe) Write(ctx context.Context, frame []byte) error {
 	if len(frame) > MaxFrame {
 		return fmt.Errorf("a frame of %d bytes, of %d at most", len(frame), MaxFrame)
 	}
+
 	select {
 	case <-p.closed:
 		return io.ErrClosedPipe
 	default:
 	}
+
 	select {
 	case p.out <- bytes.Clone(frame):
 		return nil

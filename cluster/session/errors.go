@@ -44,6 +44,7 @@ func (e *Refused) Error() string {
 	if e.Detail != "" {
 		text += ": " + e.Detail
 	}
+
 	switch e.Reason {
 	case Denied:
 		return text + ". Log in again"
@@ -54,6 +55,7 @@ func (e *Refused) Error() string {
 	case WrongOrigin:
 		return text + ". Serve the page from the silo's origin, or allow its origin in Silo.Edges"
 	}
+
 	return text
 }
 

@@ -53,15 +53,20 @@ func appendChunk(b []byte, h head, data []byte) []byte {
 		b = binary.AppendUvarint(b, h.timeout)
 		b = binary.AppendUvarint(b, h.size)
 	}
+
 	return append(binary.AppendUvarint(b, uint64(len(data))), data...)
 }
 
 // cutChunk takes the first chunk from a frame that is not empty.
 func cutChunk(b []byte) (h head, data, rest []byte, err error) {
-	h.kind, h.class, b = kind(b[0]>>2), Class(b[0]&3), b[1:]
+	h.kind = kind(b[0] >> 2)
+	h.class = Class(b[0] & 3)
+	b = b[1:]
+
 	if h.kind >= kinds {
 		return h, nil, nil, fmt.Errorf("%w: a message of kind %d", ErrProtocol, h.kind)
 	}
+
 	whole := true
 	number := func() uint64 {
 		v, n := binary.Uvarint(b)
@@ -69,19 +74,24 @@ func cutChunk(b []byte) (h head, data, rest []byte, err error) {
 			whole = false
 			return 0
 		}
+
 		b = b[n:]
 		return v
 	}
+
 	if h.kind != kindMore && len(b) > 0 {
-		h.service, b = Service(b[0]), b[1:]
+		h.service = Service(b[0])
+		b = b[1:]
 		h.id = number()
 		h.timeout = number()
 		h.size = number()
 	}
+
 	length := number()
 	if !whole || length > uint64(len(b)) {
 		return h, nil, nil, fmt.Errorf("%w: a frame ends inside a chunk", ErrProtocol)
 	}
+
 	return h, b[:length:length], b[length:], nil
 }
 
@@ -105,13 +115,17 @@ func (a *assembler) keep(m *unfinished, chunk []byte) {
 	if m.size > a.limit || m.budgetErr != nil {
 		return
 	}
+
 	if m.size > MaxFrame && a.budget != nil {
-		if m.budgetErr = a.budget.Take(len(chunk)); m.budgetErr != nil {
+		m.budgetErr = a.budget.Take(len(chunk))
+		if m.budgetErr != nil {
 			a.drop(m)
 			return
 		}
+
 		m.taken += len(chunk)
 	}
+
 	if need := len(m.data) + len(chunk); need > cap(m.data) { // The room doubles, and its last step is the message's size.
 		room := int(m.size)
 		for (room+1)/2 >= need && room > 1 {
@@ -119,6 +133,7 @@ func (a *assembler) keep(m *unfinished, chunk []byte) {
 		}
 		m.data = append(make([]byte, 0, room), m.data...)
 	}
+
 	m.data = append(m.data, chunk...)
 }
 
@@ -127,7 +142,8 @@ func (a *assembler) drop(m *unfinished) {
 	if m.taken > 0 {
 		a.budget.Give(m.taken)
 	}
-	m.data, m.taken = nil, 0
+	m.data = nil
+	m.taken = 0
 }
 
 // take reads a frame, and calls deliver for each message that it completes. A message beyond the limit or the
@@ -136,11 +152,13 @@ func (a *assembler) take(frame []byte, deliver func(h head, data []byte) error) 
 	if len(frame) > MaxFrame {
 		return fmt.Errorf("%w: a frame of %d bytes", ErrProtocol, len(frame))
 	}
+
 	for len(frame) > 0 {
 		h, data, rest, err := cutChunk(frame)
 		if err != nil {
 			return err
 		}
+
 		frame = rest
 		if h.kind >= kindCancel { // These are never split, and may stand between the chunks of another message.
 			if err := deliver(h, data); err != nil {
@@ -148,18 +166,24 @@ func (a *assembler) take(frame []byte, deliver func(h head, data []byte) error) 
 			}
 			continue
 		}
+
 		m := &a.open[h.class]
 		if (h.kind == kindMore) != (m.missing > 0) {
 			return fmt.Errorf("%w: chunks out of order", ErrProtocol)
 		}
+
 		if h.kind != kindMore {
-			m.head, m.missing = h, h.size
+			m.head = h
+			m.missing = h.size
 		}
+
 		if uint64(len(data)) > m.missing {
 			return fmt.Errorf("%w: a message is longer than announced", ErrProtocol)
 		}
+
 		m.missing -= uint64(len(data))
-		if a.keep(m, data); m.missing == 0 {
+		a.keep(m, data)
+		if m.missing == 0 {
 			data = m.data
 			a.drop(m)
 			if err := deliver(m.head, data); err != nil {
@@ -167,5 +191,6 @@ func (a *assembler) take(frame []byte, deliver func(h head, data []byte) error) 
 			}
 		}
 	}
+
 	return nil
 }

@@ -73,6 +73,7 @@ func decodeGreeting(frame []byte) (g greeting, err error) {
 	if err := takeGreeting(b, &g); err != nil {
 		return g, fmt.Errorf("%w: its greeting: %v", ErrProtocol, err)
 	}
+
 	return g, nil
 }
 
@@ -86,11 +87,13 @@ func (g greeting) mismatch() error {
 }
 
 func (g greeting) send(ctx context.Context, c Conn) error {
-	g.oldest, g.newest = oldestVersion, newestVersion
+	g.oldest = oldestVersion
+	g.newest = newestVersion
 	frame := g.encode()
 	if len(frame) > MaxFrame {
 		return fmt.Errorf("the greeting has %d bytes, of %d at most. Use a shorter token or principal: %w", len(frame), MaxFrame, wire.ErrTooLarge)
 	}
+
 	return c.Write(ctx, frame)
 }
 
@@ -108,6 +111,7 @@ func Greet(ctx context.Context, c Conn, h Hello) (Welcome, error) {
 	if err := (greeting{Hello: h}).send(ctx, c); err != nil {
 		return Welcome{}, err
 	}
+
 	g, err := awaitGreeting(ctx, c)
 	switch {
 	case err != nil:
@@ -117,6 +121,7 @@ func Greet(ctx context.Context, c Conn, h Hello) (Welcome, error) {
 	case g.refused.Reason != 0:
 		return Welcome{}, &g.refused
 	}
+
 	return g.Welcome, g.mismatch()
 }
 
@@ -151,8 +156,10 @@ func (e *refusedOverQuota) Unwrap() []error { return []error{e.refused, e.over} 
 
 func (g greeting) refuse(ctx context.Context, c Conn) {
 	defer c.Close()
+
 	ctx, cancel := context.WithTimeout(ctx, goodbyeTime)
 	defer cancel()
+
 	err := g.send(ctx, c)
 	for err == nil { // Closing first could reset the connection before the other side has read the reason.
 		_, err = c.Read(ctx)

@@ -31,20 +31,25 @@ func (s *Session) beat() {
 func (s *Session) isDead() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.ended {
 		return false
 	}
+
 	p := &s.heartbeat
 	sent, received := s.Bytes()
 	p.silent++
+
 	// While this side's reader is busy or paused, it cannot tell whether the other side is silent.
 	if received != p.received || s.handling.Load() {
 		p.silent = 0
 	}
+
 	p.stuck++
 	if sent != p.sent || !s.writing {
 		p.stuck = 0
 	}
+
 	switch {
 	case p.silent >= beats-1 || p.stuck >= stuckBeats:
 		return true
@@ -53,8 +58,11 @@ func (s *Session) isDead() bool {
 	case sent == p.sent: // The other side's ping may wait behind all that it sends.
 		s.sendUrgent(kindPong)
 	}
-	p.sent, p.received = sent, received
+
+	p.sent = sent
+	p.received = received
 	p.timer.Reset(s.config.Silence / beats)
+
 	return false
 }
 

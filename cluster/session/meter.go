@@ -39,10 +39,12 @@ func (c metered) Read(ctx context.Context) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	chunks := 0
 	for rest := frame; len(rest) > 0; chunks++ {
 		_, _, rest, _ = cutChunk(rest) // The assembler finds the error too.
 	}
+
 	c.session.handling.Store(true) // The other side is not silent meanwhile.
 	c.session.await(ctx, c.session.config.Meter.Received(len(frame), chunks))
 	return frame, nil
@@ -59,6 +61,7 @@ func (s *Session) meterNotifications(service Service, h func([]byte) error) func
 	if s.config.Meter == nil || h == nil {
 		return h
 	}
+
 	return func(b []byte) error {
 		if !s.await(s.ctx, s.config.Meter.Notified(service, len(b))) {
 			return nil
@@ -76,6 +79,7 @@ func (s *Session) await(ctx context.Context, p Pause) bool {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -84,14 +88,17 @@ func (s *Session) pause(ctx context.Context, d time.Duration) bool {
 	if d <= 0 {
 		return true
 	}
+
 	timer := time.NewTimer(d)
 	defer timer.Stop()
+
 	select {
 	case <-timer.C:
 		return true
 	case <-ctx.Done():
 	case <-s.ctx.Done():
 	}
+
 	return false
 }
 
@@ -111,6 +118,7 @@ func (s *Session) Insist(ctx context.Context, service Service, class Class, b []
 		if !ok || errors.Is(err, wire.ErrUnknown) || over.Wait > maxWait {
 			return answer, err
 		}
+
 		wait := over.Wait + rand.N(spread)
 		if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) <= wait || !s.pause(ctx, wait) {
 			return nil, err

@@ -27,16 +27,19 @@ func (s *Session) read() {
 			a.drop(&a.open[class])
 		}
 	}()
+
 	for {
 		frame, err := s.conn.Read(s.io)
 		if err != nil {
 			s.lost(err)
 			return
 		}
+
 		s.received.Add(uint64(len(frame)))
 		s.handling.Store(true)
 		err = a.take(frame, s.deliver)
 		s.handling.Store(false)
+
 		if err != nil {
 			s.Close(err)
 			return
@@ -55,8 +58,10 @@ func (s *Session) deliver(h head, data []byte) error {
 		s.end(closedBy(Reason(h.service), short(string(data))), nil)
 		return nil
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	switch h.kind {
 	case kindRequest:
 		return s.admit(h, data)
@@ -69,6 +74,7 @@ func (s *Session) deliver(h head, data []byte) error {
 	case kindPing:
 		s.sendUrgent(kindPong)
 	}
+
 	return nil
 }
 
@@ -80,6 +86,7 @@ func closedBy(reason Reason, text string) error {
 	case text == "":
 		return fmt.Errorf("%w by the other side", ErrClosed)
 	}
+
 	return fmt.Errorf("%w by the other side: %s", ErrClosed, text)
 }
 
@@ -98,17 +105,21 @@ func (s *Session) notify(h head, data []byte) (err error) {
 	if h.budgetErr != nil {
 		return h.budgetErr
 	}
+
 	s.mu.Lock()
 	handle := s.notified[h.service]
 	s.mu.Unlock()
+
 	if handle == nil {
 		return nil
 	}
+
 	defer func() {
 		if v := recover(); v != nil {
 			err = s.panicked(h.service, v)
 		}
 	}()
+
 	return handle(data)
 }
 
@@ -125,6 +136,7 @@ func (s *Session) answered(h head, data []byte) {
 	if r == nil { // Its caller has given up.
 		return
 	}
+
 	delete(s.waiting, h.id)
 	switch err := s.tooLarge(h); {
 	case err != nil:
@@ -159,6 +171,7 @@ func (s *Session) admit(h head, data []byte) error {
 	default:
 		refusal = s.take(len(data) + smallAnswer)
 	}
+
 	if refusal != nil {
 		if err := s.refusalWaits(); err != nil {
 			return err
@@ -166,10 +179,12 @@ func (s *Session) admit(h head, data []byte) error {
 		s.push(&message{head: head{kind: kindFailure, class: h.class, id: h.id}, data: wire.AppendError(nil, refusal, nil), refusal: true})
 		return nil
 	}
+
 	ctx, cancel := s.contextOf(h)
 	s.serving[h.id] = cancel
 	s.held += len(data)
 	go s.serve(&requestContext{Context: ctx, session: s}, cancel, handle, h, data)
+
 	return nil
 }
 
@@ -188,17 +203,22 @@ func (s *Session) serve(ctx *requestContext, cancel func(), handle func(context.
 		if !returned {
 			answer.data = wire.AppendError(nil, s.panicked(h.service, recover()), nil)
 		}
+
 		cancel()
 		s.mu.Lock()
 		defer s.mu.Unlock()
+
 		s.queueAnswer(ctx, int(h.size), answer)
 	}()
+
 	if b, err := handle(ctx, data); err != nil {
-		if answer.data = wire.AppendError(nil, err, nil); s.config.Shown != nil {
+		answer.data = wire.AppendError(nil, err, nil)
+		if s.config.Shown != nil {
 			answer.data = s.config.Shown(answer.data)
 		}
 	} else {
 		answer.kind, answer.data = kindAnswer, b
 	}
+
 	returned = true
 }

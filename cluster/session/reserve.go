@@ -81,6 +81,7 @@ func Reserve(ctx context.Context, bytes int) error {
 	if r == nil {
 		return nil
 	}
+
 	s := r.session
 	w := &reservation{by: r, bytes: min(bytes, s.config.MaxMessage/reservations)}
 	s.mu.Lock()
@@ -91,15 +92,19 @@ func Reserve(ctx context.Context, bytes int) error {
 	w.granted = make(chan struct{})
 	s.answers.waiting = append(s.answers.waiting, w)
 	s.mu.Unlock()
+
 	select {
 	case <-w.granted:
 	case <-ctx.Done():
 	}
+
 	if ctx.Err() == nil {
 		return nil
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.answers.waiting = slices.DeleteFunc(s.answers.waiting, func(other *reservation) bool { return other == w })
 	s.grantWaiting()
 	return fmt.Errorf("%w while earlier answers of the session waited to be read: %w", ctx.Err(), wire.ErrNotExecuted)
@@ -112,17 +117,21 @@ func Keep(ctx context.Context, bytes int) error {
 	if r == nil {
 		return nil
 	}
+
 	s := r.session
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if r.answered {
 		return nil
 	}
+
 	err := s.take(bytes)
 	if err == nil {
 		r.kept += bytes
 		s.answers.making += bytes
 	}
+
 	s.unreserve(r)
 	return err
 }
@@ -150,7 +159,8 @@ func (s *Session) give(bytes int) {
 
 // grant makes a reservation if it may be made now. The caller holds mu.
 func (s *Session) grant(w *reservation) bool {
-	answers, r := &s.answers, w.by
+	answers := &s.answers
+	r := w.by
 	switch {
 	case r.answered || s.ended: // Nothing will be sent.
 		return true
@@ -160,17 +170,20 @@ func (s *Session) grant(w *reservation) bool {
 	default:
 		return false
 	}
+
 	r.reserved += w.bytes
 	answers.making += w.bytes
 	if r.expiry != nil {
 		r.expiry.Reset(reservationTime)
 		return true
 	}
+
 	r.expiry = time.AfterFunc(reservationTime, func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.unreserve(r)
 	})
+
 	return true
 }
 
@@ -182,9 +195,11 @@ func (s *Session) grantWaiting() {
 		if answers.ahead != nil {
 			next = max(0, slices.IndexFunc(answers.waiting, func(w *reservation) bool { return w.by == answers.ahead }))
 		}
+
 		if !s.grant(answers.waiting[next]) {
 			return
 		}
+
 		close(answers.waiting[next].granted)
 		answers.waiting = slices.Delete(answers.waiting, next, next+1)
 	}
@@ -193,9 +208,11 @@ func (s *Session) grantWaiting() {
 // unreserve ends the reservations of a request. The caller holds mu.
 func (s *Session) unreserve(r *requestContext) {
 	s.answers.making -= r.reserved
-	if r.reserved = 0; s.answers.ahead == r && r.kept == 0 {
+	r.reserved = 0
+	if s.answers.ahead == r && r.kept == 0 {
 		s.answers.ahead = nil
 	}
+
 	s.grantWaiting()
 }
 
@@ -207,18 +224,24 @@ func (s *Session) queueAnswer(r *requestContext, size int, answer *message) {
 	if s.ended {
 		needs = 0
 	}
+
 	if err := s.take(needs - has); err != nil {
 		why := fmt.Errorf("there was no memory for the answer of %d bytes (%s): %w", needs, short(wire.WithoutFate(err.Error())), wire.ErrUnknown)
 		answer.kind, answer.data = kindFailure, wire.AppendError(nil, why, nil)
 		needs = len(answer.data)
 	}
+
 	s.give(has - needs)
 	s.held += len(answer.data) - size
 	s.answers.unsent += needs
 	s.answers.making -= r.kept
-	if r.kept, r.answered = 0, true; r.expiry != nil {
+	r.kept = 0
+	r.answered = true
+
+	if r.expiry != nil {
 		r.expiry.Stop()
 	}
+
 	s.unreserve(r)
 	s.push(answer)
 }

@@ -24,9 +24,11 @@ type purse struct {
 func (p *purse) Take(bytes int) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if p.taken+bytes > p.most {
 		return fmt.Errorf("the purse is empty: %w", wire.ErrOverloaded)
 	}
+
 	p.taken += bytes
 	p.peak = max(p.peak, p.taken)
 	return nil
@@ -68,11 +70,13 @@ func pages(n int) func(context.Context, []byte) ([]byte, error) {
 			if err := Reserve(ctx, testPage); err != nil {
 				return nil, err
 			}
+
 			<-time.After(time.Millisecond)
 			if err := Keep(ctx, testPage); err != nil {
 				return nil, err
 			}
 		}
+
 		return make([]byte, n*testPage), nil
 	}
 }
@@ -87,6 +91,7 @@ func TestAnswersAreMadeOnlyAsFastAsTheyAreRead(t *testing.T) {
 				a.conn = plugged{a.conn, open}
 				b.Handle(service, pages(c.pages))
 				start(a, b)
+
 				var all sync.WaitGroup
 				for range c.requests {
 					all.Go(func() {
@@ -95,6 +100,7 @@ func TestAnswersAreMadeOnlyAsFastAsTheyAreRead(t *testing.T) {
 						assert.Equal(t, c.pages*testPage, len(answer))
 					})
 				}
+
 				pass(2 * time.Second)
 				close(open)
 				all.Wait()
@@ -114,14 +120,17 @@ func TestHandlersThatWaitGiveTheirRoomBack(t *testing.T) {
 			if err := Reserve(ctx, testRoom); err != nil {
 				return nil, err
 			}
+
 			running.Add(1)
 			<-ctx.Done()
 			return nil, nil
 		})
+
 		start(a, b)
 		for range 100 {
 			go func() { _, _ = a.Request(t.Context(), service, Calls, nil) }()
 		}
+
 		pass(reservationTime / 2)
 		require.EqualValues(t, reservations+1, running.Load())
 		pass(time.Second)
@@ -165,14 +174,17 @@ func TestASessionThatEndsGivesAllBack(t *testing.T) {
 		a.conn = plugged{a.conn, nil}
 		b.Handle(service, pages(2))
 		start(a, b)
+
 		for range 100 {
 			go func() { _, _ = a.Request(t.Context(), service, Calls, []byte("a request")) }()
 		}
+
 		pass(time.Second)
 		begun := appendChunk(nil, head{kind: kindNotify, class: Bulk, size: testRoom}, make([]byte, 1000))
 		require.NoError(t, a.conn.Write(t.Context(), begun))
 		taken, _ := p.look()
 		require.Greater(t, taken, testRoom/2)
+
 		b.Close(nil)
 		pass(2 * goodbyeTime)
 		taken, _ = p.look()
@@ -186,10 +198,12 @@ func TestSmallAnswersAndRefusalsThatAreNotReadCount(t *testing.T) {
 		a.conn = plugged{a.conn, nil}
 		b.Handle(service, func(context.Context, []byte) ([]byte, error) { return make([]byte, smallAnswer), nil })
 		start(a, b)
+
 		for i := 0; i < 1000 && b.Context().Err() == nil; i++ {
 			go func() { _, _ = a.Request(t.Context(), service, Calls, nil) }()
 			synctest.Wait()
 		}
+
 		require.ErrorContains(t, context.Cause(b.Context()), "answers are not read")
 		taken, peak := p.look()
 		require.Zero(t, taken)

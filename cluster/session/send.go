@@ -45,7 +45,8 @@ type request struct {
 }
 
 func (r *request) finish(answer []byte, err error) {
-	r.answer, r.err = answer, err
+	r.answer = answer
+	r.err = err
 	close(r.answered)
 }
 
@@ -55,22 +56,27 @@ func (s *Session) Request(ctx context.Context, service Service, class Class, b [
 	r := &request{answered: make(chan struct{})}
 	m := &r.message
 	m.head, m.data = head{kind: kindRequest, class: class, service: service}, bytes.Clone(b)
+
 	if err := s.lockWithRoom(ctx, class); err != nil {
 		return nil, err
 	}
+
 	if deadline, ok := ctx.Deadline(); ok {
 		m.timeout = uint64(max(time.Until(deadline), 0)/time.Millisecond) + 1
 	}
+
 	s.lastID++
 	m.id = s.lastID
 	s.waiting[m.id] = r
 	s.push(m)
 	s.mu.Unlock()
+
 	select {
 	case <-r.answered:
 	case <-ctx.Done():
 		s.giveUp(r, ctx.Err())
 	}
+
 	return r.answer, r.err
 }
 
@@ -78,22 +84,27 @@ func (s *Session) Request(ctx context.Context, service Service, class Class, b [
 func (s *Session) giveUp(r *request, why error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	m := &r.message
 	if s.waiting[m.id] == nil { // It has just been finished.
 		return
 	}
+
 	delete(s.waiting, m.id)
 	if !m.begun {
-		m.withdrawn, m.data = true, nil
+		m.withdrawn = true
+		m.data = nil
 		r.finish(nil, fmt.Errorf("%w before the request was sent: %w", why, wire.ErrNotExecuted))
 		return
 	}
+
 	// A request that has begun must be sent whole. The cancel has the class Control, unless the request is still in its
 	// queue.
 	cancel := &message{head: head{kind: kindCancel, id: m.id}}
 	if !m.done { // It must not overtake its request.
 		cancel.class = m.class
 	}
+
 	s.push(cancel)
 	r.finish(nil, fmt.Errorf("%w before the answer came: %w", why, wire.ErrUnknown))
 }
@@ -104,11 +115,13 @@ func (s *Session) Notify(ctx context.Context, service Service, class Class, b []
 	if meter := s.config.Meter; meter != nil {
 		s.await(ctx, meter.Sends(len(b)))
 	}
+
 	m := &message{head: head{kind: kindNotify, class: class, service: service}, data: bytes.Clone(b)}
 	if err := s.lockWithRoom(ctx, class); err != nil {
 		return err
 	}
 	defer s.mu.Unlock()
+
 	s.push(m)
 	return nil
 }
@@ -118,6 +131,7 @@ func (s *Session) lockWithRoom(ctx context.Context, class Class) error {
 	if class >= classes {
 		return fmt.Errorf("there is no class %d: %w", class, wire.ErrNotExecuted)
 	}
+
 	for ctx.Err() == nil {
 		s.mu.Lock()
 		q := &s.queues[class]
@@ -125,20 +139,25 @@ func (s *Session) lockWithRoom(ctx context.Context, class Class) error {
 			s.mu.Unlock()
 			return notSent(context.Cause(s.ctx))
 		}
+
 		if q.bytes < queueBytes {
 			return nil
 		}
+
 		if q.room == nil {
 			q.room = make(chan struct{})
 		}
+
 		room := q.room
 		s.mu.Unlock()
+
 		select {
 		case <-room:
 		case <-ctx.Done():
 		case <-s.ctx.Done():
 		}
 	}
+
 	return fmt.Errorf("%w before the message was sent: %w", ctx.Err(), wire.ErrNotExecuted)
 }
 
@@ -147,14 +166,18 @@ func (s *Session) push(m *message) {
 	if s.ended {
 		return
 	}
+
 	const overhead = 100 // of a message in memory
 	m.size, m.cost = uint64(len(m.data)), len(m.data)+overhead
 	q := &s.queues[m.class]
-	if q.bytes += m.cost; q.first == nil {
+	q.bytes += m.cost
+
+	if q.first == nil {
 		q.first = m
 	} else {
 		q.last.next = m
 	}
+
 	q.last = m
 	s.wake()
 }
@@ -162,14 +185,20 @@ func (s *Session) push(m *message) {
 // pop takes the first message out of a queue. The caller holds mu.
 func (s *Session) pop(q *queue) {
 	m := q.first
-	if q.first = m.next; q.first == nil {
+	q.first = m.next
+	if q.first == nil {
 		q.last = nil
 	}
-	m.next, m.data, m.done = nil, nil, true
-	if q.bytes -= m.cost; q.bytes < queueBytes && q.room != nil {
+
+	m.next = nil
+	m.data = nil
+	m.done = true
+	q.bytes -= m.cost
+	if q.bytes < queueBytes && q.room != nil {
 		close(q.room)
 		q.room = nil
 	}
+
 	switch {
 	case m.refusal:
 		s.refusalsLeft(1)
@@ -194,21 +223,26 @@ var frames = sync.Pool{New: func() any { return new([MaxFrame]byte) }}
 func (s *Session) write() {
 	buffer := frames.Get().(*[MaxFrame]byte)
 	defer frames.Put(buffer)
+
 	for {
 		s.mu.Lock()
-		frame, ended := s.fill(buffer[:0]), s.ended
+		frame := s.fill(buffer[:0])
+		ended := s.ended
 		s.writing = len(frame) > 0
 		s.mu.Unlock()
+
 		if len(frame) == 0 {
 			if ended {
 				s.hangUp()
 			}
 			return
 		}
+
 		if err := s.conn.Write(s.io, frame); err != nil {
 			s.lost(err)
 			return
 		}
+
 		s.sent.Add(uint64(len(frame)))
 	}
 }
@@ -222,26 +256,36 @@ func (s *Session) lost(err error) {
 // fill makes the next frame, from the most urgent messages that wait. The caller holds mu.
 func (s *Session) fill(frame []byte) []byte {
 	if m := s.urgent; m != nil {
-		frame, s.urgent = appendChunk(frame, m.head, m.data), nil
+		frame = appendChunk(frame, m.head, m.data)
+		s.urgent = nil
 	}
+
 	for class := range s.queues {
 		for q := &s.queues[class]; q.first != nil; s.pop(q) {
-			m, room := q.first, MaxFrame-len(frame)-maxHead
+			m := q.first
+			room := MaxFrame - len(frame) - maxHead
 			if m.withdrawn {
 				continue
 			}
 			if room <= 0 {
 				return frame
 			}
-			h, n := m.head, min(room, len(m.data))
+
+			h := m.head
+			n := min(room, len(m.data))
 			if m.begun {
 				h.kind = kindMore
 			}
-			frame, m.data, m.begun = appendChunk(frame, h, m.data[:n]), m.data[n:], true
+
+			frame = appendChunk(frame, h, m.data[:n])
+			m.data = m.data[n:]
+			m.begun = true
+
 			if len(m.data) > 0 {
 				return frame
 			}
 		}
 	}
+
 	return frame
 }

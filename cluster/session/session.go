@@ -42,6 +42,7 @@ func (c Config) withDefaults() Config {
 	if c.Silence <= 0 {
 		c.Silence = 10 * time.Second
 	}
+
 	return c
 }
 
@@ -83,11 +84,13 @@ func New(c Conn, config Config) *Session {
 		handlers: map[Service]func(context.Context, []byte) ([]byte, error){}, notified: map[Service]func([]byte) error{},
 		waiting: map[uint64]*request{}, serving: map[uint64]context.CancelFunc{},
 	}
+
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
 	s.io, s.endIO = context.WithCancel(context.Background())
 	if config.Meter != nil {
 		s.conn = metered{c, s}
 	}
+
 	return s
 }
 
@@ -122,12 +125,15 @@ func (s *Session) Admit(ctx context.Context, c Conn, w Welcome) error {
 func (s *Session) Start() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	// A session that has ended after its welcome still starts the writer, which tells the other side why.
 	if s.started || s.ended && !s.welcomed {
 		return
 	}
+
 	s.started = true
-	if s.wake(); !s.ended {
+	s.wake()
+	if !s.ended {
 		s.heartbeat.timer = time.AfterFunc(s.config.Silence/beats, s.beat)
 		go s.read()
 	}
@@ -150,6 +156,7 @@ func (s *Session) Close(why error) {
 	} else {
 		why = ErrClosed
 	}
+
 	s.end(why, last)
 }
 
@@ -163,8 +170,10 @@ func (s *Session) end(why error, last *message) {
 		s.mu.Unlock()
 		return
 	}
+
 	s.ended = true
 	s.cancel(why)
+
 	for _, r := range s.waiting {
 		// Only a request whose last chunk was taken can have run.
 		if r.message.done {
@@ -173,18 +182,24 @@ func (s *Session) end(why error, last *message) {
 			r.finish(nil, notSent(why))
 		}
 	}
-	s.waiting, s.queues, s.urgent = nil, [classes]queue{}, last
+
+	s.waiting = nil
+	s.queues = [classes]queue{}
+	s.urgent = last
 	s.answersLeft(s.answers.unsent)
 	s.refusalsLeft(s.refusals)
+
 	if s.started {
 		s.heartbeat.timer.Stop()
 	}
+
 	saysGoodbye := (s.started || s.welcomed) && last != nil
 	if saysGoodbye {
 		s.heartbeat.timer = time.AfterFunc(goodbyeTime, s.hangUp)
 		s.wake()
 	}
 	s.mu.Unlock()
+
 	if !saysGoodbye {
 		s.hangUp()
 	}

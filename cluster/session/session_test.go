@@ -32,6 +32,7 @@ func bubble(t *testing.T, config Config, test func(t *testing.T, a, b *Session))
 		defer x.Close()
 		defer a.Close(nil)
 		defer b.Close(nil)
+
 		test(t, a, b)
 	})
 }
@@ -52,6 +53,7 @@ func TestRequestsOfAllSizesBothWays(t *testing.T) {
 		a.Handle(service, echo)
 		b.Handle(service, echo)
 		start(a, b)
+
 		var all sync.WaitGroup
 		for i, size := range []int{0, 1, MaxFrame - maxHead, MaxFrame, MaxFrame + 1, 5 * MaxFrame, 1 << 20, 3} {
 			for _, from := range []*Session{a, b} {
@@ -64,6 +66,7 @@ func TestRequestsOfAllSizesBothWays(t *testing.T) {
 				})
 			}
 		}
+
 		all.Wait()
 		synctest.Wait()
 		sent, _ := a.Bytes()
@@ -76,13 +79,19 @@ func TestRequestsOfAllSizesBothWays(t *testing.T) {
 func TestHigherClassOvertakesAndOrderIsKept(t *testing.T) {
 	bubble(t, Config{}, func(t *testing.T, a, b *Session) {
 		var got []int
-		b.HandleNotify(service, func(m []byte) error { got = append(got, len(m)); return nil })
+		b.HandleNotify(service, func(m []byte) error {
+			got = append(got, len(m))
+			return nil
+		})
+
 		a.Start()
 		require.NoError(t, a.Notify(t.Context(), service, Bulk, make([]byte, 1<<20)))
 		synctest.Wait() // It is under way, and the pipe is full.
+
 		for size := 1; size <= 3; size++ {
 			require.NoError(t, a.Notify(t.Context(), service, Calls, make([]byte, size)))
 		}
+
 		b.Start()
 		synctest.Wait()
 		require.Equal(t, []int{1, 2, 3, 1 << 20}, got)
@@ -94,6 +103,7 @@ func TestNotifyWaitsWhileItsQueueIsFull(t *testing.T) {
 		require.NoError(t, a.Notify(t.Context(), service, Bulk, make([]byte, queueBytes)))
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
+
 		require.NoError(t, a.Notify(ctx, service, Changes, nil))
 		require.ErrorIs(t, a.Notify(ctx, service, Bulk, nil), wire.ErrNotExecuted)
 		time.AfterFunc(time.Second, func() { start(a, b) })
@@ -111,14 +121,18 @@ func TestErrorsAndPanicsOfHandlers(t *testing.T) {
 			case "exit":
 				runtime.Goexit()
 			}
+
 			return nil, fmt.Errorf("no: %w", wire.ErrDenied)
 		})
+
 		b.HandleNotify(service, func([]byte) error { return errors.New("a bad change") })
 		start(a, b)
+
 		for how, want := range map[string]error{"panic": wire.ErrUnknown, "exit": wire.ErrUnknown, "deny": wire.ErrDenied} {
 			_, err := a.Request(t.Context(), service, Calls, []byte(how))
 			require.ErrorIs(t, err, want)
 		}
+
 		require.EqualValues(t, 2, panics.Load())
 		_, err := a.Request(t.Context(), ServiceSignal, Calls, nil)
 		require.ErrorIs(t, err, wire.ErrUnsupported)
@@ -138,15 +152,18 @@ func TestCancellationAndDeadlineTravel(t *testing.T) {
 			<-ctx.Done()
 			return nil, nil
 		})
+
 		start(a, b)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		time.AfterFunc(time.Second, cancel)
 		_, err := a.Request(ctx, service, Calls, nil)
 		require.ErrorIs(t, err, wire.ErrUnknown)
 		require.ErrorIs(t, err, context.Canceled)
+
 		synctest.Wait()
 		there := <-handled
 		require.ErrorIs(t, there.Err(), context.Canceled)
+
 		want, _ := ctx.Deadline()
 		got, _ := there.Deadline()
 		require.WithinDuration(t, want, got, 2*time.Millisecond)
@@ -161,8 +178,10 @@ func TestFateOfRequests(t *testing.T) {
 			<-ctx.Done()
 			return nil, nil
 		})
+
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
+
 		_, err := a.Request(ctx, service, Calls, nil)
 		require.ErrorIs(t, err, wire.ErrNotExecuted)
 		start(a, b)
@@ -174,6 +193,7 @@ func TestFateOfRequests(t *testing.T) {
 		require.ErrorIs(t, err, wire.ErrUnknown)
 		require.NotErrorIs(t, err, wire.ErrNotExecuted)
 		require.Equal(t, &Refused{Denied, "expired"}, context.Cause(a.Context()))
+
 		_, err = a.Request(t.Context(), service, Calls, nil)
 		require.ErrorIs(t, err, ErrOffline)
 	})
@@ -182,7 +202,11 @@ func TestFateOfRequests(t *testing.T) {
 func TestLimits(t *testing.T) {
 	bubble(t, Config{MaxMessage: 1000, MaxRequests: 3}, func(t *testing.T, a, b *Session) {
 		a.Handle(service, echo)
-		b.Handle(service, func(ctx context.Context, _ []byte) ([]byte, error) { <-ctx.Done(); return nil, nil })
+		b.Handle(service, func(ctx context.Context, _ []byte) ([]byte, error) {
+			<-ctx.Done()
+			return nil, nil
+		})
+
 		start(a, b)
 		ask := func(s *Session, size int) error {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -190,9 +214,11 @@ func TestLimits(t *testing.T) {
 			_, err := s.Request(ctx, service, Calls, make([]byte, size))
 			return err
 		}
+
 		err := ask(a, 100_000)
 		require.ErrorIs(t, err, wire.ErrTooLarge)
 		require.ErrorIs(t, err, wire.ErrNotExecuted)
+
 		err = ask(b, 1001)
 		require.ErrorIs(t, err, wire.ErrTooLarge)
 		require.ErrorIs(t, err, wire.ErrUnknown)
@@ -201,10 +227,12 @@ func TestLimits(t *testing.T) {
 			for _, size := range sizes {
 				go func() { _ = ask(a, size) }()
 			}
+
 			synctest.Wait()
 			require.ErrorIs(t, ask(a, 1), wire.ErrOverloaded, "beside %v", sizes)
 			pass(2 * time.Second)
 		}
+
 		require.NoError(t, a.Notify(t.Context(), service, Calls, make([]byte, 1001)))
 		synctest.Wait()
 		require.ErrorIs(t, context.Cause(b.Context()), wire.ErrTooLarge)
@@ -229,12 +257,15 @@ func TestSilentCutEndsTheSession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var cut atomic.Bool
 		x, y := Pipe()
+
 		// The second has the timers of a hidden tab.
-		a, b := New(deaf{x, &cut}, Config{}), New(deaf{y, &cut}, Config{Silence: beats * time.Minute})
+		a := New(deaf{x, &cut}, Config{})
+		b := New(deaf{y, &cut}, Config{Silence: beats * time.Minute})
 		start(a, b)
 		pass(time.Hour)
 		require.NoError(t, a.Context().Err())
 		require.NoError(t, b.Context().Err())
+
 		cut.Store(true)
 		pass(10 * time.Second)
 		require.ErrorIs(t, context.Cause(a.Context()), ErrSilent)
@@ -243,7 +274,11 @@ func TestSilentCutEndsTheSession(t *testing.T) {
 
 func TestSlowHandlerIsNoSilence(t *testing.T) {
 	bubble(t, Config{}, func(t *testing.T, a, b *Session) {
-		b.HandleNotify(service, func([]byte) error { <-time.After(25 * time.Second); return nil })
+		b.HandleNotify(service, func([]byte) error {
+			<-time.After(25 * time.Second)
+			return nil
+		})
+
 		start(a, b)
 		require.NoError(t, a.Notify(t.Context(), service, Changes, nil))
 		pass(time.Minute)
@@ -257,6 +292,7 @@ func TestSideThatReadsNothingLosesItsSession(t *testing.T) {
 			bubble(t, Config{}, func(t *testing.T, a, b *Session) {
 				b.Start()
 				begun := time.Now()
+
 				for id := uint64(1); b.Context().Err() == nil && id < 2*maxRefusals; id++ {
 					_ = a.conn.Write(t.Context(), appendChunk(nil, head{kind: kindRequest, id: id}, nil))
 					if !flood {
@@ -265,6 +301,7 @@ func TestSideThatReadsNothingLosesItsSession(t *testing.T) {
 						synctest.Wait() // Each refusal takes a frame, until the pipe is full.
 					}
 				}
+
 				require.Error(t, b.Context().Err())
 				require.Less(t, time.Since(begun), 2*time.Minute)
 			})
@@ -285,7 +322,11 @@ func TestMalformedFramesEndTheSession(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, Config{}, func(t *testing.T, a, b *Session) {
-				b.Handle(service, func(ctx context.Context, _ []byte) ([]byte, error) { <-ctx.Done(); return nil, nil })
+				b.Handle(service, func(ctx context.Context, _ []byte) ([]byte, error) {
+					<-ctx.Done()
+					return nil, nil
+				})
+
 				b.Start()
 				require.NoError(t, a.conn.Write(t.Context(), frame))
 				synctest.Wait()
@@ -325,6 +366,7 @@ func FuzzFrames(f *testing.F) {
 	f.Add(appendChunk(nil, head{kind: kindRequest, class: Calls, id: 1, timeout: 5, size: 3}, []byte{1}), appendChunk(nil, head{class: Calls}, []byte{2, 3}))
 	f.Add(appendChunk(nil, head{kind: kindNotify, size: 1 << 60}, []byte{1}), appendChunk(nil, head{kind: kindClose}, []byte("bye")))
 	f.Add(greeting{oldest: 1, newest: 1, Hello: Hello{Token: "t"}}.encode(), []byte{})
+
 	f.Fuzz(func(t *testing.T, first, second []byte) {
 		_, _ = decodeGreeting(first)
 		a := assembler{limit: 64}
@@ -334,11 +376,13 @@ func FuzzFrames(f *testing.F) {
 			}
 			return nil
 		}
+
 		for _, frame := range [][]byte{first, second} {
 			if err := a.take(frame, deliver); err != nil {
 				require.ErrorIs(t, err, ErrProtocol)
 				return
 			}
+
 			for _, m := range a.open {
 				require.LessOrEqual(t, uint64(len(m.data)), a.limit)
 			}
@@ -355,6 +399,7 @@ func FuzzMemoryOfFrames(f *testing.F) {
 			}
 		}
 	}
+
 	long := appendChunk(nil, head{kind: kindRequest, size: 1 << 20}, []byte{1, 2})
 	long = append(long, bytes.Repeat(appendChunk(nil, head{}, []byte{1, 2}), 4000)...)
 	decodetest.Fuzz(f, []decodetest.Decoder{
@@ -380,6 +425,7 @@ func TestASessionThatEndsRightAfterItsWelcomeSaysWhy(t *testing.T) {
 			s.Close(why)
 			s.Start()
 		}()
+
 		_, err := near.Read(t.Context())
 		require.NoError(t, err)
 		s := New(near, Config{})

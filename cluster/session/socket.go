@@ -24,8 +24,10 @@ func DialWith(client *http.Client) DialFunc {
 	if client == nil {
 		client = http.DefaultClient
 	}
+
 	direct := *client
 	direct.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+
 	return func(ctx context.Context, url string) (Conn, error) {
 		c, answer, err := websocket.Dial(ctx, url, &websocket.DialOptions{HTTPClient: &direct})
 		switch {
@@ -40,6 +42,7 @@ func DialWith(client *http.Client) DialFunc {
 		case answer.StatusCode == http.StatusInternalServerError:
 			return nil, fmt.Errorf("the server answers %s. Its middleware must let Silo.Edges take over the connection (http.Hijacker)", answer.Status)
 		}
+
 		return nil, fmt.Errorf("the server answers %s. Check that the URL is that of Silo.Edges", answer.Status)
 	}
 }
@@ -80,15 +83,18 @@ func (u upgrade) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 		clear(u.Header()) // the answer is an error
 		return nil, nil, err
 	}
+
 	var answer bytes.Buffer
 	answer.WriteString("HTTP/1.1 101 Switching Protocols\r\n")
 	_ = u.Header().Write(&answer) // a buffer takes all
 	answer.WriteString("\r\n")
+
 	// If this fails, so does the first read. No other answer can be given now.
 	_, _ = c.Write(answer.Bytes())
 	if buffers.Reader.Buffered() == 0 {
 		buffers = bufio.NewReadWriter(bufio.NewReaderSize(c, 512), bufio.NewWriterSize(c, 1024))
 	}
+
 	return c, buffers, nil
 }
 
@@ -107,12 +113,15 @@ func (s socket) Read(ctx context.Context) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	buffer := arriving.Get().(*bytes.Buffer)
 	defer arriving.Put(buffer)
+
 	buffer.Reset()
 	if _, err := buffer.ReadFrom(r); err != nil { // also beyond MaxFrame
 		return nil, err
 	}
+
 	return bytes.Clone(buffer.Bytes()), nil
 }
 

@@ -28,9 +28,11 @@ func Dial(ctx context.Context, url string) (_ Conn, err error) {
 			err = fmt.Errorf("opening a WebSocket: %v", v)
 		}
 	}()
+
 	if strings.HasPrefix(url, "/") {
 		url = "ws" + strings.TrimPrefix(js.Global().Get("location").Get("origin").String(), "http") + url
 	}
+
 	s := &socket{ws: js.Global().Get("WebSocket").New(url), arrived: make(chan struct{}, 1), closed: make(chan struct{})}
 	s.ws.Set("binaryType", "arraybuffer")
 	opened := make(chan struct{})
@@ -38,6 +40,7 @@ func Dial(ctx context.Context, url string) (_ Conn, err error) {
 	s.on("message", s.receive)
 	s.on("error", func(js.Value) { s.end(errors.New("the WebSocket failed; the browser's console says why")) })
 	s.on("close", func(e js.Value) { s.end(fmt.Errorf("the WebSocket was closed with code %d", e.Get("code").Int())) })
+
 	select {
 	case <-opened:
 		return s, nil
@@ -67,6 +70,7 @@ func (s *socket) on(event string, handle func(js.Value)) {
 		handle(args[0])
 		return nil
 	})
+
 	s.ws.Set("on"+event, f)
 	s.releases = append(s.releases, func() {
 		s.ws.Set("on"+event, js.Null())
@@ -80,15 +84,18 @@ func (s *socket) receive(event js.Value) {
 		s.end(ErrProtocol)
 		return
 	}
+
 	frame := make([]byte, data.Get("byteLength").Int())
 	js.CopyBytesToGo(frame, js.Global().Get("Uint8Array").New(data))
 	s.mu.Lock()
 	s.frames, s.unread = append(s.frames, frame), s.unread+len(frame)
 	full := s.unread > maxUnread
 	s.mu.Unlock()
+
 	if full {
 		s.end(errors.New("frames arrive faster than this node reads them"))
 	}
+
 	select {
 	case s.arrived <- struct{}{}:
 	default:
@@ -103,6 +110,7 @@ func (s *socket) Read(ctx context.Context) ([]byte, error) {
 		if closed {
 			return nil, s.why
 		}
+
 		select {
 		case <-s.arrived:
 		case <-s.closed:
@@ -116,9 +124,11 @@ func (s *socket) Read(ctx context.Context) ([]byte, error) {
 func (s *socket) next() (frame []byte, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if len(s.frames) == 0 {
 		return nil, false
 	}
+
 	frame, s.frames[0] = s.frames[0], nil
 	s.frames, s.unread = s.frames[1:], s.unread-len(frame)
 	return frame, true
@@ -135,14 +145,17 @@ func (s *socket) Write(ctx context.Context, frame []byte) error {
 			return ctx.Err()
 		}
 	}
+
 	select {
 	case <-s.closed:
 		return s.why
 	default:
 	}
+
 	data := js.Global().Get("Uint8Array").New(len(frame))
 	js.CopyBytesToJS(data, frame)
 	s.ws.Call("send", data)
+
 	return nil
 }
 
@@ -155,9 +168,11 @@ func (s *socket) end(why error) {
 	s.once.Do(func() {
 		s.why = why
 		close(s.closed)
+
 		for _, release := range s.releases {
 			release()
 		}
+
 		s.ws.Call("close")
 	})
 }

@@ -35,6 +35,7 @@ func (a Accounts) plan(kinds map[string]wire.Kind) (p deletions.Plan, _ error) {
 	case len(a.Kinds) == 0:
 		return p, nil
 	}
+
 	for _, name := range a.Kinds {
 		store := seam.Prefix + strings.TrimPrefix(name, seam.Prefix)
 		k, isHosted := kinds[name]
@@ -42,15 +43,24 @@ func (a Accounts) plan(kinds map[string]wire.Kind) (p deletions.Plan, _ error) {
 		if isStore {
 			p.Stores = append(p.Stores, store)
 		}
+
 		switch {
 		case isKeyedByText(k): // A store may have the same name.
 			p.Keyed = append(p.Keyed, name)
 		case !isStore && !isHosted:
-			return p, &ConfigError{"Accounts.Kinds", fmt.Sprintf("has %q, which is not in Config.Grains. The lines \"kind\" in grain_gen.lock have the names", name)}
+			return p, &ConfigError{
+				"Accounts.Kinds",
+				fmt.Sprintf("has %q, which is not in Config.Grains. The lines \"kind\" in grain_gen.lock have the names", name),
+			}
 		case !isStore:
-			return p, &ConfigError{"Accounts.Kinds", fmt.Sprintf("has %q, whose key cannot be a principal. Name only grains and families of variables with a string key, and stores of files. If it is one of those, run go generate", name)}
+			return p, &ConfigError{
+				"Accounts.Kinds",
+				fmt.Sprintf("has %q, whose key cannot be a principal. Name only grains and families of variables with a string key, "+
+					"and stores of files. If it is one of those, run go generate", name),
+			}
 		}
 	}
+
 	slices.Sort(p.Keyed)
 	slices.Sort(p.Stores)
 	return deletions.Plan{Keyed: slices.Compact(p.Keyed), Stores: slices.Compact(p.Stores), Every: cmp.Or(a.Every, time.Hour)}, nil

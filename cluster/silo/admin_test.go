@@ -11,6 +11,7 @@ import (
 // Who may give orders has shown something, or is on the same machine.
 func TestWhoOperates(t *testing.T) {
 	t.Parallel()
+
 	tls := TLS{Cert: "c", Key: "k", CA: "ca"}
 	for what, c := range map[string]struct {
 		config Config
@@ -35,6 +36,7 @@ func TestWhoOperates(t *testing.T) {
 			require.NotEmpty(t, r.Denial(c.from), what)
 		}
 	}
+
 	err := Config{Operators: []string{"ops"}}.check()
 	require.ErrorContains(t, err, "Config.Operators")
 }

@@ -51,6 +51,7 @@ func (s *Silo) API(who func(*http.Request) (principal string, err error), config
 	srv.warnUnguarded("api", "caller")
 	srv.prefixes.Store(config.Prefix, nil)
 	_, inDirectory := srv.config.Files.(*files.Directory)
+
 	return api.New(who, config, api.Silo{
 		Kinds: srv.config.Grains, MaxMessage: srv.config.MaxMessage, Host: srv.edgeHost, Logger: srv.log, Metrics: &srv.api, Engine: &srv.door,
 		Region: srv.regionForAPI(), Secrets: srv.secretsForAPI, FilesOnDisk: inDirectory || srv.config.Files == nil, Activity: srv.activity,

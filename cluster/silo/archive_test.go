@@ -21,9 +21,11 @@ type sickLog struct {
 func (l *sickLog) Open(wire.EventSite) (wire.EventLog, error) { return l, nil }
 
 func (l *sickLog) Prepare(context.Context) (func(context.Context) (func(io.Writer) error, error), error) {
-	if l.fails--; l.fails >= 0 {
+	l.fails--
+	if l.fails >= 0 {
 		return nil, errors.New("its server is down")
 	}
+
 	return func(context.Context) (func(io.Writer) error, error) {
 		return func(w io.Writer) error {
 			_, err := io.WriteString(w, "events")

@@ -30,10 +30,12 @@ func TestSlotsMoveByLoad(t *testing.T) {
 			}
 			return next(ctx)
 		}
+
 		f := newFleet(t, 3, silo.Config{BalanceEvery: time.Second, Incoming: []grains.Interceptor{spare}})
 		client, err := f.config.Network.Connect(t.Context(), cluster.Config{Silos: f.config.Join, Grains: f.config.Grains, Logger: f.config.Logger})
 		require.NoError(t, err)
 		defer client.Close()
+
 		fill(t, client)
 		siloOf := func(key int64) (i int) {
 			m, _ := client.View().Owner(purse.GetPurse(client, key).GrainID())
@@ -41,6 +43,7 @@ func TestSlotsMoveByLoad(t *testing.T) {
 			require.NoError(t, err)
 			return i
 		}
+
 		// heat calls them until they part, for eight rounds at most, and returns on how many silos they are.
 		heat := func() int {
 			time.Sleep(6 * time.Second)
@@ -50,8 +53,11 @@ func TestSlotsMoveByLoad(t *testing.T) {
 					hot = append(hot, key)
 				}
 			}
-			audit, silos := pay(t, client), map[int]bool{}
+
+			audit := pay(t, client)
+			silos := map[int]bool{}
 			defer audit()
+
 			for round := 0; round < 8 && len(silos) < 2; round++ {
 				for _, key := range hot {
 					p := purse.GetPurse(f.up[siloOf(key)], key)
@@ -59,11 +65,13 @@ func TestSlotsMoveByLoad(t *testing.T) {
 						require.ErrorContains(t, p.PayApart(t.Context(), 0, 0), "spared")
 					}
 				}
+
 				time.Sleep(time.Second)
 				for _, key := range hot {
 					silos[siloOf(key)] = true
 				}
 			}
+
 			return len(silos)
 		}
 
@@ -75,13 +83,16 @@ func TestSlotsMoveByLoad(t *testing.T) {
 		require.NoError(t, f.up[3].Stop(t.Context()))
 		delete(f.up, 3)
 		require.Equal(t, 3, heat())
+
 		r := f.report()
 		require.Empty(t, r.Troubles)
 		require.True(t, slices.ContainsFunc(r.Silos, func(s cluster.SiloReport) bool { return s.CallRate > 0 }))
+
 		metrics := httptest.NewRecorder()
 		for _, s := range f.up {
 			s.Handler().ServeHTTP(metrics, httptest.NewRequest(http.MethodGet, "/metrics", nil))
 		}
+
 		require.Regexp(t, `\nmartinelli_balance_moved_slots_total [1-9]`, metrics.Body.String())
 
 		f.config.Network.Advance(24 * time.Hour)

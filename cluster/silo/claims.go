@@ -21,15 +21,18 @@ func WithClaims(who func(*http.Request) (principal string, c grains.Claims, err 
 	if who == nil {
 		return nil // which the handlers report
 	}
+
 	return func(r *http.Request) (string, error) {
 		principal, given, err := who(r)
 		if err != nil {
 			return "", err
 		}
+
 		claims, err := logins.Checked(given)
 		if err != nil {
 			return "", err
 		}
+
 		logins.Tell(r.Context(), logins.Note{Principal: principal, Claims: claims})
 		return principal, nil
 	}

@@ -298,15 +298,18 @@ func (c Config) withDefaults() Config {
 	if c.Forget <= 0 {
 		c.Forget = time.Hour
 	}
+
 	if c.Lease <= 0 {
 		c.Lease = defaultLease
 		if c.DistantZones {
 			c.Lease = distantLease
 		}
 	}
+
 	if c.Logger == nil {
 		c.Logger = slog.Default()
 	}
+
 	c.Logger = slog.New(sparse.New(c.Logger.Handler()))
 	if c.Advertise == "" {
 		c.Advertise = c.Listen
@@ -314,6 +317,7 @@ func (c Config) withDefaults() Config {
 	if c.Advertise == "" {
 		c.Advertise = "silo:1"
 	}
+
 	return c
 }
 
@@ -325,20 +329,41 @@ func (c Config) inMemory() Config {
 	if c.Memory == nil {
 		c.Memory = NewMemory()
 	}
+
 	return c
 }
 
 // check refuses what cannot work, before anything is opened. It runs before withDefaults, so an empty field is one that the
 // application has left out.
 func (c Config) check() error {
-	for field, negative := range map[string]bool{"MaxMessage": c.MaxMessage < 0, "MaxKey": c.MaxKey < 0, "Connections": c.Connections < 0, "PeerCalls": c.PeerCalls < 0, "Queue": c.Queue < 0, "Calls": c.Calls < 0, "CallBytes": c.CallBytes < 0, "IdleAfter": c.IdleAfter < 0, "ActivationTimeout": c.ActivationTimeout < 0, "ReaderPause": c.ReaderPause < 0, "Silence": c.Silence < 0, "Lease": c.Lease < 0, "DiskTimeout": c.DiskTimeout < 0, "StopTimeout": c.StopTimeout < 0, "Forget": c.Forget < 0, "Expect": c.Expect < 0, "StateCache": c.StateCache < 0} {
+	for field, negative := range map[string]bool{
+		"MaxMessage":        c.MaxMessage < 0,
+		"MaxKey":            c.MaxKey < 0,
+		"Connections":       c.Connections < 0,
+		"PeerCalls":         c.PeerCalls < 0,
+		"Queue":             c.Queue < 0,
+		"Calls":             c.Calls < 0,
+		"CallBytes":         c.CallBytes < 0,
+		"IdleAfter":         c.IdleAfter < 0,
+		"ActivationTimeout": c.ActivationTimeout < 0,
+		"ReaderPause":       c.ReaderPause < 0,
+		"Silence":           c.Silence < 0,
+		"Lease":             c.Lease < 0,
+		"DiskTimeout":       c.DiskTimeout < 0,
+		"StopTimeout":       c.StopTimeout < 0,
+		"Forget":            c.Forget < 0,
+		"Expect":            c.Expect < 0,
+		"StateCache":        c.StateCache < 0,
+	} {
 		if negative {
 			return &ConfigError{field, "is negative. Leave it out for the default"}
 		}
 	}
+
 	if c.BalanceEvery != 0 && c.BalanceEvery < 100*time.Millisecond {
 		return &ConfigError{"BalanceEvery", fmt.Sprintf("is %v. Use 100 ms or more, such as 10 * time.Second, or leave it out", c.BalanceEvery)}
 	}
+
 	for field, around := range map[string][]grains.Interceptor{"Incoming": c.Incoming, "Outgoing": c.Outgoing} {
 		for i, one := range around {
 			if one == nil {
@@ -346,6 +371,7 @@ func (c Config) check() error {
 			}
 		}
 	}
+
 	if err := cmp.Or(checkServices(c.Services), c.checkLedgers(), c.checkZones(), c.Region.check()); err != nil {
 		return err
 	}
@@ -361,6 +387,7 @@ func (c Config) check() error {
 	if err := c.checkLive(); err != nil {
 		return err
 	}
+
 	source, err := c.source()
 	if err != nil {
 		return err
@@ -368,27 +395,43 @@ func (c Config) check() error {
 	if c.Network != nil {
 		return nil
 	}
+
 	if c.Listen == "" {
 		if c.Join != "" || c.Advertise != "" {
 			return &ConfigError{"Listen", "is empty, so no other silo can reach this one. Set it to a host:port"}
 		}
 		return nil
 	}
+
 	host, _, err := net.SplitHostPort(c.Listen)
 	if err != nil {
 		return &ConfigError{"Listen", fmt.Sprintf("is not a host:port: %v", err)}
 	}
+
 	if ip := net.ParseIP(host); c.Advertise == "" && (host == "" || ip != nil && ip.IsUnspecified()) {
-		return &ConfigError{"Advertise", fmt.Sprintf("is empty, and Listen %q stands for all addresses of this machine. Set it to the one that others reach", c.Listen)}
-	}
-	if c.TLS.IsZero() && !c.TrustNetwork && !actor.Loopback(c.Listen) {
-		return &ConfigError{"TLS", fmt.Sprintf("is empty, and Listen %q is not a loopback address: anybody on the network could read and write everything. Set TLS, or listen on 127.0.0.1. If you trust everybody on the network, set TrustNetwork", c.Listen)}
-	}
-	for field, set := range map[string]bool{"Authorize": c.Authorize != nil, "AuthorizeRead": c.AuthorizeRead != nil, "Rules": c.Rules != nil} {
-		if set && c.TLS.IsZero() && c.Secret == "" {
-			return &ConfigError{field, "is set without TLS or Secret: any client could claim to be a silo, and would not be checked. Set one of them on all silos"}
+		return &ConfigError{
+			"Advertise",
+			fmt.Sprintf("is empty, and Listen %q stands for all addresses of this machine. Set it to the one that others reach", c.Listen),
 		}
 	}
+
+	if c.TLS.IsZero() && !c.TrustNetwork && !actor.Loopback(c.Listen) {
+		return &ConfigError{
+			"TLS",
+			fmt.Sprintf("is empty, and Listen %q is not a loopback address: anybody on the network could read and write everything. "+
+				"Set TLS, or listen on 127.0.0.1. If you trust everybody on the network, set TrustNetwork", c.Listen),
+		}
+	}
+
+	for field, set := range map[string]bool{"Authorize": c.Authorize != nil, "AuthorizeRead": c.AuthorizeRead != nil, "Rules": c.Rules != nil} {
+		if set && c.TLS.IsZero() && c.Secret == "" {
+			return &ConfigError{
+				field,
+				"is set without TLS or Secret: any client could claim to be a silo, and would not be checked. Set one of them on all silos",
+			}
+		}
+	}
+
 	list, _ := source.(discovery.Static)
 	return c.checkPorts(list)
 }
@@ -398,6 +441,7 @@ func (c Config) checkPorts(addrs []string) error {
 	if c.Network != nil {
 		return nil
 	}
+
 	ports := map[string]string{} // by the address of a log
 	for _, addr := range append(slices.Clone(addrs), c.Listen) {
 		at, err := address.OfLog(addr)
@@ -406,11 +450,13 @@ func (c Config) checkPorts(addrs []string) error {
 		}
 		ports[at] = addr
 	}
+
 	for _, addr := range addrs {
 		if other, taken := ports[addr]; taken {
 			return &ConfigError{"Join", fmt.Sprintf("%s is the port after %s, where that silo keeps the log: leave it free", addr, other)}
 		}
 	}
+
 	return nil
 }
 
@@ -422,6 +468,7 @@ func (c Config) source() (discovery.Source, error) {
 	if c.Join == "" {
 		return discovery.Static(c.spell([]string{cmp.Or(c.Advertise, c.Listen)})), nil
 	}
+
 	source, err := discovery.Parse(c.Join)
 	if err != nil {
 		return nil, &ConfigError{"Join", err.Error()}
@@ -432,6 +479,7 @@ func (c Config) source() (discovery.Source, error) {
 	if list, ok := source.(discovery.Static); ok {
 		return discovery.Static(c.spell(list)), nil
 	}
+
 	return source, nil
 }
 
@@ -508,6 +556,7 @@ func (c Config) canList(kind string) bool {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -527,11 +576,13 @@ func (c Config) checkZones() error {
 			return &ConfigError{f.field, fmt.Sprintf("is %q. Use at most %d letters, digits, hyphens, underscores and dots, as in eu-west-1a", f.name, maxZone)}
 		}
 	}
+
 	if c.LeaderZone != "" && c.Zone == "" {
 		return &ConfigError{"LeaderZone", "is set, and Zone is empty. Set Zone to the zone of this silo"}
 	}
 	if c.DistantZones && c.Zone == "" {
 		return &ConfigError{"DistantZones", "is set, and Zone is empty. Set Zone to the zone of this silo"}
 	}
+
 	return nil
 }

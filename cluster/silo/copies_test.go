@@ -23,27 +23,33 @@ import (
 // know.
 func TestTheBuildOfACopyCounts(t *testing.T) {
 	t.Parallel()
-	ctx, network := t.Context(), NewNetwork()
+
+	ctx := t.Context()
+	network := NewNetwork()
 	addrs := []string{"a:1", "b:1", "c:1"}
 	begin := func(addr string) *server {
 		s, err := startServer(ctx, Config{Advertise: addr, Join: strings.Join(addrs, ","), Network: network, Logger: slog.New(slog.DiscardHandler)})
 		assert.NoError(t, err)
 		return s
 	}
+
 	silos := make([]*server, len(addrs))
 	var all sync.WaitGroup
 	for i, addr := range addrs {
 		all.Go(func() { silos[i] = begin(addr) })
 	}
+
 	all.Wait()
 	late := begin("late:1") // three vote already
 	require.False(t, t.Failed())
+
 	defer func() {
 		for _, s := range silos {
 			all.Go(func() { _ = s.Stop(ctx) })
 		}
 		all.Wait()
 	}()
+
 	id := late.run.self.ID
 	require.NoError(t, late.Stop(ctx))
 
@@ -56,12 +62,15 @@ func TestTheBuildOfACopyCounts(t *testing.T) {
 			}
 			t.Members = append(t.Members, m)
 		}
+
 		return t.FormatOf(a.membership.HasCopy)
 	}
+
 	require.Eventually(t, func() bool {
 		m, ok := a.self.Views.Current().Member(id)
 		return ok && !m.Alive()
 	}, time.Minute, 10*time.Millisecond)
+
 	m, _ := a.self.Views.Current().Member(id)
 	require.False(t, m.Voter)
 	require.Equal(t, 1, written())
@@ -74,12 +83,15 @@ func TestTheBuildOfACopyCounts(t *testing.T) {
 // The directory of a ledger that has entries which earlier builds do not know is refused by them.
 func TestADirectorySaysWhichBuildsKnowIt(t *testing.T) {
 	t.Parallel()
-	ctx, dir := t.Context(), t.TempDir()
+
+	ctx := t.Context()
+	dir := t.TempDir()
 	config := Config{Grains: bank.Grains(), Advertise: "a:1", Network: NewNetwork(), DataDir: dir, Logger: slog.New(slog.DiscardHandler)}
 	s, err := startServer(ctx, config)
 	require.NoError(t, err)
 	_, err = bank.GetAccount(s, "a").Deposit(ctx, 5)
 	require.NoError(t, err)
+
 	n := deviceOf(t, s) // the first release does not know its changes
 	require.NoError(t, bank.Sent.At(n, "a").Add(ctx, 1))
 	require.NoError(t, n.Flush(ctx))
@@ -92,6 +104,7 @@ func TestADirectorySaysWhichBuildsKnowIt(t *testing.T) {
 	require.Equal(t, commit.MarkFormat, ledger.Form(), "the newest entries are the marks of views")
 	require.NoError(t, ledger.Require(view.Format+1))
 	require.NoError(t, store.Close())
+
 	_, err = startServer(ctx, config)
 	var newer *consensus.NewerBuild
 	require.ErrorAs(t, err, &newer)

@@ -81,9 +81,11 @@ func (s *server) askLetters(ctx context.Context, r operations.LetterRequest) (op
 	if run == nil || s.stop.Load() {
 		return operations.LetterReply{}, fmt.Errorf("%s does not serve: ask another silo: %w", s.door.Node, wire.ErrNotExecuted)
 	}
+
 	reply, err := run.admin.Load().AnswerLetters(ctx, r)
 	if err == nil {
 		err = link.NoDeadLetters(reply.Missing)
 	}
+
 	return reply, err
 }

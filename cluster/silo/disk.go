@@ -60,12 +60,14 @@ func (d *Disk) Damage(dir string, seed uint64) (string, error) {
 	if err := d.below(dir, &files); err != nil || len(files) == 0 {
 		return "", err
 	}
+
 	rng := rand.New(rand.NewPCG(seed, 0))
 	file := files[rng.IntN(len(files))]
 	data, err := disk.Read(d.files, file, math.MaxInt64-1)
 	if err != nil {
 		return file, err
 	}
+
 	at := rng.IntN(len(data))
 	data[at] ^= 1 << rng.IntN(8)
 	return fmt.Sprintf("byte %d of %d of %s", at, len(data), file), disk.Replace(d.files, file, data)
@@ -128,6 +130,7 @@ func (d *Disk) contains(file string, text, buffer []byte) (bool, error) {
 func (d *Disk) below(dir string, files *[]string) error {
 	names, err := d.files.List(dir)
 	slices.Sort(names)
+
 	for _, name := range names {
 		path := d.files.PathJoin(dir, name)
 		info, err := d.files.Stat(path)
@@ -142,6 +145,7 @@ func (d *Disk) below(dir string, files *[]string) error {
 			*files = append(*files, path)
 		}
 	}
+
 	return err
 }
 
@@ -153,6 +157,7 @@ func (c Config) on() disk.FS {
 	case c.Disk != nil:
 		return c.Disk.stalls
 	}
+
 	return disk.OS
 }
 
@@ -169,6 +174,7 @@ func (s *run) reachDisk(context.Context) error {
 // empty. Those databases notice single missing files themselves. It also refuses a new DataDir with an incomplete backup.
 func (s *run) checkWhole(store *consensus.Store) error {
 	c := s.config
+
 	// The store has begun once its membership log has held an entry. Before that, no directory can have been lost.
 	if !store.Begun() {
 		pending := backup.Pending(c.DataDir)
@@ -179,8 +185,10 @@ func (s *run) checkWhole(store *consensus.Store) error {
 		if len(names) > 0 && !s.restore.Pending() {
 			return fmt.Errorf("%s holds a part of a backup, so the cluster would begin empty: keep it, and restore the backup into a new directory", pending)
 		}
+
 		return nil
 	}
+
 	for _, name := range []string{"variables", ledgers.LedgerPart} { // every release makes them before the membership log
 		names, err := c.on().List(s.config.dataDir().Below(name))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -190,6 +198,7 @@ func (s *run) checkWhole(store *consensus.Store) error {
 			return &consensus.Damaged{Dir: c.DataDir, Cause: fmt.Errorf("its directory %s is missing or empty", name)}
 		}
 	}
+
 	return nil
 }
 

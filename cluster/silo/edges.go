@@ -50,6 +50,7 @@ func (s *Silo) Edges(who func(*http.Request) (principal string, err error), opti
 	if len(options) > 0 {
 		prefix = options[0].Prefix
 	}
+
 	srv.prefixes.Store(prefix, nil)
 	return gateway.NewHandler(who, srv.edgeHost, srv.log, options...)
 }

@@ -49,6 +49,7 @@ func (e *SecondRestore) Error() string {
 		return fmt.Sprintf("silo: this silo and %s, which Config.Join names, both have a backup to restore, and each would found a cluster of its own. "+
 			"Restore the backup for one silo only, and start the others with empty directories", e.Addr)
 	}
+
 	return fmt.Sprintf("silo: this silo has a backup to restore, and would found a second cluster: %s, which Config.Join names, belongs to cluster %s. "+
 		"To join that cluster, start this silo with an empty directory. To replace it, stop its silos first", e.Addr, e.Cluster)
 }
@@ -82,5 +83,6 @@ func public(err error) error {
 	if rival, is := errors.AsType[*founding.Rival](err); is {
 		return (*SecondRestore)(rival)
 	}
+
 	return err
 }

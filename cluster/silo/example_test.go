@@ -28,6 +28,7 @@ func Example() {
 		if err != nil {
 			log.Fatal(err)
 		}
+
 		fmt.Println(bank.GetAccount(s, "alice").Deposit(ctx, 100))
 		if err := s.Stop(ctx); err != nil {
 			log.Fatal(err)
@@ -45,16 +46,19 @@ func ExampleSilo_Handler() {
 	if err != nil {
 		log.Fatal(err)
 	}
+
 	probes := s.Handler()
 	ready := func() int {
 		answer := httptest.NewRecorder()
 		probes.ServeHTTP(answer, httptest.NewRequest(http.MethodGet, "/readyz", nil))
 		return answer.Code
 	}
+
 	fmt.Println(ready())
 	if err := s.Stop(ctx); err != nil {
 		log.Fatal(err)
 	}
+
 	fmt.Println(ready())
 	// Output:
 	// 200

@@ -25,11 +25,14 @@ func withSilosOnDisks(t *testing.T, f func(t *testing.T, silos []*server, config
 				Advertise: fmt.Sprintf("s%d:1", i), Join: "s0:1", Network: network, Disk: NewDisk(), DataDir: "data",
 				Logger: slog.New(slog.DiscardHandler),
 			}
+
 			s, err := startServer(t.Context(), config)
 			require.NoError(t, err)
 			t.Cleanup(func() { killServer(s) })
-			silos, configs = append(silos, s), append(configs, config)
+			silos = append(silos, s)
+			configs = append(configs, config)
 		}
+
 		time.Sleep(10 * time.Second)
 		f(t, silos, configs)
 	})
@@ -38,8 +41,10 @@ func withSilosOnDisks(t *testing.T, f func(t *testing.T, silos []*server, config
 // returnsWithin returns the result of f, and fails the test if that takes longer than limit.
 func returnsWithin(t *testing.T, limit time.Duration, f func() error) error {
 	t.Helper()
+
 	result := make(chan error, 1)
 	go func() { result <- f() }()
+
 	select {
 	case err := <-result:
 		return err
@@ -59,6 +64,7 @@ func TestASnapshotEndsAfterADiskFailedInAnElection(t *testing.T) {
 			configs[1].Disk.CutPower(0, 1)
 			resume()
 		})
+
 		require.ErrorIs(t, returnsWithin(t, time.Second, follower.ledgers.LedgerLog.Snapshot), disk.ErrNoPower)
 	})
 }
@@ -73,6 +79,7 @@ func TestAStartEndsAfterADiskFailed(t *testing.T) {
 			configs[1].Disk.CutPower(0, 1)
 			network.Heal("s1:1", "s0:1")
 		})
+
 		require.ErrorIs(t, returnsWithin(t, 30*time.Second, func() error {
 			_, err := startServer(t.Context(), configs[1])
 			return err

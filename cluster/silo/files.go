@@ -56,6 +56,7 @@ func (s *run) keepsFiles() bool {
 			return true
 		}
 	}
+
 	return c.filesAreOwn(s.silo.kinds)
 }
 
@@ -71,10 +72,12 @@ func (c Config) checkFiles(kinds map[string]wire.Kind, join discovery.Source) er
 			return &ConfigError{"Grains", fmt.Sprintf("%s: %v", name, store.Problem)}
 		}
 	}
+
 	list, _ := join.(discovery.Static)
 	if alone := c.Join == "" || c.Expect == 1 || len(list) == 1 && list[0] == c.Advertise; !alone && c.filesAreOwn(kinds) {
 		return unsharedFiles("Join names others")
 	}
+
 	return nil
 }
 
@@ -107,11 +110,13 @@ func (s *run) openFiles(ctx context.Context) error {
 	if stores, _ := s.ledgers.Members(); len(stores.List) > 1 && s.config.filesAreOwn(s.silo.kinds) {
 		return unsharedFiles(fmt.Sprintf("the cluster has %d silos", len(stores.List)))
 	}
+
 	if s.restore.Active() {
 		if err := s.hosts.Files.Storage.Restore(ctx, backup.Pending(s.config.DataDir)); err != nil {
 			return err
 		}
 	}
+
 	// A silo that joins again after a removal is not refused.
 	if s.silo.hasServed { // A trouble reports missing files, and the rest of the application goes on.
 		return nil
@@ -119,5 +124,6 @@ func (s *run) openFiles(ctx context.Context) error {
 	if err := s.hosts.Files.Check(ctx); err != nil {
 		return &ConfigError{"Files", err.Error()}
 	}
+
 	return nil
 }

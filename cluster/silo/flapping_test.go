@@ -41,6 +41,7 @@ func TestAFlappingSiloIsReportedUntilItIsStable(t *testing.T) {
 		c := startLinkedSilos(t, 3)
 		c.removeLast(10 * time.Second)
 		c.removeLast(10 * time.Second)
+
 		for range 2 { // at once, and shortly before it ends
 			r := c.status()
 			require.True(t, r.Healthy() && r.Degraded(), "%v %v", r.Problems, r.Troubles)
@@ -48,8 +49,10 @@ func TestAFlappingSiloIsReportedUntilItIsStable(t *testing.T) {
 			require.Contains(t, c.getFromLast("/metrics").Body.String(), `martinelli_trouble_seconds{area="silo",name="flapping"}`)
 			require.Equal(t, 200, c.getFromLast("/readyz").Code)
 			require.Equal(t, 200, c.getFromLast("/healthz").Code)
+
 			time.Sleep(health.StableAfter - 10*time.Second)
 		}
+
 		require.Contains(t, c.log.String(), "area=silo name=flapping")
 		require.Empty(t, c.status().Troubles)
 
@@ -73,13 +76,16 @@ func TestRestartsAndOnePartitionAreNotFlapping(t *testing.T) {
 			c.silos[i] = s
 			time.Sleep(10 * time.Second)
 		}
+
 		for i := range c.silos {
 			start(i)
 		}
+
 		for i, s := range c.silos {
 			require.NoError(t, s.Stop(t.Context()))
 			start(i)
 		}
+
 		killServer(c.silos[2])
 		time.Sleep(10 * time.Second)
 		start(2)

@@ -25,30 +25,37 @@ import (
 func TestClientsThatAreGoneLeaveLittle(t *testing.T) { // not in parallel: it looks at the memory of the process
 	synctest.Test(t, func(t *testing.T) {
 		ctx := t.Context()
-		network, quiet := NewNetwork(), slog.New(slog.DiscardHandler)
+		network := NewNetwork()
+		quiet := slog.New(slog.DiscardHandler)
 		s, err := startServer(ctx, Config{Grains: bank.Grains(), Advertise: "a:1", Network: network, Logger: quiet})
 		require.NoError(t, err)
 		defer func() { require.NoError(t, s.Stop(ctx)) }()
+
 		visit := func(i int) {
 			addr := fmt.Sprint("client:", i)
 			c, err := cluster.Connect(ctx, cluster.Config{Silos: "a:1", Listen: addr, Grains: bank.Shared(), Network: network.Messages, Logger: quiet})
 			if !assert.NoError(t, err) {
 				return
 			}
+
 			account := bank.GetAccount(c, bank.AccountID(fmt.Sprint(i%10)))
 			for range 40 {
 				_, err := account.Deposit(ctx, 1)
 				assert.NoError(t, err)
 			}
+
 			assert.NoError(t, txn.Atomic(ctx, c, func(ctx context.Context) error {
 				_, err := account.Deposit(ctx, 1)
 				return err
 			}))
+
 			if i%2 == 0 {
 				network.Messages.Kill(addr)
 			}
+
 			assert.NoError(t, c.Close())
 		}
+
 		visits := func(from, to int) (ledger, heap int) {
 			for ; from < to; from += 20 {
 				var all sync.WaitGroup
@@ -57,18 +64,23 @@ func TestClientsThatAreGoneLeaveLittle(t *testing.T) { // not in parallel: it lo
 				}
 				all.Wait()
 			}
+
 			time.Sleep(time.Minute) // what a silo keeps for those that may come back
 			synctest.Wait()
+
 			for _, log := range []*consensus.Group{s.run.ledgers.MembershipLog, s.run.ledgers.LedgerLog} { // else some have just been cut, and some not
 				require.NoError(t, log.Snapshot())
 			}
+
 			for range 3 { // pools keep what they have over one collection, and finalizers over another
 				runtime.GC()
 			}
+
 			var m runtime.MemStats
 			runtime.ReadMemStats(&m)
 			return s.run.ledgers.Ledger.Remembered(), int(m.HeapAlloc)
 		}
+
 		ledger, heap := visits(0, 100)
 		moreLedger, moreHeap := visits(100, 500)
 		t.Logf("400 clients: the ledger has %d bytes more, the process %d", moreLedger-ledger, moreHeap-heap)
@@ -81,23 +93,29 @@ func TestClientsThatAreGoneLeaveLittle(t *testing.T) { // not in parallel: it lo
 func TestAClientWhoseNumberIsGone(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		ctx, network, quiet := t.Context(), NewNetwork(), slog.New(slog.DiscardHandler)
+		ctx := t.Context()
+		network := NewNetwork()
+		quiet := slog.New(slog.DiscardHandler)
 		s, err := startServer(ctx, Config{Grains: bank.Grains(), Advertise: "a:1", Network: network, Logger: quiet})
 		require.NoError(t, err)
 		defer func() { require.NoError(t, s.Stop(ctx)) }()
+
 		c, err := cluster.Connect(ctx, cluster.Config{Silos: "a:1", Listen: "client:1", Grains: bank.Shared(), Network: network.Messages, Logger: quiet})
 		require.NoError(t, err)
 		defer func() { require.NoError(t, c.Close()) }()
+
 		deposit := func() error {
 			_, err := bank.GetAccount(c, "alice").Deposit(ctx, 1)
 			return err
 		}
 		require.NoError(t, deposit())
+
 		_, next := s.run.ledgers.Ledger.Owner(0)
 		for n := range next {
 			_, err := s.run.ledgers.LedgerLog.Propose(ctx, commit.EncodeEntry(commit.End{Client: n}))
 			require.NoError(t, err)
 		}
+
 		require.ErrorIs(t, deposit(), txn.ErrAborted)
 		require.NoError(t, deposit())
 	})
@@ -111,6 +129,7 @@ func TestBlocksOfFewQuietClientsAreKept(t *testing.T) {
 		s, err := startServer(ctx, Config{Grains: bank.Grains(), Advertise: "a:1", Network: NewNetwork(), Logger: slog.New(slog.DiscardHandler)})
 		require.NoError(t, err)
 		defer func() { require.NoError(t, s.Stop(ctx)) }()
+
 		_, first := s.run.ledgers.Ledger.Owner(0)
 		const gone = 4 * commit.KeptQuiet
 		var came, made []commit.Command
@@ -118,10 +137,12 @@ func TestBlocksOfFewQuietClientsAreKept(t *testing.T) {
 			came = append(came, commit.Register{})
 			made = append(made, commit.Decision{Attempt: commit.Attempt{ID: commit.ID{Client: first + n, Seq: 1}, N: 1}})
 		}
+
 		for _, entry := range [][]commit.Command{came, made} {
 			_, err := s.run.ledgers.LedgerLog.Propose(ctx, commit.EncodeEntry(entry...))
 			require.NoError(t, err)
 		}
+
 		time.Sleep(3 * tuning.Get().QuietTime)
 		synctest.Wait()
 		known := 0
@@ -134,6 +155,7 @@ func TestBlocksOfFewQuietClientsAreKept(t *testing.T) {
 				known++
 			}
 		}
+
 		require.LessOrEqual(t, known, commit.KeptQuiet)
 		require.Greater(t, known, commit.KeptQuiet/2)
 	})
@@ -147,6 +169,7 @@ func TestWhatIsKeptForQuietClientsIsBounded(t *testing.T) {
 		s, err := startServer(ctx, Config{Grains: bank.Grains(), Advertise: "a:1", Network: NewNetwork(), Logger: slog.New(slog.DiscardHandler)})
 		require.NoError(t, err)
 		defer func() { require.NoError(t, s.Stop(ctx)) }()
+
 		reply := make([]byte, 100_000)
 		for range 2 * commit.KeptForQuiet / len(reply) {
 			b, err := s.run.ledgers.LedgerLog.Propose(ctx, commit.EncodeEntry(commit.Register{}))
@@ -154,9 +177,11 @@ func TestWhatIsKeptForQuietClientsIsBounded(t *testing.T) {
 			rs, err := commit.DecodeResults(b)
 			require.NoError(t, err)
 			id := commit.ID{Client: rs[0].Client, Seq: 1}
-			_, err = s.run.ledgers.LedgerLog.Propose(ctx, commit.EncodeEntry(commit.Decision{Attempt: commit.Attempt{ID: id, N: 1}, Reply: reply, HasReply: true}))
+			_, err = s.run.ledgers.LedgerLog.Propose(ctx,
+				commit.EncodeEntry(commit.Decision{Attempt: commit.Attempt{ID: id, N: 1}, Reply: reply, HasReply: true}))
 			require.NoError(t, err)
 		}
+
 		require.Greater(t, s.run.ledgers.Ledger.Remembered(), commit.KeptForQuiet*3/2)
 		time.Sleep(3 * tuning.Get().QuietTime)
 		synctest.Wait()

@@ -24,23 +24,28 @@ const advice = "upgrade to 630e351e first, or stop all silos"
 // A new store of a release before the last is refused, with advice.
 func TestAnOldBuildIsNotAdmitted(t *testing.T) {
 	t.Parallel()
+
 	network := silo.NewNetwork()
 	ctx := within(t, 30*time.Second)
 	s, err := silo.Start(ctx, silo.Config{Advertise: "a:1", Network: network, Logger: slog.New(slog.DiscardHandler)})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, s.Stop(ctx)) }()
+
 	old, err := actor.Start(actor.Config{Addr: "old:1", Network: network.Messages, Incarnation: 1, Silo: true, Logger: slog.New(slog.DiscardHandler)})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, old.Stop(ctx)) }()
+
 	apply := func(format int) error {
 		b, err := consensus.EncodeApplication(consensus.Application{Server: consensus.Server{ID: "old", Addr: "old:2"}, Format: format})
 		require.NoError(t, err)
 		_, err = old.RequestPeer(ctx, actor.Peer{Addr: "a:1", Silo: true}, link.ServiceAdmit, append([]byte{1}, b...))
 		return err
 	}
+
 	for format := range view.Oldest {
 		require.ErrorContains(t, apply(format), advice)
 	}
+
 	require.NoError(t, apply(view.Format))
 
 	// Release 0.4 applies with the format of the last release.
@@ -70,7 +75,8 @@ func memberAt(t *testing.T, network *silo.Network, addr, cluster string, last bo
 	run, err := json.Marshal(said)
 	require.NoError(t, err)
 	n, err := actor.Start(actor.Config{
-		Addr: addr, Network: network.Messages, Silo: true, Identity: introduction{Cluster: cluster, Store: addr, Run: run}, Logger: slog.New(slog.DiscardHandler),
+		Addr: addr, Network: network.Messages, Silo: true, Identity: introduction{Cluster: cluster,
+			Store: addr, Run: run}, Logger: slog.New(slog.DiscardHandler),
 	})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, n.Stop(context.Background())) })
@@ -80,11 +86,13 @@ func memberAt(t *testing.T, network *silo.Network, addr, cluster string, last bo
 // A member comes back with a release before the last. It could vote and lead, so it gets no connection. The others go on.
 func TestNobodySpeaksWithAMemberOfAnEarlierRelease(t *testing.T) {
 	t.Parallel()
+
 	network := silo.NewNetwork()
 	ctx := within(t, 30*time.Second)
 	s, err := silo.Start(ctx, silo.Config{Advertise: "a:1", Network: network, Logger: slog.New(slog.DiscardHandler)})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, s.Stop(ctx)) }()
+
 	ask := func(from *actor.Node) ([]byte, error) {
 		return from.RequestPeer(ctx, actor.Peer{Addr: "a:1", Silo: true}, link.ServiceFounding, nil)
 	}
@@ -113,6 +121,7 @@ func TestASiloJoinsAgainBesideOneOfAnEarlierRelease(t *testing.T) {
 			do(fleetAddr(0), fleetAddr(1))
 			do(fleetAddr(0), fleetAddr(2))
 		}
+
 		b, err := ask(memberAt(t, network, "new:1", "", false), 1)
 		require.NoError(t, err)
 		a, err := consensus.DecodeAnswer(b)
@@ -124,6 +133,7 @@ func TestASiloJoinsAgainBesideOneOfAnEarlierRelease(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		_, err = ask(memberAt(t, network, "old:1", a.ClusterID, false), 0)
 		require.ErrorAs(t, err, new(*actor.Foreign))
+
 		others(network.Heal)
 		time.Sleep(10 * time.Second)
 		require.Empty(t, f.up[0].Failed())
@@ -133,6 +143,7 @@ func TestASiloJoinsAgainBesideOneOfAnEarlierRelease(t *testing.T) {
 
 func TestASiloDoesNotStartBesideOneOfAnEarlierRelease(t *testing.T) {
 	t.Parallel()
+
 	network := silo.NewNetwork()
 	memberAt(t, network, "old:1", "theirs", false)
 	_, err := silo.Start(within(t, 30*time.Second), silo.Config{Advertise: "a:1", Join: "old:1", Network: network, Logger: slog.New(slog.DiscardHandler)})
@@ -144,6 +155,7 @@ func TestASiloDoesNotStartBesideOneOfAnEarlierRelease(t *testing.T) {
 // whose directories older builds would open.
 func TestOneNewestForm(t *testing.T) {
 	t.Parallel()
+
 	require.NoError(t, commit.Known([]byte{view.Format}))
 	require.Error(t, commit.Known([]byte{view.Format + 1}))
 	dir := t.TempDir()
@@ -151,6 +163,7 @@ func TestOneNewestForm(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, s.Require(view.Format+1))
 	require.NoError(t, s.Close())
+
 	_, err = consensus.OpenStore(dir)
 	newer := new(consensus.NewerBuild)
 	require.ErrorAs(t, err, &newer)

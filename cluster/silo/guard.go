@@ -21,11 +21,14 @@ func (c Config) rulesOf(kinds map[string]wire.Kind) (book *rules.Book, err error
 	if c.AuthorizeRanges && c.AuthorizeRead == nil {
 		return nil, &ConfigError{"AuthorizeRanges", "is set without AuthorizeRead, which it would ask. Set that too"}
 	}
+
 	if c.Rules != nil {
-		if book, err = rules.NewBook(c.Rules, kinds); err != nil {
+		book, err = rules.NewBook(c.Rules, kinds)
+		if err != nil {
 			return nil, &ConfigError{"Rules", err.Error()}
 		}
 	}
+
 	// AuthorizeRead sees the events of a stream only with AuthorizeEvents. Warn of the streams that have no rule of their
 	// own either.
 	var streams []string
@@ -34,9 +37,13 @@ func (c Config) rulesOf(kinds map[string]wire.Kind) (book *rules.Book, err error
 			streams = append(streams, name)
 		}
 	}
-	if slices.Sort(streams); len(streams) > 0 && !c.AuthorizeEvents && (c.Authorize != nil || c.AuthorizeRead != nil) {
-		c.Logger.Warn("Config.AuthorizeRead is not asked about events: a client may read all of them, unless Config.Authorize refuses the method Events. Set Config.AuthorizeEvents, or give each stream a rule in Config.Rules", "streams", streams)
+
+	slices.Sort(streams)
+	if len(streams) > 0 && !c.AuthorizeEvents && (c.Authorize != nil || c.AuthorizeRead != nil) {
+		c.Logger.Warn("Config.AuthorizeRead is not asked about events: a client may read all of them, "+
+			"unless Config.Authorize refuses the method Events. Set Config.AuthorizeEvents, or give each stream a rule in Config.Rules", "streams", streams)
 	}
+
 	return book, nil
 }
 
@@ -64,6 +71,7 @@ func (s *run) guard() {
 		},
 		CatchUp: s.catchUp, Activity: s.silo.activity,
 	}
+
 	s.config.Authorize, s.config.AuthorizeRead = g.Hooks()
 	if given := s.config.Friends; given != nil && given.Grant != nil {
 		guarded := *given
@@ -79,9 +87,11 @@ func (s *run) catchUp(ctx context.Context) (uint64, error) {
 	if !s.membership.IsServing() {
 		return 0, errTooEarly
 	}
+
 	pos, err := s.hosts.Blocks.Position(ctx, 0)
 	if err != nil {
 		return 0, err
 	}
+
 	return pos, s.ledgers.LedgerLog.WaitApplied(ctx, pos)
 }

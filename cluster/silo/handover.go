@@ -170,7 +170,8 @@ func (s *run) noteHandover(ctx context.Context, succeeded bool, limit time.Durat
 		note = s.rights.NoteHandedOver
 	}
 	if err := note(ctx); err != nil {
-		s.self.Log.Warn("the outcome of the handover of variables could not be recorded, so this silo counts as crashed until it has served again", "error", err)
+		s.self.Log.Warn("the outcome of the handover of variables could not be recorded, so this silo counts as crashed until it has served again",
+			"error", err)
 	}
 }
 

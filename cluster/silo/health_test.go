@@ -39,7 +39,8 @@ func (l *transcript) String() string {
 func TestAClockThatIsOff(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		ctx, network := t.Context(), NewNetwork()
+		ctx := t.Context()
+		network := NewNetwork()
 		var off atomic.Int64
 		network.ahead = new(func(addr string) time.Duration {
 			return map[string]time.Duration{"b:1": 500 * time.Millisecond, "c:1": time.Duration(off.Load())}[addr]
@@ -52,6 +53,7 @@ func TestAClockThatIsOff(t *testing.T) {
 			defer func() { require.NoError(t, s.Stop(ctx)) }()
 			last = s
 		}
+
 		after := func(ahead time.Duration) *cluster.Report {
 			off.Store(int64(ahead))
 			time.Sleep(reports.ClocksEvery + health.ExamineEvery + health.TroubleAfter + time.Second)
@@ -67,6 +69,7 @@ func TestAClockThatIsOff(t *testing.T) {
 		require.Empty(t, r.Warnings, "the problem says it")
 		require.Regexp(t, `level=WARN .* silo=c:1 area=silo name=clock .* cause="the clock of c:1 is 3600.0 s behind" next="Set it`, log.String())
 		require.NotRegexp(t, `silo=[ab]:1 area=silo`, log.String())
+
 		metrics := httptest.NewRecorder()
 		last.Handler().ServeHTTP(metrics, httptest.NewRequest("GET", "/metrics", nil))
 		require.Contains(t, metrics.Body.String(), "\nmartinelli_clock_ahead_seconds -3600\n")

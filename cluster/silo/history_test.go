@@ -30,7 +30,8 @@ import (
 
 // startAll starts the first of the silos a, b and c, with their directories in one.
 func (c *campus) startAll(n int, dir string) []*server {
-	addrs, silos := []string{"a:1", "b:1", "c:1"}[:n], make([]*server, n)
+	addrs := []string{"a:1", "b:1", "c:1"}[:n]
+	silos := make([]*server, n)
 	var starts sync.WaitGroup
 	for i, addr := range addrs {
 		starts.Go(func() {
@@ -39,9 +40,11 @@ func (c *campus) startAll(n int, dir string) []*server {
 			assert.NoError(c, err)
 		})
 	}
+
 	starts.Wait()
 	require.False(c, c.Failed())
 	time.Sleep(5 * time.Second)
+
 	return silos
 }
 
@@ -57,11 +60,14 @@ func (c *campus) restartAll(silos []*server, dir string) []*server {
 	for _, s := range silos {
 		c.config.Network.Kill(s.Addr())
 	}
+
 	ended, end := context.WithCancel(c.Context())
 	end()
+
 	for _, s := range silos {
 		_ = s.Stop(ended) // it was killed
 	}
+
 	time.Sleep(time.Second)
 	return c.startAll(len(silos), dir)
 }
@@ -79,12 +85,14 @@ func TestAClusterFromCopiesGivesOutNewIDs(t *testing.T) {
 			onCampus(t, func(c *campus) {
 				var last atomic.Pointer[wire.BlockID]
 				c.config.Ledgers = ledgers
+
 				c.config.Incoming = []grains.Interceptor{func(ctx context.Context, _ wire.CallInfo, next func(context.Context) error) error {
 					if b := link.BranchOf(wire.BlockOf(ctx)); b != nil {
 						last.Store(new(wire.BlockID(b.Holder.Attempt.ID)))
 					}
 					return next(ctx)
 				}}
+
 				var there atomic.Pointer[server]
 				blocks := func(s *server) (ids []wire.BlockID) {
 					there.Store(s)
@@ -96,15 +104,18 @@ func TestAClusterFromCopiesGivesOutNewIDs(t *testing.T) {
 						}))
 						ids = append(ids, *last.Load())
 					}
+
 					outcome, err := txn.Outcome(c.Context(), clients[1], ids[0])
 					require.NoError(c, err)
 					require.NotEqual(c, txn.Aborted, outcome)
 					require.NoError(c, errors.Join(clients[0].Close(), clients[1].Close()))
 					return ids
 				}
+
 				silos := c.startAll(1, "data")
 				c.copyAll()
 				require.NoError(c, os.CopyFS(filepath.Join(c.root, "second"), os.DirFS(filepath.Join(c.root, "copy"))))
+
 				given := blocks(silos[0])
 				for _, dir := range []string{"copy", "second"} {
 					silos = c.restartAll(silos, dir)
@@ -112,6 +123,7 @@ func TestAClusterFromCopiesGivesOutNewIDs(t *testing.T) {
 						require.NotContains(c, given, id)
 						given = append(given, id)
 					}
+
 					outcome, err := txn.Outcome(c.Context(), silos[0], given[0])
 					require.NoError(c, err)
 					require.NotEqual(c, txn.Committed, outcome)
@@ -129,12 +141,14 @@ func TestAClusterFromCopiesNamesCrossingsAnew(t *testing.T) {
 			ids <- dataflow.CrossingOf(ctx).ID
 			return nil
 		})
+
 		cross := func(s *server) string {
 			require.NoError(c, shown.At(s, "ad").Add(c.Context(), 1))
 			time.Sleep(10 * time.Second)
 			require.Len(c, ids, 1)
 			return <-ids
 		}
+
 		c.config.Grains = []grains.Kind{variable.GCounterKindBy(shown), rule.Kind()}
 		silos := c.startAll(1, "data")
 		c.copyAll()
@@ -152,16 +166,19 @@ func TestClientsAndSessionsNoticeCopies(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			onCampus(t, func(c *campus) {
-				ctx, silos := c.Context(), c.startAll(3, "data")
+				ctx := c.Context()
+				silos := c.startAll(3, "data")
 				var there atomic.Pointer[server]
 				there.Store(silos[0])
 				clients := []*cluster.Client{c.connect(c.client("client:1", "a:1,b:1,c:1")), c.connect(c.webClient(&there))}
+
 				read := func(s *server, token string) (string, error) {
 					resumed, err := variable.ResumeSession(token)
 					require.NoError(c, err)
 					_, err = sessions.Numbers.On(s).All(variable.WithSession(ctx, resumed))
 					return resumed.Token(), err
 				}
+
 				require.NoError(c, sessions.Numbers.On(silos[0]).Add(ctx, 1))
 				kept, err := read(silos[0], "")
 				require.NoError(c, err)
@@ -178,20 +195,24 @@ func TestClientsAndSessionsNoticeCopies(t *testing.T) {
 					time.Sleep(2 * time.Second)
 					var lost, other error
 					if dir == "copy" {
-						lost, other = variable.ErrSessionLost, cluster.ErrOtherCluster
+						lost = variable.ErrSessionLost
+						other = cluster.ErrOtherCluster
 					}
+
 					for _, s := range silos {
 						_, err := read(s, kept)
 						require.NoError(c, err)
 						_, err = read(s, later)
 						require.ErrorIs(c, err, lost)
 					}
+
 					for _, client := range clients {
 						_, err := sessions.GetDesk(client, 1).Add(ctx, 1)
 						require.ErrorIs(c, err, other)
 						require.ErrorIs(c, client.Err(), other)
 					}
 				}
+
 				require.NoError(c, write(ctx, c.connect(c.client("client:2", "a:1"))))
 			})
 		})
@@ -219,6 +240,7 @@ func (c *campus) device(name string, s *server) *edge.Node {
 	})
 	require.NoError(c, err)
 	c.Cleanup(func() { _ = n.Close() }) // it may be closed
+
 	return n
 }
 
@@ -229,6 +251,7 @@ func (c *campus) isAhead(name string, s *server) bool {
 	require.NoError(c, n.Close())
 	mismatch, is := errors.AsType[*edge.Mismatch](err)
 	require.True(c, err == nil || is && mismatch.Earlier, err)
+
 	return is
 }
 
@@ -238,33 +261,41 @@ func TestADeviceNoticesThatOnlyAWriteOutsideOfBlocksIsLost(t *testing.T) {
 			onCampus(t, func(c *campus) {
 				clicks := variable.GCounter("clicks", variable.Replicas(replicas))
 				c.config.Grains = []grains.Kind{variable.GCounterKind(clicks)}
-				ctx, silos := c.Context(), c.startAll(3, "data")
+				ctx := c.Context()
+				silos := c.startAll(3, "data")
+
 				hold := func(name string, s *server) *edge.Node {
 					n := c.device(name, s)
 					require.NoError(c, errors.Join(n.Hold(ctx, clicks.On(n)), n.CatchUp(ctx)))
 					return n
 				}
+
 				require.NoError(c, clicks.On(silos[0]).Add(ctx, 1))
 				require.NoError(c, hold("early", silos[1]).Close())
 				var devices []*edge.Node
 				for _, s := range silos {
 					devices = append(devices, hold("follows "+s.Addr()[:1], s))
 				}
+
 				c.copyAll()
 				before := silos[0].serving.Load().ledgers.Eras.Mark()
 				require.NoError(c, clicks.On(silos[0]).Add(ctx, 1))
 				time.Sleep(time.Second)
+
 				for _, s := range silos {
 					devices = append(devices, hold("fetches "+s.Addr()[:1], s))
 				}
+
 				for _, n := range devices {
 					require.NoError(c, n.Close())
 				}
+
 				require.Equal(c, before, silos[0].serving.Load().ledgers.Eras.Mark())
 
 				silos = c.restartAll(silos, "copy")
 				require.NoError(c, clicks.On(silos[0]).Add(ctx, 5))
 				require.False(c, c.isAhead("early", silos[2]))
+
 				for _, name := range []string{"follows a", "follows b", "follows c", "fetches a", "fetches b", "fetches c"} {
 					require.True(c, c.isAhead(name, silos[2]), name)
 				}
@@ -277,7 +308,8 @@ func TestADeviceWaitsForAStoreOnlyIfAllSilosHaveJustStarted(t *testing.T) {
 	onCampus(t, func(c *campus) {
 		clicks := variable.GCounter("clicks")
 		c.config.Grains = []grains.Kind{variable.GCounterKind(clicks)}
-		ctx, silos := c.Context(), c.startAll(3, "data")
+		ctx := c.Context()
+		silos := c.startAll(3, "data")
 		require.NoError(c, clicks.On(silos[2]).Add(ctx, 1))
 		for _, name := range []string{"first", "second"} {
 			n := c.device(name, silos[2])
@@ -315,23 +347,31 @@ func TestADeviceAtALaggingSiloNoticesThatItsLastHandInIsLost(t *testing.T) {
 	onCampus(t, func(c *campus) {
 		clicks := variable.GCounter("clicks")
 		c.config.Grains = []grains.Kind{variable.GCounterKind(clicks)}
-		ctx, silos := c.Context(), c.startAll(3, "data")
-		follower, network := silos[0], c.config.Network
+		ctx := c.Context()
+		silos := c.startAll(3, "data")
+		follower := silos[0]
+		network := c.config.Network
+
 		if follower.serving.Load().ledgers.LedgerLog.IsLeader() {
 			follower = silos[1]
 		}
+
 		n := c.device("phone", follower)
 		require.NoError(c, n.CatchUp(ctx))
 		c.copyAll()
 		before := follower.serving.Load().ledgers.Eras.Mark()
+
 		for _, s := range silos {
 			network.logs(follower.Addr(), s.Addr(), network.log.Cut)
 		}
+
 		require.NoError(c, errors.Join(clicks.On(n).Add(ctx, 1), n.Flush(ctx), n.Close()))
 		require.Equal(c, before, follower.serving.Load().ledgers.Eras.Mark())
+
 		for _, s := range silos {
 			network.logs(follower.Addr(), s.Addr(), network.log.Mend)
 		}
+
 		require.True(c, c.isAhead("phone", c.restartAll(silos, "copy")[0]))
 	})
 }

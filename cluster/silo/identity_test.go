@@ -21,20 +21,26 @@ import (
 // startAll starts silos at addresses, all at once.
 func startAll(t *testing.T, addrs []string, config func(i int) silo.Config) []*silo.Silo {
 	t.Helper()
-	silos, errs := make([]*silo.Silo, len(addrs)), make([]error, len(addrs))
+
+	silos := make([]*silo.Silo, len(addrs))
+	errs := make([]error, len(addrs))
 	ctx := within(t, 60*time.Second)
 	var all sync.WaitGroup
 	for i, addr := range addrs {
 		all.Go(func() {
 			c := config(i)
-			c.Advertise, c.Join, c.Logger = addr, strings.Join(addrs, ","), slog.New(slog.DiscardHandler)
+			c.Advertise = addr
+			c.Join = strings.Join(addrs, ",")
+			c.Logger = slog.New(slog.DiscardHandler)
 			silos[i], errs[i] = silo.Start(ctx, c)
 		})
 	}
+
 	all.Wait()
 	for i, err := range errs {
 		require.NoError(t, err, addrs[i])
 	}
+
 	return silos
 }
 
@@ -50,6 +56,7 @@ func stopAll(t *testing.T, silos []*silo.Silo) {
 // is by what the cluster has made of the first.
 func TestAllSilosMoveAtOnce(t *testing.T) {
 	t.Parallel()
+
 	network := silo.NewNetwork()
 	memory := []*silo.Memory{silo.NewMemory(), silo.NewMemory(), silo.NewMemory()}
 	for _, place := range []string{"a", "b", "c"} {
@@ -57,15 +64,22 @@ func TestAllSilosMoveAtOnce(t *testing.T) {
 		for i := range memory {
 			addrs = append(addrs, fmt.Sprintf("%s-%d:1", place, i))
 		}
+
 		silos := startAll(t, addrs, func(i int) silo.Config { return silo.Config{Network: network, Memory: memory[i]} })
-		client, err := cluster.Connect(within(t, 20*time.Second), cluster.Config{Silos: addrs[0], Network: network.Messages, Logger: slog.New(slog.DiscardHandler)})
+		client, err := cluster.Connect(within(t, 20*time.Second), cluster.Config{
+			Silos:   addrs[0],
+			Network: network.Messages,
+			Logger:  slog.New(slog.DiscardHandler),
+		})
 		require.NoError(t, err)
+
 		require.EventuallyWithT(t, func(t *assert.CollectT) { // the silo that the client asks may lag behind the last one
 			require.Len(t, client.View().Living(), len(addrs))
 			for _, m := range client.View().Members {
 				require.Contains(t, addrs, m.Addr)
 			}
 		}, 30*time.Second, 10*time.Millisecond)
+
 		require.NoError(t, client.Close())
 		stopAll(t, silos)
 	}
@@ -75,7 +89,8 @@ func TestAllSilosMoveAtOnce(t *testing.T) {
 // beside it. The newest directory is not.
 func TestCopiesOfDirectoriesAreRefused(t *testing.T) {
 	t.Parallel()
-	network, home := silo.NewNetwork(), t.TempDir()
+	network := silo.NewNetwork()
+	home := t.TempDir()
 	addrs := []string{"a:1", "b:1", "c:1"}
 	dir := func(name string) string { return filepath.Join(home, name) }
 	silos := startAll(t, addrs, func(i int) silo.Config { return silo.Config{Network: network, DataDir: dir(addrs[i])} })
@@ -108,16 +123,20 @@ func TestCopiesOfDirectoriesAreRefused(t *testing.T) {
 // With an open log the copy could vote for a silo that does not know better. Its logs are damaged, so opening one is noticed.
 func TestAnOldCopyIsRefusedBeforeItOpensALog(t *testing.T) {
 	t.Parallel()
-	network, home := silo.NewNetwork(), t.TempDir()
+
+	network := silo.NewNetwork()
+	home := t.TempDir()
 	addrs := []string{"a:1", "b:1", "c:1"}
 	dir := func(name string) string { return filepath.Join(home, name) }
 	silos := startAll(t, addrs, func(i int) silo.Config { return silo.Config{Network: network, DataDir: dir(addrs[i])} })
+
 	start := func(from string) (*silo.Silo, error) {
 		return silo.Start(within(t, 30*time.Second), silo.Config{
 			Network: network, Advertise: "c:1", Join: strings.Join(addrs, ","), DataDir: dir(from), Logger: slog.New(slog.DiscardHandler),
 		})
 	}
 	defer stopAll(t, silos[:2])
+
 	require.NoError(t, silos[2].Stop(within(t, 20*time.Second)))
 	require.NoError(t, os.CopyFS(dir("copy"), os.DirFS(dir("c:1"))))
 	newest, err := start("c:1")
@@ -132,6 +151,7 @@ func TestAnOldCopyIsRefusedBeforeItOpensALog(t *testing.T) {
 		}
 		return err
 	}))
+
 	require.NotZero(t, damaged)
 	_, err = start("copy")
 	require.ErrorAs(t, err, new(*consensus.OldCopy))

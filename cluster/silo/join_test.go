@@ -71,7 +71,8 @@ func TestFoundingByAFile(t *testing.T) {
 	for _, i := range random.Perm(len(addrs)) {
 		starts.Go(func() {
 			var err error
-			if silos[i], err = start(ctx, addrs[i]); err != nil {
+			silos[i], err = start(ctx, addrs[i])
+			if err != nil {
 				t.Errorf("seed %d: silo %d: %v", seed, i, err)
 			}
 		})
@@ -81,7 +82,10 @@ func TestFoundingByAFile(t *testing.T) {
 		return err == nil && strings.Contains(string(text), "c:1")
 	}, 30*time.Second, time.Millisecond)
 	starting := make(chan struct{})
-	go func() { starts.Wait(); close(starting) }()
+	go func() {
+		starts.Wait()
+		close(starting)
+	}()
 	select {
 	case <-starting:
 		require.Fail(t, "silos were founded by lists that were no list of them", "seed %d", seed)
@@ -110,20 +114,27 @@ func TestFoundingByAFile(t *testing.T) {
 // One seed that can be reached is enough, whoever else is named: some are gone, others stand still.
 func TestOneSeedOfManyIsEnough(t *testing.T) {
 	t.Parallel()
+
 	ctx := within(t, 60*time.Second)
 	network := silo.NewNetwork()
 	path := filepath.Join(t.TempDir(), "silos")
+
 	start := func(c silo.Config) *silo.Silo {
-		c.Network, c.Memory, c.Logger = network, silo.NewMemory(), slog.New(slog.DiscardHandler)
+		c.Network = network
+		c.Memory = silo.NewMemory()
+		c.Logger = slog.New(slog.DiscardHandler)
 		s, err := silo.Start(ctx, c)
 		require.NoError(t, err)
+
 		t.Cleanup(func() {
 			ending, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 			defer cancel()
 			_ = s.Stop(ending)
 		})
+
 		return s
 	}
+
 	start(silo.Config{Advertise: "m:1"})
 	seeds := []string{"a:1", "b:1", "m:1"}
 	for i := range 8 {
@@ -132,14 +143,17 @@ func TestOneSeedOfManyIsEnough(t *testing.T) {
 		})
 		require.NoError(t, err)
 		t.Cleanup(func() { _ = still.Stop(t.Context()) })
+
 		for _, service := range []actor.Service{link.ServiceFounding, link.ServiceAdmit} {
 			still.Handle(service, func(ctx context.Context, _ actor.Peer, _ []byte) ([]byte, error) {
 				<-ctx.Done()
 				return nil, context.Cause(ctx)
 			})
 		}
+
 		seeds = append(seeds, still.Addr())
 	}
+
 	slices.Sort(seeds)
 	put(t, path, seeds...)
 	joins := start(silo.Config{Advertise: "z:1", Join: "file:" + path})
@@ -153,19 +167,22 @@ func TestOneSeedOfManyIsEnough(t *testing.T) {
 // What cannot tell how many silos there are is refused before anything is opened.
 func TestJoinsThatCannotWork(t *testing.T) {
 	t.Parallel()
+
 	for want, c := range map[string]silo.Config{
 		"Config.Expect: is 3":                    {Join: "a:1,b:1", Expect: 3},
 		"Config.Expect: is negative":             {Expect: -1},
 		"Config.Expect: is 2, and Join is empty": {Expect: 2},
 		"Config.Join: \"a;b\"":                   {Join: "a;b"},
 	} {
-		c.Network, c.Advertise = silo.NewNetwork(), "a:1"
+		c.Network = silo.NewNetwork()
+		c.Advertise = "a:1"
 		_, err := silo.Start(within(t, 10*time.Second), c)
 		var wrong *silo.ConfigError
 		require.ErrorAs(t, err, &wrong, want)
 		require.ErrorContains(t, err, want)
 		require.NotContains(t, err.Error(), "secret")
 	}
+
 	// The log's ports are looked at once addresses are known.
 	path := filepath.Join(t.TempDir(), "silos")
 	own := porttest.Addr(t)

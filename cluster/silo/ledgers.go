@@ -39,10 +39,12 @@ func (c Config) settleLedgers(store *consensus.Store, restores bool) error {
 	err := store.Settle(c.ledgers().Setting())
 	switch _, earlier := c.foundedEarlier(err); {
 	case earlier && restores: // some ledgers may have their part of it already
-		return errors.New("an earlier release has begun to restore the backup there. Finish that with the earlier release, or restore the backup into an empty directory")
+		return errors.New("an earlier release has begun to restore the backup there. Finish that with the earlier release, " +
+			"or restore the backup into an empty directory")
 	case earlier:
 		return nil
 	}
+
 	return err
 }
 
@@ -55,6 +57,7 @@ func (c Config) checkLedgers() error {
 	case c.LedgerReplicas != 0 && c.LedgerReplicas != 3 && c.LedgerReplicas != 5:
 		return &ConfigError{"LedgerReplicas", fmt.Sprintf("is %d. Set it to 3 or 5", c.LedgerReplicas)}
 	}
+
 	return nil
 }
 
@@ -64,16 +67,25 @@ func otherLedgers(err error) error {
 	if !errors.As(err, &other) {
 		return nil
 	}
-	given, theirs := view.LedgersOf(other.Given).String(), view.LedgersOf(other.Theirs).String()
+
+	given := view.LedgersOf(other.Given).String()
+	theirs := view.LedgersOf(other.Theirs).String()
+
 	// The settings differ only in Whole, which String does not show.
 	if given == theirs {
-		return &ConfigError{"Ledgers", "is set, and the founders have releases that divide the states differently. Found the cluster with one release, and with empty directories"}
+		return &ConfigError{
+			"Ledgers",
+			"is set, and the founders have releases that divide the states differently. Found the cluster with one release, and with empty directories",
+		}
 	}
+
 	whose := "the cluster of this data directory was founded with"
 	if other.Addr != "" {
 		whose = "the silo at " + other.Addr + " has"
 	}
-	return &ConfigError{"Ledgers", fmt.Sprintf("asks for %s, and %s %s. Give all silos the Ledgers and LedgerReplicas of the founders. To change them, restore a backup into a new cluster",
+
+	return &ConfigError{"Ledgers", fmt.Sprintf("asks for %s, and %s %s. Give all silos the Ledgers and LedgerReplicas of the founders. "+
+		"To change them, restore a backup into a new cluster",
 		given, whose, theirs)}
 }
 
@@ -81,11 +93,13 @@ func otherLedgers(err error) error {
 func (m *Memory) ledger(number int) *consensus.MemoryStore {
 	m.more.ledgersMu.Lock()
 	defer m.more.ledgersMu.Unlock()
+
 	if m.more.ledgers == nil {
 		m.more.ledgers = map[int]*consensus.MemoryStore{}
 	}
 	if m.more.ledgers[number] == nil {
 		m.more.ledgers[number] = consensus.NewMemoryStore()
 	}
+
 	return m.more.ledgers[number]
 }

@@ -33,6 +33,7 @@ func randomFaults(t *testing.T, seed uint64) {
 	client, err := cluster.Connect(t.Context(), f.visitor("client:1"))
 	require.NoError(t, err)
 	defer client.Close()
+
 	fill(t, client)
 	audit := pay(t, client)
 	wait := func() { time.Sleep(time.Duration(rng.IntN(5000)) * time.Millisecond) }
@@ -59,10 +60,12 @@ func randomFaults(t *testing.T, seed uint64) {
 						do(fleetAddr(i), fleetAddr(j))
 					}
 				}
+
 				wait()
 			}
 		}
 	}
+
 	time.Sleep(5 * time.Second)
 	f.placed()
 	audit()

@@ -48,22 +48,27 @@ func newFleet(t *testing.T, silos int, config silo.Config, zones ...string) *fle
 	var addrs []string
 	var all []int
 	for i := range silos {
-		addrs, all = append(addrs, fleetAddr(i)), append(all, i)
+		addrs = append(addrs, fleetAddr(i))
+		all = append(all, i)
 	}
+
 	f.config.Network, f.config.Join, f.config.Logger = silo.NewNetwork(), strings.Join(addrs, ","), slog.New(slog.DiscardHandler)
 	if f.config.Grains == nil {
 		f.config.Grains = purse.Grains()
 	}
+
 	t.Cleanup(func() {
 		for i := range f.up {
 			f.kill(i)
 		}
 	})
+
 	f.start(all...)
 	var err error
 	f.operator, err = cluster.Operate(t.Context(), f.visitor("operator:1"), "")
 	require.NoError(t, err)
 	t.Cleanup(func() { assert.NoError(t, f.operator.Close()) })
+
 	return f
 }
 
@@ -75,27 +80,36 @@ func (f *fleet) configOf(i int) silo.Config {
 	if f.memory[i] == nil {
 		f.memory[i] = silo.NewMemory()
 	}
+
 	c := f.config
-	c.Advertise, c.Memory = fleetAddr(i), f.memory[i]
+	c.Advertise = fleetAddr(i)
+	c.Memory = f.memory[i]
 	if disk := f.disks[i]; disk != nil {
-		c.DataDir, c.Disk, c.Memory = "data", disk, nil
+		c.DataDir = "data"
+		c.Disk = disk
+		c.Memory = nil
 	}
+
 	if i < len(f.zones) {
 		c.Zone = f.zones[i]
 	}
+
 	return c
 }
 
 func (f *fleet) start(which ...int) {
 	f.t.Helper()
-	silos, errs := make([]*silo.Silo, len(which)), make([]error, len(which))
+	silos := make([]*silo.Silo, len(which))
+	errs := make([]error, len(which))
 	var starts sync.WaitGroup
 	for n, i := range which {
 		c := f.configOf(i)
 		starts.Go(func() { silos[n], errs[n] = silo.Start(within(f.t, time.Minute), c) })
 	}
+
 	starts.Wait()
 	require.NoError(f.t, errors.Join(errs...))
+
 	for n, i := range which {
 		f.up[i] = silos[n]
 	}
@@ -104,9 +118,11 @@ func (f *fleet) start(which ...int) {
 func (f *fleet) kill(which ...int) {
 	dead, cancel := context.WithCancel(context.Background())
 	cancel()
+
 	for _, i := range which {
 		f.config.Network.Kill(fleetAddr(i))
 	}
+
 	for _, i := range which {
 		_ = f.up[i].Stop(dead) // nobody hears it
 		delete(f.up, i)
@@ -129,24 +145,30 @@ func (f *fleet) placed() *cluster.Report {
 		addrs := map[view.SiloID]string{}
 		for _, s := range r.Silos {
 			if s.State == "active" && s.Silent == "" {
-				ids, addrs[s.ID] = append(ids, s.ID), s.Addr
+				ids = append(ids, s.ID)
+				addrs[s.ID] = s.Addr
 			}
 		}
+
 		var want, got []string
 		for i, replicas := range (view.Ledgers{Count: f.config.Ledgers, Replicas: max(f.config.LedgerReplicas, 3)}).Place(ids) {
 			var has []view.SiloID
 			for _, m := range r.Ledgers[i].Replicas {
-				if has = append(has, m.ID); !m.Voter || !m.Current {
+				has = append(has, m.ID)
+				if !m.Voter || !m.Current {
 					has = append(has, "not ready")
 				}
 			}
+
 			want = append(want, fmt.Sprint(addrs[replicas[0]], slices.Sorted(slices.Values(replicas))))
 			got = append(got, fmt.Sprint(r.Ledgers[i].Leader, slices.Sorted(slices.Values(has))))
 		}
+
 		if len(ids) == len(f.up) && slices.Equal(want, got) || tries == 120 {
 			require.Equal(f.t, want, got)
 			return r
 		}
+
 		time.Sleep(250 * time.Millisecond)
 	}
 }
@@ -170,14 +192,18 @@ func fill(t *testing.T, c grains.Caller) {
 
 // pay has purses pay each other until the function is called that it returns. That checks that no money was made or lost.
 func pay(t *testing.T, c grains.Caller) (audit func()) {
-	stop, done, paid := make(chan struct{}), make(chan struct{}), 0
+	stop := make(chan struct{})
+	done := make(chan struct{})
+	paid := 0
 	go func() {
 		defer close(done)
+
 		for n := int64(0); ; n++ {
 			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second) // a cut loses calls, and their turns hold up a Stop
 			if purse.GetPurse(c, n%fleetPurses).Pay(ctx, (n+1+n/fleetPurses%5)%fleetPurses, 1+n%3) == nil {
 				paid++
 			}
+
 			cancel()
 			select {
 			case <-stop:
@@ -188,6 +214,7 @@ func pay(t *testing.T, c grains.Caller) (audit func()) {
 			}
 		}
 	}()
+
 	return func() {
 		t.Helper()
 		close(stop)
@@ -199,6 +226,7 @@ func pay(t *testing.T, c grains.Caller) (audit func()) {
 
 func requireCapital(t *testing.T, c grains.Caller) {
 	t.Helper()
+
 	sum, err := txn.AtomicValue(t.Context(), c, func(ctx context.Context) (sum int64, err error) {
 		for i := range int64(fleetPurses) {
 			holds, err := purse.GetPurse(c, i).Holds(ctx)
@@ -207,6 +235,7 @@ func requireCapital(t *testing.T, c grains.Caller) {
 			}
 			sum += holds
 		}
+
 		return sum, nil
 	})
 	require.NoError(t, err)
@@ -221,10 +250,12 @@ func TestReplicasOfLedgersFollowTheSilos(t *testing.T) {
 		client, err := cluster.Connect(t.Context(), f.visitor("client:1"))
 		require.NoError(t, err)
 		defer client.Close()
+
 		fill(t, client)
 		for _, l := range f.placed().Ledgers {
 			require.Positive(t, l.Applied, "ledger %d has committed nothing", l.Number)
 		}
+
 		audit := pay(t, client)
 		f.start(3, 4)
 		f.placed()
@@ -241,6 +272,7 @@ func TestReplicasOfLedgersFollowTheSilos(t *testing.T) {
 		f.kill(2)
 		require.NoError(t, f.operator.Remove(t.Context(), fleetAddr(2), false, nil))
 		require.NoError(t, f.up[0].Stop(t.Context()))
+
 		delete(f.up, 0)
 		audit()
 		f.kill(3, 4, 5)
@@ -262,6 +294,7 @@ func TestBlocksLeaveALeaderThatStandsStill(t *testing.T) {
 		client, err := cluster.Connect(t.Context(), f.visitor("client:1"))
 		require.NoError(t, err)
 		defer client.Close()
+
 		r := f.placed()
 		ledger := r.Ledgers[slices.IndexFunc(r.Ledgers, func(l cluster.LedgerReport) bool { return l.Leader != r.Leader })]
 		var purses []purse.Purse
@@ -271,15 +304,18 @@ func TestBlocksLeaveALeaderThatStandsStill(t *testing.T) {
 				purses = append(purses, purse.GetPurse(client, key))
 			}
 		}
+
 		require.NotEmpty(t, purses)
 		change := func() {
 			for _, p := range purses {
 				require.NoError(t, p.Change(within(t, 100*time.Millisecond), 1))
 			}
 		}
+
 		change()
 		f.config.Network.Pause(ledger.Leader)
 		defer f.config.Network.Resume(ledger.Leader)
+
 		time.Sleep(4 * time.Second)
 		change()
 	})
@@ -298,7 +334,9 @@ func TestASiloThatIsNotReplacedStopsInTime(t *testing.T) {
 				f.config.Network.Messages.Heal(fleetAddr(others[0]), fleetAddr(i))
 			}
 		}
-		ctx, began := within(t, 10*time.Second), time.Now()
+
+		ctx := within(t, 10*time.Second)
+		began := time.Now()
 		err := f.up[others[1]].Stop(ctx)
 		require.NoError(t, err, "after %v", time.Since(began))
 		delete(f.up, others[1])
@@ -319,10 +357,12 @@ func TestStoresThatALedgerNeedsAreNotRemoved(t *testing.T) {
 				down = append(down, i)
 			}
 		}
+
 		f.kill(down...)
 		time.Sleep(12 * time.Second)
 		require.Contains(t, strings.Join(f.report().Problems, "\n"), "ledger 1 has no leader")
 		require.ErrorContains(t, f.operator.Remove(t.Context(), fleetAddr(down[0]), true, nil), "ledger 1 has no leader")
+
 		f.start(down...)
 		f.placed()
 		requireCapital(t, f.up[0])
@@ -340,18 +380,22 @@ func TestSilosWithOtherLedgersAreRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		refused := func(c silo.Config, ledgers, replicas int, field, want string) {
 			t.Helper()
-			c.Ledgers, c.LedgerReplicas = ledgers, replicas
+
+			c.Ledgers = ledgers
+			c.LedgerReplicas = replicas
 			_, err := silo.Start(within(t, 10*time.Second), c)
 			var wrong *silo.ConfigError
 			require.ErrorAs(t, err, &wrong)
 			require.Equal(t, field, wrong.Field)
 			require.Contains(t, wrong.Reason, want)
 		}
+
 		refused(silo.Config{}, 65, 0, "Ledgers", "from 2 to 64")
 		refused(silo.Config{}, 2, 4, "LedgerReplicas", "3 or 5")
 		refused(silo.Config{}, 0, 3, "LedgerReplicas", "set Ledgers")
 
-		several, one := newFleet(t, 1, silo.Config{Ledgers: 2}), newFleet(t, 1, silo.Config{})
+		several := newFleet(t, 1, silo.Config{Ledgers: 2})
+		one := newFleet(t, 1, silo.Config{})
 		refused(several.configOf(1), 0, 0, "Ledgers", "asks for one ledger, and the silo at silo-0:1 has 2 ledgers of 3 replicas")
 		refused(several.configOf(1), 2, 5, "Ledgers", "asks for 2 ledgers of 5 replicas")
 		several.start(1) // it has promised nothing
@@ -361,7 +405,8 @@ func TestSilosWithOtherLedgersAreRefused(t *testing.T) {
 		several.kill(1)
 		refused(several.configOf(1), 3, 0, "Ledgers", "was founded with 2 ledgers")
 
-		errs, network := make([]error, 2), silo.NewNetwork()
+		errs := make([]error, 2)
+		network := silo.NewNetwork()
 		var starts sync.WaitGroup
 		for i := range errs {
 			starts.Go(func() {
@@ -370,6 +415,7 @@ func TestSilosWithOtherLedgersAreRefused(t *testing.T) {
 				})
 			})
 		}
+
 		starts.Wait()
 		require.NotContains(t, errs, nil, "founders that disagree")
 		require.ErrorAs(t, errors.Join(errs...), new(*silo.ConfigError))
@@ -393,20 +439,32 @@ func TestALostLedgerIsNoticed(t *testing.T) {
 // of ledgers. In each all coins are there, and the variables agree with the purses.
 func TestABackupOfSeveralLedgersIsAConsistentCut(t *testing.T) {
 	t.Parallel()
-	root, ctx := t.TempDir(), within(t, 3*time.Minute)
+
+	root := t.TempDir()
+	ctx := within(t, 3*time.Minute)
 	f := newFleet(t, 4, silo.Config{Grains: theatre.Grains(), Ledgers: 4, Lease: 10 * time.Second})
 	require.NoError(t, theatre.Found(ctx, f.up[0]))
-	load, restores := theatre.NewLoad(f.up[1], "a"), []int{4, 1, 2}
+	load := theatre.NewLoad(f.up[1], "a")
+	restores := []int{4, 1, 2}
 	for _, ledgers := range restores {
 		calls := load.Calls.Load()
 		require.Eventually(t, func() bool { return load.Calls.Load() > calls+50 }, time.Minute, 5*time.Millisecond)
 		_, err := f.operator.Backup(ctx, filepath.Join(root, fmt.Sprint(ledgers)), cluster.BackupOptions{})
 		require.NoError(t, err)
 	}
+
 	require.Empty(t, load.Stop())
 	f.kill(0, 1, 2, 3)
+
 	for _, ledgers := range restores {
-		c := silo.Config{Grains: theatre.Grains(), Ledgers: ledgers, DataDir: filepath.Join(root, fmt.Sprint("data", ledgers)), Logger: f.config.Logger, Lease: 10 * time.Second}
+		c := silo.Config{
+			Grains:  theatre.Grains(),
+			Ledgers: ledgers,
+			DataDir: filepath.Join(root, fmt.Sprint("data", ledgers)),
+			Logger:  f.config.Logger,
+			Lease:   10 * time.Second,
+		}
+
 		_, err := cluster.RestoreBackup(filepath.Join(root, fmt.Sprint(ledgers)), c.DataDir)
 		require.NoError(t, err)
 		if ledgers == 2 {
@@ -416,6 +474,7 @@ func TestABackupOfSeveralLedgersIsAConsistentCut(t *testing.T) {
 			require.NoError(t, err)
 			require.NoError(t, s.Stop(ctx))
 		}
+
 		s, err := silo.Start(ctx, c)
 		require.NoError(t, err)
 		require.NoError(t, errors.Join(theatre.Audit(ctx, s), s.Stop(ctx)), "%d ledgers", ledgers)
@@ -432,6 +491,7 @@ func TestABackupThatMayLackALedgerIsRefused(t *testing.T) {
 		node, err := actor.Start(actor.Config{Addr: "tool:1", Network: f.config.Network.Messages, Logger: f.config.Logger})
 		require.NoError(t, err)
 		defer func() { require.NoError(t, node.Stop(t.Context())) }()
+
 		step := func(r link.BackupRequest) *link.BackupReply {
 			b, err := node.Request(t.Context(), leader, link.ServiceBackup, r.Append(nil))
 			require.NoError(t, err)
@@ -439,12 +499,15 @@ func TestABackupThatMayLackALedgerIsRefused(t *testing.T) {
 			require.NoError(t, err)
 			return reply
 		}
+
 		held := step(link.BackupRequest{Op: link.BackupHold, Backup: 1})
 		require.Contains(t, held.Leads, 1)
 		require.Contains(t, step(link.BackupRequest{Op: link.BackupCapture, Backup: 1, Position: held.Position}).Detail, "a siloctl of the silos' build")
+
 		for i := range 3 {
 			f.config.Network.Cut(leader, fleetAddr(i))
 		}
+
 		time.Sleep(1500 * time.Millisecond)
 		require.Contains(t, step(link.BackupRequest{Op: link.BackupGoOn, Backup: 1}).Detail, "has changed its leader")
 	})

@@ -33,6 +33,7 @@ func startLinkedSilos(t *testing.T, silos int) *linkedSilos {
 		t.Cleanup(func() { killServer(s) })
 		c.silos = append(c.silos, s)
 	}
+
 	time.Sleep(10 * time.Second)
 	require.Equal(t, "s0:1", c.status().Leader)
 	return c
@@ -74,13 +75,16 @@ func (c *linkedSilos) requireReported(a, b string) {
 
 func TestABrokenLinkIsReported(t *testing.T) {
 	t.Parallel()
+
 	oneWay := func(n *Network, a, b string) { n.Messages.Drop(a, b, true) }
 	slow := func(n *Network, a, b string) { n.Messages.Delay(a, b, 4*time.Second) }
+
 	onlyCalls := func(n *Network, a, b string) {
 		n.Messages.Tamper(func(from, to string, s actor.Service) (bool, time.Duration) {
 			return from == a && to == b && s.Channel() == actor.Calls, 0
 		})
 	}
+
 	for _, test := range []struct {
 		name  string
 		silos int
@@ -102,6 +106,7 @@ func TestABrokenLinkIsReported(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := startLinkedSilos(t, test.silos)
 				test.fault(c.network, test.a, test.b)
+
 				for range 2 { // the report must also last
 					time.Sleep(25 * time.Second)
 					c.requireReported(test.a, test.b)
@@ -141,6 +146,7 @@ func TestALedgerWithoutALeaderIsReported(t *testing.T) {
 		for _, s := range c.silos[1:] {
 			require.NoError(t, s.serving.Load().ledgers.LedgerLog.Close())
 		}
+
 		time.Sleep(25 * time.Second)
 		problems := c.status().Problems
 		require.Len(t, problems, 1)
@@ -171,6 +177,7 @@ func TestASiloThatIsCutOffIsAProblemWithoutAVoteToo(t *testing.T) {
 		for _, other := range []string{"s0:1", "s1:1", "s2:1"} {
 			c.network.Cut("s3:1", other)
 		}
+
 		time.Sleep(30 * time.Second)
 		require.Contains(t, strings.Join(c.status().Problems, "\n"), "silo s3:1 answers, but it is dead")
 	})

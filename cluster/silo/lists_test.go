@@ -26,7 +26,11 @@ import (
 
 // napSaga sleeps for 80 seconds, and then counts.
 func napSaga(woken *atomic.Int64) (txn.SagaOf[string], []grains.Kind) {
-	wake := func(context.Context, grains.Caller, *string) error { woken.Add(1); return nil }
+	wake := func(context.Context, grains.Caller, *string) error {
+		woken.Add(1)
+		return nil
+	}
+
 	nap := txn.Saga("nap", txn.Call(wake, nil).Named("wake").After(80*time.Second))
 	return nap, txn.SagaKinds(nap, wire.StringCodec[string](), nil)
 }
@@ -38,6 +42,7 @@ func startNaps(t *testing.T, nap txn.SagaOf[string], at *server) (ids []string) 
 		require.NoError(t, nap.At(at, ids[n]).Start(t.Context(), ""))
 		time.Sleep(100 * time.Millisecond)
 	}
+
 	time.Sleep(time.Second)
 	return ids
 }
@@ -46,10 +51,13 @@ func listRuns(t *testing.T, nap txn.SagaOf[string], at *server, which txn.Select
 	for after := ""; ; {
 		page, err := nap.List(t.Context(), at, which, after, 5)
 		require.NoError(t, err)
+
 		for _, run := range page.Runs {
 			ids = append(ids, run.ID)
 		}
-		if after = page.Next; after == "" {
+
+		after = page.Next
+		if after == "" {
 			require.Len(t, ids, page.Total)
 			return ids
 		}
@@ -62,7 +70,10 @@ func TestSagasSleepInCheckpoints(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			var woken atomic.Int64
 			nap, kinds := napSaga(&woken)
-			network, on, silos := NewNetwork(), NewDisk(), make([]*server, 3)
+			network := NewNetwork()
+			on := NewDisk()
+
+			silos := make([]*server, 3)
 			onAll := func(do func(i int) error) {
 				var all sync.WaitGroup
 				for i := range silos {
@@ -70,6 +81,7 @@ func TestSagasSleepInCheckpoints(t *testing.T) {
 				}
 				all.Wait()
 			}
+
 			start := func(i int) (err error) {
 				silos[i], err = startServer(t.Context(), Config{
 					Grains: kinds, Ledgers: ledgers, Network: network, Advertise: fmt.Sprintf("s%d:1", i), Join: "s0:1,s1:1,s2:1",
@@ -77,27 +89,33 @@ func TestSagasSleepInCheckpoints(t *testing.T) {
 				})
 				return err
 			}
+
 			stop := func(i int) error { return silos[i].Stop(context.Background()) }
 			onAll(start)
 			defer onAll(stop)
+
 			ids := startNaps(t, nap, silos[0])
 			for _, s := range silos {
 				run := s.serving.Load()
 				require.Zero(t, run.hosts.Reminders.Backlog())
 				require.Empty(t, run.hosts.Flows.Survey().Stations)
+
 				for _, r := range run.ledgers.All() {
 					require.Equal(t, ledgers == 0 || r.Number > 0, r.FSM.Checkpoints(), "only ledgers with runs have files")
 					require.NoError(t, r.Group.Snapshot())
 				}
 			}
+
 			for i := range silos {
 				require.NoError(t, stop(i))
 				require.NoError(t, start(i))
 			}
+
 			require.Equal(t, ids, listRuns(t, nap, silos[1], txn.Unfinished))
 			time.Sleep(80 * time.Second)
 			require.EqualValues(t, len(ids), woken.Load())
 			require.Empty(t, listRuns(t, nap, silos[1], txn.Unfinished))
+
 			slices.Reverse(ids)
 			require.Equal(t, ids, listRuns(t, nap, silos[2], txn.Finished))
 		})
@@ -129,10 +147,12 @@ func TestALeaderThatIsBehindItsLogAnswersNoList(t *testing.T) {
 			defer cancel()
 			return s.hosts.Leaders.Lead(ctx, &link.LeaderRequest{Op: op, Ledger: 1, Entry: entry}).Status == link.LeaderOK
 		}
+
 		gate := &s.ledgers.Replica(1).FSM.Gate
 		gate.Hold(1, time.Second)
 		require.False(t, ask(link.OpPropose, commit.EncodeEntry(commit.Logged{Silo: string(s.self.ID)})))
 		require.False(t, ask(link.OpList, nil))
+
 		gate.Open(1)
 		require.True(t, ask(link.OpList, nil))
 	})

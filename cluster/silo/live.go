@@ -123,10 +123,12 @@ func (s *run) sampleActivity() {
 	if s.silo.activity == nil {
 		return
 	}
+
 	sample := s.silo.activity.Sampler(func() activity.Counts {
 		blocks := s.record.BlockCounts()
 		return activity.Counts{Calls: s.hosts.Grains.Arrived(), Commits: blocks.Committed, Aborts: blocks.Aborted}
 	})
+
 	s.health.Watch(func(*wire.Findings) { sample() })
 }
 
@@ -139,6 +141,7 @@ func (c Config) checkLive() error {
 	case l.Changes && !l.Values:
 		return &ConfigError{"Live", "has Changes, but would not show what can be changed. Set Live.Values too"}
 	}
+
 	return c.Live.Staff.check()
 }
 
@@ -157,6 +160,7 @@ func (m *Monitor) serveLive(w http.ResponseWriter, r *http.Request) {
 		state(m.unready).ServeHTTP(w, r)
 		return
 	}
+
 	own := &s.lifeStatus.liveState
 	own.making.Do(func() { own.page = s.livePage(m) })
 	own.page.ServeHTTP(w, r)
@@ -170,7 +174,8 @@ func (s *server) livePage(m *Monitor) http.Handler {
 			http.Error(w, "this silo serves no live page: set Config.Live", http.StatusNotFound)
 		})
 	}
-	guard, nameOf := live.Guard{Loopback: c.Live.Loopback}, s.administratorsOnly()
+	guard := live.Guard{Loopback: c.Live.Loopback}
+	nameOf := s.administratorsOnly()
 	if c.Live.Operators {
 		guard.Operator = func(chain []*x509.Certificate) error {
 			_, err := nameOf(chain)
@@ -213,12 +218,15 @@ func (s *server) administratorsOnly() func([]*x509.Certificate) (string, error) 
 	return func(chain []*x509.Certificate) (_ string, err error) {
 		mu.Lock()
 		defer mu.Unlock()
+
 		if principalOf == nil {
-			if principalOf, err = s.config.TLS.Principals(s.log); err != nil {
+			principalOf, err = s.config.TLS.Principals(s.log)
+			if err != nil {
 				s.log.Error("the live page cannot check certificates", "error", err)
 				return "", errors.New("the silo cannot read its certificates: see its log")
 			}
 		}
+
 		name, err := principalOf(chain)
 		if err != nil {
 			return "", fmt.Errorf("the certificate is not valid in this cluster: %w", err)
@@ -226,6 +234,7 @@ func (s *server) administratorsOnly() func([]*x509.Certificate) (string, error) 
 		if name == "" || !slices.Contains(s.config.Operators, name) {
 			return "", fmt.Errorf("%q is not an administrator: add that name to Config.Operators", name)
 		}
+
 		return name, nil
 	}
 }
@@ -245,6 +254,7 @@ func (w liveCluster) run() (*run, error) {
 	if r := w.silo.serving.Load(); r != nil && !w.silo.stop.Load() {
 		return r, nil
 	}
+
 	return nil, cmp.Or(w.monitor.unready(), errors.New("the silo is joining"))
 }
 
@@ -262,6 +272,7 @@ func (w liveCluster) Members() (all []live.Member, err error) {
 	if err != nil {
 		return nil, err
 	}
+
 	v := s.self.Views.Current()
 	stores, ledger := s.ledgers.Members()
 	for _, m := range v.Members {
@@ -271,22 +282,27 @@ func (w liveCluster) Members() (all []live.Member, err error) {
 		if !m.Alive() && !m.Keeps() && log == link.NotInLog {
 			continue // it is gone for good
 		}
+
 		one := live.Member{
 			ID: string(m.ID), Addr: m.Addr, State: m.State.String(), Self: m.ID == s.self.ID, Voter: log == link.Voter,
 			Version: versions.Setting(m, view.BuildVersion), Labels: map[string]string{},
 		}
+
 		one.Slots, one.Moving = v.Held(m.Run)
 		for _, label := range m.Labels {
 			one.Labels[label.Name] = label.Value
 		}
+
 		all = append(all, one)
 	}
+
 	for _, store := range stores.List { // these count for a majority too
 		if _, known := v.Member(view.SiloID(store.ID)); !known {
 			addr, _ := address.OfSilo(store.Addr) // checked when it was let in
 			all = append(all, live.Member{ID: store.ID, Addr: addr, State: live.StateAbsent, Voter: store.Voter})
 		}
 	}
+
 	return all, nil
 }
 
@@ -297,17 +313,21 @@ func (w liveCluster) Ask(ctx context.Context, id, via string) (*live.Figures, er
 	if err != nil {
 		return nil, err
 	}
+
 	q := link.ReportRequest{Live: true, Keys: w.showsKeys}
 	if view.SiloID(id) == s.self.ID {
 		return s.reporter.LiveFigures(q.Keys), nil
 	}
+
 	if via != "" {
 		q.Of = view.SiloID(id)
 	}
+
 	b, err := s.self.Peers.With(link.ServiceReport).Request(ctx, view.SiloID(cmp.Or(via, id)), q.Append(nil))
 	if err != nil {
 		return nil, err
 	}
+
 	r, err := link.DecodeReport(b)
 	switch {
 	case err != nil:
@@ -317,5 +337,6 @@ func (w liveCluster) Ask(ctx context.Context, id, via string) (*live.Figures, er
 	case r.Live == nil:
 		return nil, nil // an older build
 	}
+
 	return live.DecodeFigures(r.Live)
 }

@@ -25,7 +25,8 @@ import (
 
 // askLocally is a request of a browser on the silo's machine.
 func askLocally(h http.Handler, path string) (code int, text string) {
-	w, r := httptest.NewRecorder(), httptest.NewRequest("GET", "http://localhost"+path, nil)
+	w := httptest.NewRecorder()
+	r := httptest.NewRequest("GET", "http://localhost"+path, nil)
 	r.RemoteAddr = "127.0.0.1:50000"
 	h.ServeHTTP(w, r)
 	return w.Code, w.Body.String()
@@ -35,19 +36,25 @@ func askLocally(h http.Handler, path string) (code int, text string) {
 func TestLivePageAndKeys(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		ctx, network := t.Context(), silo.NewNetwork()
+		ctx := t.Context()
+		network := silo.NewNetwork()
 		var silos []*silo.Silo
 		for _, c := range []silo.Config{
 			{Advertise: "a:1"},
 			{Advertise: "b:1", Live: silo.Live{Loopback: true}},
 			{Advertise: "c:1", Live: silo.Live{Loopback: true, Keys: true}},
 		} {
-			c.Grains, c.Join, c.Network, c.Logger = bank.Grains(), "a:1", network, slog.New(slog.DiscardHandler)
+			c.Grains = bank.Grains()
+			c.Join = "a:1"
+			c.Network = network
+			c.Logger = slog.New(slog.DiscardHandler)
 			s, err := silo.Start(ctx, c)
 			require.NoError(t, err)
 			defer func() { require.NoError(t, s.Stop(ctx)) }()
+
 			silos = append(silos, s)
 		}
+
 		time.Sleep(5 * time.Second) // the slots move
 		for i := range 300 {
 			for _, key := range []bank.AccountID{"secret-1", "secret-2", "secret-3", "secret-4"} {
@@ -55,25 +62,30 @@ func TestLivePageAndKeys(t *testing.T) {
 				require.NoError(t, err)
 			}
 		}
+
 		code, text := askLocally(silos[0].Handler(), "/live/state.json")
 		require.Equal(t, http.StatusNotFound, code)
 		require.Contains(t, text, "set Config.Live")
+
 		for i, keys := range map[int]bool{1: false, 2: true} {
 			_, text := askLocally(silos[i].Handler(), "/live/state.json")
 			var s live.Snapshot
 			require.NoError(t, json.Unmarshal([]byte(text), &s), text)
 			require.Len(t, s.Hot, 4)
+
 			if keys {
 				require.Contains(t, s.Hot[0].Key, "secret")
 			} else {
 				require.NotContains(t, text, "secret")
 			}
 		}
+
 		metrics := ""
 		for _, s := range silos {
 			_, text := ask(s.Handler(), "GET", "/metrics")
 			metrics += text
 		}
+
 		require.Regexp(t, `(?m)^martinelli_hottest_grain_calls_per_second\{kind="bank.Account"\} [1-9]`, metrics)
 		require.Regexp(t, `(?m)^martinelli_received_messages_total\{from="b:1"\} [1-9]`, metrics)
 		require.Regexp(t, `(?m)^martinelli_received_bytes_total\{from="b:1"\} [1-9]`, metrics)
@@ -82,6 +94,7 @@ func TestLivePageAndKeys(t *testing.T) {
 		client, err := actor.Start(actor.Config{Network: network.Messages, Addr: "client:1"})
 		require.NoError(t, err)
 		defer func() { require.NoError(t, client.Stop(ctx)) }()
+
 		_, err = client.Request(ctx, "c:1", link.ServiceReport, link.ReportRequest{Live: true, Keys: true}.Append(nil))
 		require.ErrorContains(t, err, "only silos may ask this")
 	})
@@ -89,6 +102,7 @@ func TestLivePageAndKeys(t *testing.T) {
 
 func TestLivePageForOperators(t *testing.T) {
 	t.Parallel()
+
 	ctx := within(t, 60*time.Second)
 	ours, err := certtest.New(t.TempDir())
 	require.NoError(t, err)
@@ -96,14 +110,17 @@ func TestLivePageForOperators(t *testing.T) {
 	require.NoError(t, err)
 	cert, key, err := ours.Issue("silo", actor.DefaultSiloName)
 	require.NoError(t, err)
+
 	config := silo.Config{
 		Listen: porttest.Addr(t), TLS: silo.TLS{Cert: cert, Key: key, CA: ours.File}, Logger: slog.New(slog.DiscardHandler),
 		Live: silo.Live{Operators: true},
 	}
+
 	_, err = silo.Start(ctx, config)
 	require.ErrorContains(t, err, "Config.Operators names none")
 	_, err = silo.Start(ctx, silo.Config{Live: silo.Live{Keys: true}})
 	require.ErrorContains(t, err, "opens the page to nobody")
+
 	config.Operators = []string{"ada"}
 	s, err := silo.Start(ctx, config)
 	require.NoError(t, err)
@@ -112,9 +129,11 @@ func TestLivePageForOperators(t *testing.T) {
 	server.TLS = &tls.Config{ClientAuth: tls.RequestClientCert}
 	server.StartTLS()
 	defer server.Close()
+
 	get := func(by *certtest.Authority, name string) string {
 		transport := server.Client().Transport.(*http.Transport).Clone()
 		defer transport.CloseIdleConnections()
+
 		if by != nil {
 			cert, key, err := by.Issue(name)
 			require.NoError(t, err)
@@ -122,9 +141,11 @@ func TestLivePageForOperators(t *testing.T) {
 			require.NoError(t, err)
 			transport.TLSClientConfig.Certificates = []tls.Certificate{pair}
 		}
+
 		answer, err := (&http.Client{Transport: transport}).Get(server.URL + "/live/state.json")
 		require.NoError(t, err)
 		defer answer.Body.Close()
+
 		body, err := io.ReadAll(answer.Body)
 		require.NoError(t, err)
 		return answer.Status + " " + string(body)

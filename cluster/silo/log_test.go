@@ -26,7 +26,9 @@ func atTheLeader(t *testing.T, config Config, f func(t *testing.T, s *run, clien
 	t.Parallel()
 	for name, ledgers := range map[string]int{"one ledger": 0, "two ledgers": 2} {
 		config := config
-		config.Grains, config.Ledgers = bank.Grains(), ledgers
+		config.Grains = bank.Grains()
+		config.Ledgers = ledgers
+
 		t.Run(name, func(t *testing.T) {
 			withSilosOf(t, config, func(t *testing.T, runs []*run, client *actor.Node) {
 				f(t, runs[slices.IndexFunc(runs, func(s *run) bool { return s.ledgers.LedgerLog.IsLeader() })], client)
@@ -37,6 +39,7 @@ func atTheLeader(t *testing.T, config Config, f func(t *testing.T, s *run, clien
 
 func askAs(t *testing.T, client *actor.Node, s *run, r *link.LeaderRequest) *link.LeaderReply {
 	t.Helper()
+
 	b, err := client.Request(t.Context(), s.self.Addr, link.ServicePropose, r.Append(nil))
 	require.NoError(t, err)
 	reply, err := link.DecodeLeaderReply(b)
@@ -56,11 +59,13 @@ func TestAClientsEntryNeedsAFormatThatAllSilosKnow(t *testing.T) {
 			Attempt: commit.Attempt{ID: commit.ID{Client: results[0].Client, Seq: 1}, N: 1},
 			Checks:  []commit.Check{{Variable: wire.NewID(bank.Sent.Name, "x")}},
 		}
+
 		synctest.Wait() // the silo counts the format again only when time passes
 		inside[atomic.Int64](s.membership, "format", "newest").Store(versions.FormatOfChecks - 1)
 		reply := propose(checked)
 		require.Equal(t, link.LeaderRefused, reply.Status, "the client may try again")
 		require.Contains(t, reply.Detail, "does not know entries of form 5. Upgrade or remove it")
+
 		if s.ledgers.Layout.Count == 0 {
 			reply = askAs(t, client, s, &link.LeaderRequest{Op: link.OpProposeAll, Proposals: []link.Proposed{
 				{Entry: commit.EncodeEntry(checked)}, {Entry: commit.EncodeEntry(commit.Register{})},
@@ -68,6 +73,7 @@ func TestAClientsEntryNeedsAFormatThatAllSilosKnow(t *testing.T) {
 			require.Equal(t, link.LeaderRefused, reply.Outcomes[0].Status)
 			require.Equal(t, link.LeaderOK, reply.Outcomes[1].Status)
 		}
+
 		s.membership.CountFormat(s.ledgers.LedgerLog)
 		require.Equal(t, link.LeaderOK, propose(checked).Status)
 	})
@@ -80,6 +86,7 @@ func TestAValidationGivesNoDeltasOfWhatAClientMayNotRead(t *testing.T) {
 		}
 		return nil
 	}}
+
 	atTheLeader(t, config, func(t *testing.T, s *run, client *actor.Node) {
 		at := wire.NewCaller(&s.hosts.Engine)
 		change := func() { // its check makes the ledger keep deltas
@@ -88,7 +95,9 @@ func TestAValidationGivesNoDeltasOfWhatAClientMayNotRead(t *testing.T) {
 				return errors.Join(err, bank.Sent.At(at, "open").Add(ctx, 1), bank.Sent.At(at, "secret").Add(ctx, 1))
 			}))
 		}
-		open, secret := commit.Check{Variable: wire.NewID(bank.Sent.Name, "open")}, commit.Check{Variable: wire.NewID(bank.Sent.Name, "secret")}
+
+		open := commit.Check{Variable: wire.NewID(bank.Sent.Name, "open")}
+		secret := commit.Check{Variable: wire.NewID(bank.Sent.Name, "secret")}
 		validate := func(copies ...commit.Check) *link.LeaderReply {
 			return askAs(t, client, s, &link.LeaderRequest{Op: link.OpValidate, Checks: []commit.Check{open}, Copies: copies})
 		}
@@ -97,6 +106,7 @@ func TestAValidationGivesNoDeltasOfWhatAClientMayNotRead(t *testing.T) {
 		secret.At = open.At
 		change()
 		require.Len(t, validate(open).Since.Deltas, 1)
+
 		reply := validate(open, secret)
 		require.Empty(t, reply.Since.Deltas)
 		require.Equal(t, link.LeaderDenied, reply.Status)
@@ -114,12 +124,14 @@ func TestALeaderThatIsCutOffGivesNoCut(t *testing.T) {
 			return s.hosts.Leaders.Lead(ctx, &link.LeaderRequest{Op: link.OpValidate, Cut: commit.ID{Client: 1, Seq: 1}, Reads: []commit.Read{{}}}).Cut
 		}
 		require.Equal(t, commit.CutAt, take())
+
 		for _, other := range runs {
 			if other != s {
 				s.config.Network.Cut(s.self.Addr, other.self.Addr)
 				defer s.config.Network.Heal(s.self.Addr, other.self.Addr)
 			}
 		}
+
 		require.Equal(t, commit.NoCut, take())
 		require.True(t, s.ledgers.LedgerLog.IsLeader(), "it does not know yet")
 	})
@@ -135,6 +147,7 @@ func TestAClientTakesCutsForItsOwnBlocksAndSeesNoValue(t *testing.T) {
 			require.NoError(t, err)
 			return askAs(t, client, s, &link.LeaderRequest{Op: link.OpValidate, Cut: commit.ID{Client: number, Seq: 1}, Reads: []commit.Read{{Key: key}}})
 		}
+
 		own := take("")
 		require.NotEqual(t, commit.NoCut, own.Cut)
 		require.Len(t, own.Stale, 1)
@@ -148,7 +161,10 @@ func TestOnlySilosPlanAndForgo(t *testing.T) {
 	withPeerSilos(t, func(t *testing.T, runs []*run, client *actor.Node) {
 		attempt := commit.Attempt{ID: commit.ID{Client: 1, Seq: 1}, N: 1}
 		for service, request := range map[actor.Service][]byte{
-			link.ServicePlans:   link.PlanRequest{By: commit.Holder{Attempt: attempt}, Steps: []commit.Step{{Grain: wire.NewID("k", "x"), Calls: 1}}}.Append(nil),
+			link.ServicePlans: link.PlanRequest{
+				By:    commit.Holder{Attempt: attempt},
+				Steps: []commit.Step{{Grain: wire.NewID("k", "x"), Calls: 1}},
+			}.Append(nil),
 			link.ServicePropose: (&link.LeaderRequest{Op: link.OpForgo, Forgone: attempt}).Append(nil),
 		} {
 			for i, s := range runs {

@@ -22,6 +22,7 @@ import (
 func metricsOf(m *Monitor) http.Handler {
 	all := prometheus.NewRegistry()
 	all.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), &figures{of: m})
+
 	return promhttp.HandlerFor(all, promhttp.HandlerOpts{
 		ErrorHandling:       promhttp.ContinueOnError, // the other figures are as good as ever
 		ErrorLog:            errorLog{m},
@@ -57,9 +58,11 @@ func (f *figures) Collect(to chan<- prometheus.Metric) {
 	if s == nil || f.of.unhealthy() != nil {
 		return
 	}
+
 	for name, value := range s.config.Labels {
 		out.Gauge("martinelli_label_info", "The labels of the silo (Config.Labels), each with the value 1.", 1, "name", name, "value", value)
 	}
+
 	s.config.measureDisk(out)
 	if r := s.serving.Load(); r != nil {
 		r.reporter.Measure(out)
@@ -86,11 +89,13 @@ func (s sink) put(kind prometheus.ValueType, name, help string, value float64, l
 	for i := 0; i < len(labels); i += 2 {
 		names, values = append(names, labels[i]), append(values, strings.ToValidUTF8(labels[i+1], "\uFFFD"))
 	}
+
 	desc := prometheus.NewDesc(name, help, names, nil)
 	m, err := prometheus.NewConstMetric(desc, kind, value, values...)
 	if err != nil {
 		m = prometheus.NewInvalidMetric(desc, err)
 	}
+
 	s <- m
 }
 
@@ -99,9 +104,11 @@ func (c Config) measureDisk(out sink) {
 	if c.DataDir == "" {
 		return
 	}
+
 	if size, err := bytesBelow(c.on(), c.DataDir); err == nil {
 		out.Gauge("martinelli_data_bytes", "Size of the files in the data directory.", float64(size))
 	}
+
 	if u, err := c.on().GetDiskUsage(c.DataDir); err == nil {
 		out.Gauge("martinelli_disk_free_bytes", "Room that is left for the silo on the disk of the data directory.", float64(u.AvailBytes))
 		out.Gauge("martinelli_disk_used_bytes", "Room that is taken on the disk of the data directory, by whatever.", float64(u.UsedBytes))
@@ -114,6 +121,7 @@ func bytesBelow(on disk.FS, dir string) (size int64, err error) {
 	if err != nil {
 		return 0, err
 	}
+
 	for _, name := range names {
 		path := on.PathJoin(dir, name)
 		info, err := on.Stat(path)
@@ -126,12 +134,15 @@ func bytesBelow(on disk.FS, dir string) (size int64, err error) {
 			size += info.Size()
 			continue
 		}
+
 		below, err := bytesBelow(on, path)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return 0, err
 		}
+
 		size += below
 	}
+
 	return size, nil
 }
 
@@ -141,12 +152,14 @@ func (s *Silo) Stats() grains.Stats {
 	if r == nil {
 		return grains.Stats{}
 	}
+
 	load := r.hosts.Grains.Stats()
 	load.Refused.Node = r.self.Node.Refused()
 	kept, synced := r.variables.Kept()
 	return grains.Stats{
 		Variables: kept, VariablesSynced: synced, ActiveVariables: r.variables.Active(), ActiveOperators: r.hosts.Flows.Operators(),
 		Activations: r.hosts.Grains.Counts(), Calls: load.Calls, Waiting: load.Waiting, ArgumentBytes: load.Bytes,
-		Refused: load.Refused, Collected: load.Collected, OneWay: r.hosts.Grains.OneWay(), Observers: r.hosts.Observers.Counts(), Dropped: r.self.Node.Dropped(),
+		Refused: load.Refused, Collected: load.Collected, OneWay: r.hosts.Grains.OneWay(),
+		Observers: r.hosts.Observers.Counts(), Dropped: r.self.Node.Dropped(),
 	}
 }

@@ -56,6 +56,7 @@ func (m *Monitor) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		m.paths.HandleFunc("GET /live/", m.serveLive)
 		m.paths.HandleFunc("POST /live/api/", m.serveLive)
 	})
+
 	m.paths.ServeHTTP(w, r)
 }
 
@@ -70,6 +71,7 @@ func state(wrong func() error) http.Handler {
 			w.WriteHeader(http.StatusServiceUnavailable)
 			text = err.Error()
 		}
+
 		_, _ = io.WriteString(w, text+"\n") // it fails only if the client has gone
 	})
 }
@@ -96,6 +98,7 @@ func (m *Monitor) unhealthy() error {
 	if s := serverAt(m); s != nil {
 		return s.lifeStatus.over(s)
 	}
+
 	return nil
 }
 
@@ -104,6 +107,7 @@ func (m *Monitor) unready() error {
 	if err := m.unhealthy(); err != nil {
 		return err
 	}
+
 	s := serverAt(m)
 	if s == nil {
 		return errors.New("the silo has not been started yet")
@@ -117,6 +121,7 @@ func (m *Monitor) unready() error {
 	if what := s.lifeStatus.awaited.Load(); what != nil {
 		return fmt.Errorf("the silo is not a member of its cluster yet: it waits %s", *what)
 	}
+
 	return errors.New("the silo is not a member of its cluster yet: it is joining")
 }
 
@@ -136,6 +141,7 @@ func (c *lifeStatus) over(s *server) error {
 	if err := c.failure.Load(); err != nil {
 		return *err
 	}
+
 	select {
 	case <-s.gone:
 		return errors.New("the silo has been stopped")

@@ -22,13 +22,19 @@ import (
 // broker starts a NATS server in this process, at a port of its own where that is 0.
 func broker(t *testing.T, port int) *server.Server {
 	t.Helper()
+
 	if port == 0 {
 		port = server.RANDOM_PORT
 	}
+
 	s, err := server.NewServer(&server.Options{Host: "127.0.0.1", Port: port, NoLog: true, NoSigs: true})
 	require.NoError(t, err)
 	go s.Start()
-	t.Cleanup(func() { s.Shutdown(); s.WaitForShutdown() })
+	t.Cleanup(func() {
+		s.Shutdown()
+		s.WaitForShutdown()
+	})
+
 	require.True(t, s.ReadyForConnections(10*time.Second))
 	return s
 }

@@ -42,7 +42,9 @@ func (n *Network) Connect(ctx context.Context, config cluster.Config) (*cluster.
 // Lag makes replicas of variables, views and queries follow a write late. Each hop takes between half of most and most. The
 // seed and the addresses of its two ends decide how long. Call it before the first silo starts. It sets Messages.Tamper.
 func (n *Network) Lag(most time.Duration, seed uint64) {
-	n.lag, n.seed = most, seed
+	n.lag = most
+	n.seed = seed
+
 	n.Messages.Tamper(func(from, to string, s actor.Service) (drop bool, delay time.Duration) {
 		if s == link.ServiceReplicas || s == link.ServiceRepairs || s == link.ServiceDataflow {
 			return false, n.lagOf(from, to)

@@ -21,6 +21,7 @@ func TestABackupSaysThatItLacksADeadNonVoter(t *testing.T) {
 			partial, err = o.Backup(c.Context(), c.TempDir(), cluster.BackupOptions{Partial: true})
 			return err
 		}))
+
 		require.Equal(c, []string{"d:1"}, partial.Missing)
 		c.remove("d:1", false)
 		require.Empty(c, c.backUp("new").Missing)
@@ -36,6 +37,7 @@ func TestABackupRightAfterADrainIsComplete(t *testing.T) {
 			}
 			return 0
 		})
+
 		require.NoError(c, c.operate(func(o *cluster.Operator) error { return o.Drain(c.Context(), "d:1", nil) }))
 		c.backUp("new")
 		c.hasAllKeys(c.start("e:1", "e:1", "new"))

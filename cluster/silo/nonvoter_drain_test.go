@@ -61,6 +61,7 @@ func TestAHandoverIsRecordedThoughTheLedgerIsSlow(t *testing.T) {
 			}
 			return false, 0
 		})
+
 		require.NoError(c, c.operate(func(o *cluster.Operator) error { return o.Drain(c.Context(), "d:1", nil) }))
 		c.stop(silos[3])
 		status := c.status()

@@ -25,9 +25,11 @@ func (c *campus) withNonVoter() []*server {
 	c.config.Grains = append(c.config.Grains, variable.CounterKindBy(onOneSilo), variable.CounterKindBy(onThreeSilos))
 	silos := append(c.stocked(), c.start("d:1", "a:1", ""))
 	time.Sleep(5 * time.Second)
+
 	for key := range someKeys {
 		require.NoError(c, onOneSilo.At(silos[0], fmt.Sprint(key)).Add(c.Context(), 1))
 	}
+
 	return silos
 }
 
@@ -42,7 +44,8 @@ func (c *campus) hasAllKeys(s *server) {
 
 func TestAMajorityReadNeverMissesAWriteBehindAPartition(t *testing.T) {
 	onCampus(t, func(c *campus) {
-		silos, ctx := c.withNonVoter(), variable.WithLevel(c.Context(), variable.Majority)
+		silos := c.withNonVoter()
+		ctx := variable.WithLevel(c.Context(), variable.Majority)
 		c.cutOff("c:1")
 		c.cutOff("d:1")
 		var writes sync.WaitGroup
@@ -50,9 +53,11 @@ func TestAMajorityReadNeverMissesAWriteBehindAPartition(t *testing.T) {
 		for key := range written {
 			writes.Go(func() { written[key] = onThreeSilos.At(silos[3], fmt.Sprint(key)).Add(ctx, 1) == nil })
 		}
+
 		writes.Wait()
 		require.Contains(c, written, true)
 		time.Sleep(15 * time.Second)
+
 		for key := range written {
 			if n, err := onThreeSilos.At(silos[0], fmt.Sprint(key)).Value(ctx); written[key] && err == nil {
 				require.EqualValues(c, 1, n, "key %d", key)
@@ -64,18 +69,22 @@ func TestAMajorityReadNeverMissesAWriteBehindAPartition(t *testing.T) {
 // The silo that is cut off does not learn that the others have replaced it.
 func TestAReadAtAllNeverMissesAWriteAtReplacedReplicas(t *testing.T) {
 	onCampus(t, func(c *campus) {
-		silos, all := c.withNonVoter(), variable.WithLevel(c.Context(), variable.All)
+		silos := c.withNonVoter()
+		all := variable.WithLevel(c.Context(), variable.All)
 		c.cutOff("d:1")
 		c.config.Network.Cut("c:1", "d:1")
 		time.Sleep(15 * time.Second)
+
 		for key := range someKeys {
 			require.NoError(c, onOneSilo.At(silos[0], fmt.Sprint(key)).Add(c.Context(), 1))
 		}
+
 		var reads sync.WaitGroup
 		errs := make([]error, someKeys)
 		for key := range errs {
 			reads.Go(func() { _, errs[key] = onOneSilo.At(silos[3], fmt.Sprint(key)).Value(all) })
 		}
+
 		reads.Wait()
 		require.NotContains(c, errs, nil)
 		require.ErrorContains(c, errors.Join(errs...), "may have replaced the replicas")

@@ -29,28 +29,37 @@ func withPeerSilos(t *testing.T, f func(t *testing.T, runs []*run, client *actor
 func withSilosOf(t *testing.T, config Config, f func(t *testing.T, runs []*run, client *actor.Node)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		network, silos, quiet := NewNetwork(), make([]*server, 3), slog.New(slog.DiscardHandler)
+		network := NewNetwork()
+		silos := make([]*server, 3)
+		quiet := slog.New(slog.DiscardHandler)
 		var all sync.WaitGroup
 		for i := range silos {
 			all.Go(func() {
 				var err error
 				c := config
-				c.Network, c.Advertise, c.Join, c.Logger = network, fmt.Sprintf("s%d:1", i), "s0:1,s1:1,s2:1", quiet
+				c.Network = network
+				c.Advertise = fmt.Sprintf("s%d:1", i)
+				c.Join = "s0:1,s1:1,s2:1"
+				c.Logger = quiet
 				silos[i], err = startServer(t.Context(), c)
 				assert.NoError(t, err)
 			})
 		}
+
 		all.Wait()
 		require.False(t, t.Failed())
 		defer all.Wait()
+
 		var runs []*run
 		for _, s := range silos {
 			defer all.Go(func() { assert.NoError(t, s.Stop(context.Background())) })
 			runs = append(runs, s.serving.Load())
 		}
+
 		client, err := actor.Start(actor.Config{Network: network.Messages, Addr: "client:1", Logger: quiet})
 		require.NoError(t, err)
 		defer client.Stop(context.Background())
+
 		f(t, runs, client)
 	})
 }
@@ -66,9 +75,11 @@ func TestAllSilosHaveOnePeerKey(t *testing.T) {
 				assert.NoError(t, err)
 			})
 		}
+
 		all.Wait()
 		require.Len(t, keys[0], 32)
 		require.NotEqual(t, make([]byte, 32), keys[0])
+
 		for _, key := range keys {
 			require.Equal(t, keys[0], key)
 		}
@@ -77,7 +88,8 @@ func TestAllSilosHaveOnePeerKey(t *testing.T) {
 
 func TestClientsNeitherReadNorWriteThePeerKey(t *testing.T) {
 	withPeerSilos(t, func(t *testing.T, runs []*run, client *actor.Node) {
-		_, err := client.Request(t.Context(), runs[0].self.Addr, link.ServicePropose, (&link.LeaderRequest{Op: link.OpLoad, Key: ledgers.PeerKeyRecord}).Append(nil))
+		_, err := client.Request(t.Context(), runs[0].self.Addr, link.ServicePropose,
+			(&link.LeaderRequest{Op: link.OpLoad, Key: ledgers.PeerKeyRecord}).Append(nil))
 		require.ErrorContains(t, err, "only silos")
 
 		entry := commit.EncodeEntry(commit.Decision{Writes: []commit.Write{{Key: ledgers.PeerKeyRecord, Value: []byte("known")}}})
@@ -93,20 +105,24 @@ func TestClientsNeitherReadNorWriteThePeerKey(t *testing.T) {
 func TestOnlySilosRelayPeerSignals(t *testing.T) {
 	withPeerSilos(t, func(t *testing.T, runs []*run, client *actor.Node) {
 		here, there := session.Pipe()
-		device, silo := session.New(here, session.Config{}), session.New(there, session.Config{})
+		device := session.New(here, session.Config{})
+		silo := session.New(there, session.Config{})
 		defer device.Close(nil)
 		defer runs[0].edges.PeerPart().Attach(&gateway.Guest{Principal: "alice", Session: silo})()
+
 		heard := make(chan string, 2) // all that is sent
 		device.HandleNotify(session.ServiceSignal, func(b []byte) error {
 			signal, err := peering.DecodeSignal(b)
 			heard <- signal.Body
 			return err
 		})
+
 		device.Start()
 		silo.Start()
 		signal := func(from byte, body string) []byte {
 			return peering.Signal{Kind: peering.Hello, From: peering.NodeID{from}, Body: body}.Encode()
 		}
+
 		// The other silos have no handler for this, like older ones.
 		require.NoError(t, device.Notify(t.Context(), session.ServiceSignal, session.Calls, signal(1, "")))
 		synctest.Wait()

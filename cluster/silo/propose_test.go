@@ -33,13 +33,17 @@ func TestADecisionThatIsHeldKeepsNoOtherWaiting(t *testing.T) {
 				key := commit.StateKey{Grain: wire.NewID("k", s.self.Addr), State: state}
 				return submit(commit.Decision{Attempt: attempt(seq), Reads: []commit.Read{{Key: key, Version: read}}, Writes: []commit.Write{{Key: key}}})
 			}
+
 			var none commit.Attempt
-			first, held, beside := decide(1, 1, none), decide(2, 2, attempt(4)), decide(3, 3, none)
+			first := decide(1, 1, none)
+			held := decide(2, 2, attempt(4))
+			beside := decide(3, 3, none)
 			require.Equal(t, commit.Committed, firstResult(t, first).Code)
 			require.Equal(t, commit.Committed, firstResult(t, beside).Code)
 			require.Equal(t, commit.Committed, firstResult(t, decide(4, 2, none)).Code)
 			require.Equal(t, commit.Committed, firstResult(t, held).Code)
 		}
+
 		synctest.Wait()
 		for _, s := range runs {
 			require.Zero(t, fieldOf(s.hosts.Leaders, "tickets", "out").Len())
@@ -61,6 +65,7 @@ func TestEachEntryOfAClientsRequestIsAdmittedByItself(t *testing.T) {
 			if s.ledgers.LedgerLog.IsLeader() {
 				second = link.LeaderOK
 			}
+
 			require.Equal(t, []link.LeaderStatus{link.LeaderDenied, second}, []link.LeaderStatus{reply.Outcomes[0].Status, reply.Outcomes[1].Status})
 		}
 	})

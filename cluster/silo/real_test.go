@@ -63,6 +63,7 @@ func TestAllSilosStopAtOnceOverTCP(t *testing.T) {
 	if testing.Short() {
 		rounds = 1
 	}
+
 	for range rounds {
 		addrs := []string{porttest.Addr(t), porttest.Addr(t), porttest.Addr(t)}
 		stopTogether(t, startAll(t, addrs, func(i int) silo.Config { return silo.Config{Listen: addrs[i], DataDir: t.TempDir(), Lease: longLease} }))

@@ -90,12 +90,16 @@ func (r *Region) check() error {
 	if r == nil {
 		return nil
 	}
+
 	const form = "Use 1 to 63 letters, digits, hyphens, underscores and dots, as in eu-west"
 	switch {
 	case r.Name == "" || isOddName(r.Name):
 		return &ConfigError{"Region.Name", fmt.Sprintf("is %q. %s", r.Name, form)}
 	case len(r.Secrets) == 0 || len(r.Secrets) > regions.MostSecrets:
-		return &ConfigError{"Region.Secrets", fmt.Sprintf("has %d. Give all regions one secret, and up to %d while it changes", len(r.Secrets), regions.MostSecrets)}
+		return &ConfigError{
+			"Region.Secrets",
+			fmt.Sprintf("has %d. Give all regions one secret, and up to %d while it changes", len(r.Secrets), regions.MostSecrets),
+		}
 	case slices.ContainsFunc(r.Secrets, func(secret string) bool { return len(secret) < shortestSecret }):
 		return &ConfigError{"Region.Secrets", fmt.Sprintf("has one that could be guessed. Use %d random characters or more", shortestSecret)}
 	case r.LogBytes < 0:
@@ -103,6 +107,7 @@ func (r *Region) check() error {
 	case len(r.Addresses) > commit.MaxOthers:
 		return &ConfigError{"Region.Addresses", fmt.Sprintf("has %d regions. Link at most %d", len(r.Addresses), commit.MaxOthers)}
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(r.Addresses)) {
 		switch u, err := url.Parse(r.Addresses[name]); {
 		case name == "" || isOddName(name):
@@ -113,6 +118,7 @@ func (r *Region) check() error {
 			return &ConfigError{"Region.Addresses", fmt.Sprintf("has http for %s, which is only for loopback addresses. Use https", name)}
 		}
 	}
+
 	return nil
 }
 
@@ -133,6 +139,7 @@ func (s *Silo) RegionHandler() http.Handler {
 	if r := srv.config.Region; r != nil {
 		h.Secrets = r.Secrets
 	}
+
 	return h
 }
 
@@ -150,6 +157,7 @@ func (s *server) regionForAPI() func() api.Region {
 	if !slices.ContainsFunc(s.config.Grains, func(k wire.Kind) bool { return k.Variable() != nil && k.Variable().Global }) {
 		return nil
 	}
+
 	return func() api.Region {
 		if r := s.regions(); r != nil {
 			return r

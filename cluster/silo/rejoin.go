@@ -24,22 +24,30 @@ const removedSuffix = ".removed-"
 // Config.Rejoin allows that.
 func (s *server) beginOrRejoin(ctx context.Context) (*run, error) {
 	r, err := s.beginMakingDir(ctx)
+
 	// If the store is removed while the silo joins, the silo may hear only that its incarnation was removed. The next
 	// incarnation learns of the store's removal, or serves. Over a slow network, several in a row may be removed.
 	for errors.Is(err, errRemoved) && backoff.Sleep(ctx, againPause) {
 		r, err = s.beginMakingDir(ctx)
 	}
+
 	removed, is := errors.AsType[*consensus.StoreRemoved](err)
 	if !is || !s.config.Rejoin || s.config.DataDir == "" {
 		return r, err
 	}
-	on, dir := s.config.on(), s.config.realDir()
+
+	on := s.config.on()
+	dir := s.config.realDir()
 	aside := dir + removedSuffix + removed.StoreID
 	if failed := on.Rename(dir, aside); failed != nil {
-		return nil, fmt.Errorf("%w. Config.Rejoin could not rename it (%w): DataDir must be a folder inside of its volume, in one that the silo may write", err, failed)
+		return nil, fmt.Errorf("%w. Config.Rejoin could not rename it (%w): DataDir must be a folder inside of its volume, in one that the silo may write",
+			err, failed)
 	}
-	s.log.Warn("the cluster has removed this silo, which joins as a new one. Its old directory is kept: unless the silo had stopped in order, it may have writes to variables that no other silo has",
+
+	s.log.Warn("the cluster has removed this silo, which joins as a new one. Its old directory is kept: "+
+		"unless the silo had stopped in order, it may have writes to variables that no other silo has",
 		"store", removed.StoreID, "directory", aside)
+
 	return s.beginMakingDir(ctx)
 }
 
@@ -51,6 +59,7 @@ func (s *server) beginMakingDir(ctx context.Context) (*run, error) {
 			return nil, fmt.Errorf("silo: Config.DataDir: %w", consensus.DiskError(dir, err))
 		}
 	}
+
 	return s.begin(ctx)
 }
 
@@ -60,20 +69,25 @@ func (c Config) realDir() string {
 	if c.Disk != nil || err != nil {
 		return filepath.Clean(c.DataDir)
 	}
+
 	const maxLinks = 40 // they may form a circle
 	for range maxLinks {
 		if parent, err := filepath.EvalSymlinks(filepath.Dir(dir)); err == nil {
 			dir = filepath.Join(parent, filepath.Base(dir))
 		}
+
 		to, err := os.Readlink(dir)
 		if err != nil { // it is no link
 			break
 		}
+
 		if !filepath.IsAbs(to) {
 			to = filepath.Join(filepath.Dir(dir), to)
 		}
+
 		dir = filepath.Clean(to)
 	}
+
 	return dir
 }
 
@@ -86,6 +100,7 @@ func (c Config) setAside() (all []string) {
 	if c.DataDir == "" {
 		return nil
 	}
+
 	dir := c.realDir()
 	names, _ := c.on().List(filepath.Dir(dir)) // what cannot be read was not written
 	for _, name := range names {
@@ -93,5 +108,6 @@ func (c Config) setAside() (all []string) {
 			all = append(all, filepath.Join(filepath.Dir(dir), name))
 		}
 	}
+
 	return all
 }

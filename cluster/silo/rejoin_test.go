@@ -32,7 +32,8 @@ func TestARemovedStoreIsToldSoByStrangers(t *testing.T) {
 		var now []*silo.Silo
 		for _, addr := range []string{"d:1", "e:1", "f:1"} {
 			c := common
-			c.Advertise, c.Join = addr, "a:1"
+			c.Advertise = addr
+			c.Join = "a:1"
 			s, err := silo.Start(within(t, time.Minute), c)
 			require.NoError(t, err)
 			now = append(now, s)
@@ -68,10 +69,13 @@ func TestAStoreThatIsForgottenAsItStartsIsToldSo(t *testing.T) {
 			time.Sleep(away)
 			began := time.Now()
 			s, err := silo.Start(within(t, time.Minute), f.configOf(3))
-			if t.Logf("away for %v, the start takes %v: %.60v", away, time.Since(began), err); err != nil {
+			t.Logf("away for %v, the start takes %v: %.60v", away, time.Since(began), err)
+
+			if err != nil {
 				require.ErrorIs(t, err, consensus.ErrRemoved)
 				return
 			}
+
 			f.up[3] = s
 		})
 	}
@@ -81,20 +85,24 @@ func TestAStoreThatIsForgottenAsItStartsIsToldSo(t *testing.T) {
 func TestAStartOutlastsANetworkThatIsTooSlowForALease(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		f, removals := newFleet(t, 3, silo.Config{Lease: 1500 * time.Millisecond}), &removalCount{}
+		f := newFleet(t, 3, silo.Config{Lease: 1500 * time.Millisecond})
+		removals := &removalCount{}
 		f.kill(2)
 		time.Sleep(5 * time.Second)
 		f.config.Logger = slog.New(slog.NewTextHandler(removals, nil))
+
 		f.config.Network.Delay(func(_, to string) time.Duration {
 			if to == fleetAddr(2) && removals.Load() < 3 {
 				return 730 * time.Millisecond // a little more, and it could not replay its logs
 			}
 			return 0
 		})
+
 		s, err := silo.Start(within(t, 2*time.Minute), f.configOf(2))
 		require.NoError(t, err)
 		f.up[2] = s
 		require.EqualValues(t, 3, removals.Load())
+
 		time.Sleep(time.Second) // until the last slow message has arrived
 	})
 }
@@ -119,7 +127,8 @@ func (n *lineCount) Write(line []byte) (int, error) {
 func TestASiloThatWasReplacedFillsNoLog(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		f, lines := newFleet(t, 3, silo.Config{Rejoin: true}), &lineCount{}
+		f := newFleet(t, 3, silo.Config{Rejoin: true})
+		lines := &lineCount{}
 		f.config.Logger = slog.New(slog.NewTextHandler(lines, nil))
 		f.kill(0, 1, 2)
 		f.start(0, 1, 2)
@@ -130,6 +139,7 @@ func TestASiloThatWasReplacedFillsNoLog(t *testing.T) {
 		f.start(2)
 		time.Sleep(70 * time.Second)
 		require.Positive(t, lines.Swap(0))
+
 		time.Sleep(time.Minute)
 		require.LessOrEqual(t, lines.Load(), int64(3))
 		require.Contains(t, strings.Join(f.report().Problems, "\n"), "silo silo-2:1 is dead: another silo is there")
@@ -140,16 +150,25 @@ func TestASiloThatWasReplacedFillsNoLog(t *testing.T) {
 func TestASiloThatHasHadAClusterFoundsNone(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		removed, joining := filepath.Join(t.TempDir(), "silo"), t.TempDir()
+		removed := filepath.Join(t.TempDir(), "silo")
+		joining := t.TempDir()
 		require.NoError(t, os.Mkdir(removed+".removed-1", 0o700))
 		store, err := consensus.OpenStore(joining)
 		require.NoError(t, err)
 		require.NoError(t, store.Recall("7f3a", 0))
 		require.NoError(t, store.Close())
+
 		link := filepath.Join(t.TempDir(), "link") // it leads nowhere, as after a crash just after the renaming
 		require.NoError(t, os.Symlink(removed, link))
+
 		for _, dir := range []string{link, removed, joining} {
-			_, err := silo.Start(within(t, 5*time.Second), silo.Config{Network: silo.NewNetwork(), DataDir: dir, Expect: 1, Rejoin: true, Logger: slog.New(slog.DiscardHandler)})
+			_, err := silo.Start(within(t, 5*time.Second), silo.Config{
+				Network: silo.NewNetwork(),
+				DataDir: dir,
+				Expect:  1,
+				Rejoin:  true,
+				Logger:  slog.New(slog.DiscardHandler),
+			})
 			require.ErrorIs(t, err, context.DeadlineExceeded)
 			require.ErrorContains(t, err, "yields no silo but this one")
 		}

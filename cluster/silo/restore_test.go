@@ -57,15 +57,21 @@ func onCampus(t *testing.T, test func(c *campus)) {
 // try starts a silo. Dir is the name of its directory; without one it is in memory.
 func (c *campus) try(addr, join, dir string) (*server, error) {
 	config := c.config
-	if config.Advertise, config.Join = addr, join; dir != "" {
+	config.Advertise = addr
+	config.Join = join
+
+	if dir != "" {
 		config.DataDir = filepath.Join(c.root, dir)
 	}
+
 	ctx, cancel := context.WithTimeout(c.Context(), time.Minute)
 	defer cancel()
+
 	s, err := startServer(ctx, config)
 	if err == nil {
 		c.Cleanup(func() { c.stop(s) })
 	}
+
 	return s, err
 }
 
@@ -102,6 +108,7 @@ func (c *campus) troubles() (names []string) {
 		}
 		return err
 	}))
+
 	return names
 }
 
@@ -112,10 +119,12 @@ func (c *campus) backUp(dirs ...string) (b *cluster.Backup) {
 		b, err = o.Backup(c.Context(), dir, cluster.BackupOptions{})
 		return err
 	}))
+
 	for _, name := range dirs {
 		_, err := cluster.RestoreBackup(dir, filepath.Join(c.root, name))
 		require.NoError(c, err)
 	}
+
 	return b
 }
 
@@ -125,6 +134,7 @@ func (c *campus) blockAt(s *server) (id wire.BlockID) {
 		_, err := sessions.GetDesk(s, 1).Add(ctx, 1)
 		return err
 	}))
+
 	return id
 }
 
@@ -143,6 +153,7 @@ func TestARestoredClusterGivesOutNewIDs(t *testing.T) {
 					id := c.blockAt(restored)
 					require.Greater(c, id.Client, uint64(restore.SkippedClients))
 					require.NotContains(c, given, id.Client)
+
 					given = append(given, id.Client)
 					outcome, err := txn.Outcome(c.Context(), restored, before)
 					require.NoError(c, err)
@@ -159,19 +170,23 @@ func TestOnlyACrossingThatWasUnderWayKeepsItsID(t *testing.T) {
 		var down atomic.Bool
 		var ids sync.Map
 		rule := dataflow.Invariant("stop", shown, variable.AtLeast(1), func(ctx context.Context, _ grains.Caller, key string) error {
-			if ids.Store(key, dataflow.CrossingOf(ctx).ID); down.Load() {
+			ids.Store(key, dataflow.CrossingOf(ctx).ID)
+			if down.Load() {
 				return errors.New("the other system is down")
 			}
 			return nil
 		})
+
 		cross := func(s *server, key string) string {
 			ids.Delete(key)
 			require.NoError(c, shown.At(s, key).Add(c.Context(), 1))
 			time.Sleep(20 * time.Second)
 			id, acted := ids.Load(key)
 			require.True(c, acted)
+
 			return id.(string)
 		}
+
 		c.config.Grains = []grains.Kind{variable.GCounterKindBy(shown), rule.Kind()}
 		s := c.start("a:1", "a:1", "")
 		down.Store(true)
@@ -181,6 +196,7 @@ func TestOnlyACrossingThatWasUnderWayKeepsItsID(t *testing.T) {
 		c.stop(s)
 		s = c.start("a:1", "a:1", "new")
 		require.Equal(c, pending, cross(s, "pending"))
+
 		again := cross(s, "later")
 		require.NotEqual(c, lost, again)
 		c.backUp("newer")
@@ -215,6 +231,7 @@ func (c *campus) webClient(there *atomic.Pointer[server]) cluster.Config {
 			there.Load().Edges(func(*http.Request) (string, error) { return "ann", nil }).ServeHTTP(w, r)
 		}))
 	}()
+
 	dial := func(context.Context, string, string) (net.Conn, error) {
 		near, far := net.Pipe()
 		select {
@@ -224,6 +241,7 @@ func (c *campus) webClient(there *atomic.Pointer[server]) cluster.Config {
 			return nil, net.ErrClosed
 		}
 	}
+
 	return cluster.Config{
 		Silos: "ws://127.0.0.1/edge", Grains: sessions.Shared(), Logger: c.config.Logger,
 		HTTPClient: &http.Client{Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}},
@@ -232,9 +250,11 @@ func (c *campus) webClient(there *atomic.Pointer[server]) cluster.Config {
 
 func TestClientsAndSessionsOfTheOldClusterAreTold(t *testing.T) {
 	onCampus(t, func(c *campus) {
-		ctx, old := c.Context(), c.start("a:1", "a:1", "old")
+		ctx := c.Context()
+		old := c.start("a:1", "a:1", "old")
 		var there atomic.Pointer[server]
 		there.Store(old)
+
 		connect := func(listen string) (all []*cluster.Client) {
 			for _, config := range []cluster.Config{c.client(listen, "a:1"), c.webClient(&there)} {
 				client, err := cluster.Connect(ctx, config)
@@ -242,18 +262,23 @@ func TestClientsAndSessionsOfTheOldClusterAreTold(t *testing.T) {
 				require.NoError(c, client.Err())
 				all = append(all, client)
 			}
+
 			return all
 		}
-		clients, session := connect("client:1"), new(variable.Session)
+
+		clients := connect("client:1")
+		session := new(variable.Session)
 		for _, client := range clients {
 			defer client.Close()
 			require.NoError(c, sessions.Numbers.On(client).Add(variable.WithSession(ctx, session), 2))
 			_, err := dataflow.On(client, sessions.Even).Len(ctx)
 			require.NoError(c, err)
 		}
+
 		c.backUp("new")
 		c.stop(old)
 		time.Sleep(5 * time.Second)
+
 		waiting := make(chan error, 2*len(clients))
 		for _, client := range clients {
 			require.NoError(c, client.Err(), "its silos are only down")
@@ -261,6 +286,7 @@ func TestClientsAndSessionsOfTheOldClusterAreTold(t *testing.T) {
 				_, err := sessions.GetDesk(client, 1).Add(ctx, 1)
 				waiting <- err
 			}()
+
 			go func() {
 				for _, err := range dataflow.On(client, sessions.Even).Watch(ctx) {
 					if err != nil {
@@ -269,9 +295,11 @@ func TestClientsAndSessionsOfTheOldClusterAreTold(t *testing.T) {
 				}
 			}()
 		}
+
 		there.Store(c.start("a:1", "a:1", "new"))
 		time.Sleep(2 * time.Second)
 		require.Len(c, waiting, cap(waiting))
+
 		for _, client := range clients {
 			_, call := sessions.GetDesk(client, 1).Add(ctx, 1)
 			_, read := dataflow.On(client, sessions.Even).Len(ctx)
@@ -289,6 +317,7 @@ func TestClientsAndSessionsOfTheOldClusterAreTold(t *testing.T) {
 			defer client.Close()
 			places = append(places, client)
 		}
+
 		for _, at := range places {
 			resumed, err := variable.ResumeSession(session.Token())
 			require.NoError(c, err)
@@ -296,6 +325,7 @@ func TestClientsAndSessionsOfTheOldClusterAreTold(t *testing.T) {
 			require.ErrorIs(c, err, variable.ErrSessionLost)
 			require.ErrorIs(c, err, variable.ErrBehind)
 			require.ErrorIs(c, sessions.Numbers.On(at).Add(variable.WithSession(ctx, resumed), 6), variable.ErrSessionLost)
+
 			fresh := variable.WithSession(ctx, new(variable.Session))
 			require.NoError(c, errors.Join(sessions.Numbers.On(at).Add(fresh, 6), sessions.Numbers.On(at).Add(fresh, 8)))
 		}
@@ -303,6 +333,7 @@ func TestClientsAndSessionsOfTheOldClusterAreTold(t *testing.T) {
 		c.stop(there.Load())
 		there.Store(c.start("a:1", "a:1", "old"))
 		time.Sleep(30 * time.Second)
+
 		for _, client := range clients {
 			require.NoError(c, client.Err(), "its own cluster is back")
 			require.NoError(c, sessions.Numbers.On(client).Add(ctx, 4))
@@ -359,14 +390,17 @@ func TestALedgerKnowsThatItWentBack(t *testing.T) {
 			}
 			return s.serving.Load().ledgers.Eras.Mark()
 		}
+
 		judge := func(s *server, cluster string, m history.Mark) history.Relation {
 			r := s.serving.Load()
 			v, err := r.past.JudgeMark(c.Context(), cmp.Or(cluster, r.self.Store.Cluster()), m)
 			require.NoError(c, err)
 			return v.Relation
 		}
+
 		s := c.start("a:1", "a:1", "data")
-		id, kept := s.serving.Load().self.Store.Cluster(), write(s, 1)
+		id := s.serving.Load().self.Store.Cluster()
+		kept := write(s, 1)
 		synctest.Wait()
 		require.NoError(c, os.CopyFS(filepath.Join(c.root, "copy"), os.DirFS(filepath.Join(c.root, "data")))) // while it runs
 		next := write(s, 1)
@@ -376,6 +410,7 @@ func TestALedgerKnowsThatItWentBack(t *testing.T) {
 		for _, m := range []history.Mark{kept, next, later} {
 			require.Equal(c, history.Same, judge(s, "", m))
 		}
+
 		c.stop(s)
 
 		s = c.start("a:1", "a:1", "copy")
@@ -383,6 +418,7 @@ func TestALedgerKnowsThatItWentBack(t *testing.T) {
 		require.Equal(c, history.Same, judge(s, "", kept))
 		require.Equal(c, history.WentBack, judge(s, "", next))
 		require.Equal(c, history.WentBack, judge(s, "", later))
+
 		ended, end := context.WithCancel(c.Context())
 		end()
 		_, err := s.serving.Load().past.JudgeMark(ended, id, next)
@@ -410,6 +446,7 @@ func (l *slowLog) Restored(context.Context) error             { return errors.Ne
 func (l *slowLog) Prepare(ctx context.Context) (func(context.Context) (func(io.Writer) error, error), error) {
 	l.prepared = ctx
 	time.Sleep(3 * backups.BackupIdle)
+
 	return func(context.Context) (func(io.Writer) error, error) {
 		return func(w io.Writer) error {
 			for half := range slices.Chunk(l.holds, len(l.holds)/2) {
@@ -418,6 +455,7 @@ func (l *slowLog) Prepare(ctx context.Context) (func(context.Context) (func(io.W
 					return err
 				}
 			}
+
 			return ctx.Err()
 		}, nil
 	}, ctx.Err()

@@ -40,12 +40,14 @@ import (
 func (s *Silo) Revoke(ctx context.Context, principal string) error {
 	srv := serverOf(s)
 	srv.warnOfPrefix(principal)
+
 	return srv.withRun(ctx, fmt.Sprintf("revoke %q", principal), func(ctx context.Context, r *run) error {
 		// Sessions end first, because one that went on would get the new ticket. That step has only half of the time, so
 		// that a silo which does not answer cannot keep the old tickets valid.
 		end, _ := ctx.Deadline()
 		half, cancel := context.WithTimeout(ctx, time.Until(end)/2)
 		defer cancel()
+
 		id := wire.NewID("", principal)
 		told := tellRegions(ctx, r, edges.OrderEndSessions, id)
 		return errors.Join(r.edges.OrderAll(half, edges.OrderEndSessions, id), r.edges.EndTickets(ctx, principal), <-told)
@@ -61,6 +63,7 @@ func (s *server) warnOfPrefix(principal string) {
 		}
 		lacks = append(lacks, prefix.(string))
 	}
+
 	if lacks != nil {
 		s.log.Warn("Revoke was called with a name that no session of this silo has. Put EdgeConfig.Prefix before it", "principal", principal, "prefixes", lacks)
 	}
@@ -82,7 +85,9 @@ func (s *Silo) Recheck(ctx context.Context, variable grains.ID) error {
 		if k := srv.kinds[name]; k.Variable() == nil && k.Node() == nil {
 			return fmt.Errorf("%w: pass the ID of a variable or a view", wire.ErrNoSuchKind)
 		}
+
 		told := tellRegions(ctx, r, edges.OrderRecheck, variable)
+
 		// Grants end last, so that the hooks which are asked for new ones see why.
 		return errors.Join(r.edges.OrderAll(ctx, edges.OrderRecheck, variable), r.edges.EndGrants(ctx, variable), <-told)
 	})
@@ -102,10 +107,13 @@ func (s *server) withRun(ctx context.Context, what string, do func(context.Conte
 	if r == nil {
 		return fmt.Errorf("%s: silo %s does not serve. Try another silo, or later: %w", what, s.Addr(), wire.ErrNotExecuted)
 	}
+
 	ctx, cancel := link.Bounded(ctx)
 	defer cancel()
+
 	if err := do(ctx, r); err != nil {
 		return fmt.Errorf("%s: %w", what, err)
 	}
+
 	return nil
 }

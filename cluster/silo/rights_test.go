@@ -32,6 +32,7 @@ func (c *campus) stocked() []*server {
 			assert.NoError(c, err)
 		})
 	}
+
 	starts.Wait()
 	require.False(c, c.Failed())
 	time.Sleep(2 * time.Second)
@@ -56,6 +57,7 @@ func (c *campus) sellOut(silos ...*server) int64 {
 			}
 		})
 	}
+
 	all.Wait()
 	return sold.Load()
 }
@@ -87,6 +89,7 @@ func TestRightsReturnOnceAfterADrain(t *testing.T) {
 		require.NoError(c, sessions.Stock.On(silos[2]).Take(c.Context(), 3))
 		c.drain(silos[2])
 		require.Zero(c, c.sellOut(silos[:2]...), "it may come back")
+
 		c.remove("c:1", false)
 		require.EqualValues(c, 7, c.sellOut(silos[:2]...))
 	})
@@ -144,10 +147,12 @@ func TestRightsReturnAfterEachRestore(t *testing.T) {
 	onCampus(t, func(c *campus) {
 		silos := c.stocked()
 		c.backUp("new")
+
 		for _, s := range silos {
 			c.config.Network.Kill(s.Addr())
 			c.stop(s)
 		}
+
 		s := c.start("a:1", "a:1", "new")
 		require.NoError(c, sessions.Stock.On(s).Take(c.Context(), 4))
 		c.backUp("newer")
@@ -165,6 +170,7 @@ func TestTheRightsOfASiloThatIsCutOffAreHeldBack(t *testing.T) {
 		c.config.Network.Cut("operator:1", "c:1")
 		time.Sleep(10 * time.Second)
 		require.ErrorIs(c, release(store), cluster.ErrAlive)
+
 		c.remove("c:1", false)
 		require.Zero(c, c.sellOut(silos[:2]...))
 		require.ErrorContains(c, sessions.Stock.On(silos[0]).Take(c.Context(), 1), "siloctl return-rights "+store)
@@ -189,6 +195,7 @@ func TestRightsWaitForASiloThatMayKnowWhatWasTaken(t *testing.T) {
 		})
 		lost.Store(true)
 		require.NoError(c, sessions.Stock.On(silos[2]).Take(variable.WithLevel(c.Context(), variable.Majority), 3))
+
 		c.config.Network.Kill("c:1")
 		time.Sleep(10 * time.Second)
 		c.remove("c:1", false)
@@ -196,9 +203,11 @@ func TestRightsWaitForASiloThatMayKnowWhatWasTaken(t *testing.T) {
 		n, err := sessions.Stock.On(silos[0]).Count(c.Context())
 		require.NoError(c, err)
 		require.EqualValues(c, 10, n)
+
 		err = sessions.Stock.On(silos[0]).Take(c.Context(), 10)
 		require.True(c, errors.As(err, new(*crdt.NoRights)), err)
 		require.ErrorContains(c, err, "silo b:1 does not say")
+
 		lost.Store(false)
 		require.EqualValues(c, 7, c.sellOut(silos[:2]...))
 	})
@@ -212,6 +221,7 @@ func TestAHeldStoreThatTheMembershipHasForgottenHoldsBackAll(t *testing.T) {
 				r.rights.RecordDeparture("forgotten")
 			}
 		}
+
 		c.drain(silos[2])
 		c.remove("c:1", false)
 		require.Zero(c, c.sellOut(silos[:2]...))
@@ -238,10 +248,12 @@ func TestWritesThatAskAtOnceLearnOneHeir(t *testing.T) {
 		silos := c.stocked()
 		gone := rights.ActorOf(silos[2].run.self.ID)
 		c.backUp("new")
+
 		for _, s := range silos {
 			c.config.Network.Kill(s.Addr())
 			c.stop(s)
 		}
+
 		restored := []*server{c.start("a:1", "a:1", "new"), c.start("b:1", "a:1", "")}
 		time.Sleep(5 * time.Second)
 		successors := make([]crdt.Actor, 8)
@@ -253,6 +265,7 @@ func TestWritesThatAskAtOnceLearnOneHeir(t *testing.T) {
 				assert.NoError(c, err)
 			})
 		}
+
 		all.Wait()
 		require.NotZero(c, successors[0])
 		require.Len(c, slices.Compact(successors), 1)

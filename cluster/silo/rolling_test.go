@@ -26,6 +26,7 @@ func TestARollingRestartAbortsNoBlock(t *testing.T) {
 		client, err := cluster.Connect(t.Context(), f.visitor("client:1"))
 		require.NoError(t, err)
 		defer client.Close()
+
 		fill(t, client)
 		f.config.Network.Messages.Tamper(func(string, string, actor.Service) (bool, time.Duration) { return false, 5 * time.Millisecond })
 		ctx, stop := context.WithCancel(t.Context())
@@ -33,27 +34,33 @@ func TestARollingRestartAbortsNoBlock(t *testing.T) {
 		var paid atomic.Int64
 		defer payers.Wait()
 		defer stop()
+
 		for from := range int64(fleetPurses) {
 			payers.Go(func() {
 				for ctx.Err() == nil {
 					err := purse.GetPurse(client, from).Pay(t.Context(), from^1, 1)
-					if assert.NotErrorIs(t, err, txn.ErrAborted); err == nil {
+					assert.NotErrorIs(t, err, txn.ErrAborted)
+					if err == nil {
 						paid.Add(1)
 					}
+
 					time.Sleep(time.Millisecond)
 				}
 			})
 		}
+
 		for i := range 3 {
 			require.NoError(t, f.up[i].Stop(within(t, time.Minute)))
 			f.start(i)
 			time.Sleep(time.Second)
 		}
+
 		stop()
 		payers.Wait()
 		f.config.Network.Messages.Tamper(func(string, string, actor.Service) (bool, time.Duration) { return false, 0 })
 		time.Sleep(time.Second) // until no message is on its way
 		require.Positive(t, paid.Load())
+
 		requireCapital(t, client)
 	})
 }

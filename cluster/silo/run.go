@@ -82,6 +82,7 @@ func newRun(silo *server, views *view.Holder, abort context.CancelCauseFunc) *ru
 	if s.config.DataDir != "" {
 		s.config.watched = disk.Watch(s.config.on())
 	}
+
 	s.guard()
 	s.health = health.New(s.life)
 	s.health.Watch(silo.examineServices)
@@ -92,11 +93,13 @@ func newRun(silo *server, views *view.Holder, abort context.CancelCauseFunc) *ru
 		Log: s.silo.log, Dir: s.config.dataDir(), Build: s.silo.build, Memory: &s.config.Memory.more.schemas,
 		AcceptSchemas: s.config.AcceptSchemas,
 	})
+
 	s.lattices = versions.NewLattices(versions.LatticesConfig{Views: views, Kinds: s.silo.kinds, Ran: s.judge.Ran})
 	s.stores = ledgerdb.New(ledgerdb.Config{
 		FS: s.config.on(), Dir: s.config.dataDir().Below("states"), Cache: cmp.Or(s.config.StateCache, tuning.Get().StateCache),
 		Fail: s.life.Halt, Lister: ledgers.Lister,
 	})
+
 	s.restore = restore.New(restore.Config{
 		Log: s.silo.log, Views: views, Dir: s.config.dataDir(), Layout: s.config.ledgers(),
 		Lattices: s.lattices, Stores: s.stores, Invalid: invalid,
@@ -104,6 +107,7 @@ func newRun(silo *server, views *view.Holder, abort context.CancelCauseFunc) *ru
 			return recovery.WithholdRights(s.config.DataDir, ledger, cluster)
 		},
 	})
+
 	return s
 }
 
@@ -115,6 +119,7 @@ func newRun(silo *server, views *view.Holder, abort context.CancelCauseFunc) *ru
 func (s *server) begin(ctx context.Context) (_ *run, err error) {
 	ctx, abort := context.WithCancelCause(ctx)
 	defer abort(nil)
+
 	views := &view.Holder{Lull: s.config.Network.clock()}
 	r := newRun(s, views, abort)
 	defer func() {
@@ -125,6 +130,7 @@ func (s *server) begin(ctx context.Context) (_ *run, err error) {
 			err = errors.Join(err, r.close(closing))
 		}
 	}()
+
 	open := func(context.Context) error { return r.open(views) }
 	err = r.disks.UnlessStalled(func() error {
 		for _, step := range []func(context.Context) error{r.reachDisk, r.recoverSurvivors, r.judgeByDirectory, open, r.found, r.host, r.serve, r.finish} {
@@ -132,15 +138,19 @@ func (s *server) begin(ctx context.Context) (_ *run, err error) {
 				return err
 			}
 		}
+
 		return nil
 	})
 	if err == nil {
 		r.life.Started()
 	}
+
 	// A step that was halted only knows that its context has ended.
-	if err = cmp.Or(lifetime.Halted(ctx), r.disks.Stall(), err); err != nil {
+	err = cmp.Or(lifetime.Halted(ctx), r.disks.Stall(), err)
+	if err != nil {
 		return nil, public(err)
 	}
+
 	r.restore.End()
 	return r, nil
 }
@@ -167,9 +177,11 @@ func (s *run) judgeByDirectory(context.Context) error {
 	if !s.restore.Pending() {
 		return s.judge.ByDirectory()
 	}
+
 	ledger, err := s.restore.Ledger()
 	if err != nil {
 		return fmt.Errorf("silo: founding a cluster from a backup: %w", err)
 	}
+
 	return s.judge.ByBackup(ledger)
 }

@@ -52,59 +52,81 @@ func (s *run) open(views *view.Holder) (err error) {
 	var store *consensus.Store
 	if c.DataDir == "" {
 		if c.Memory.store == nil {
-			if c.Memory.store, err = consensus.OpenStore(""); err != nil {
+			c.Memory.store, err = consensus.OpenStore("")
+			if err != nil {
 				return err
 			}
 		}
+
 		store = c.Memory.store
 	} else {
-		if store, err = consensus.OpenStoreOn(c.on(), c.DataDir); err != nil {
+		store, err = consensus.OpenStoreOn(c.on(), c.DataDir)
+		if err != nil {
 			return fmt.Errorf("silo: Config.DataDir: %w", err)
 		}
+
 		s.life.Opened(func(context.Context) error { return store.Close() })
 		if err := s.checkWhole(store); err != nil {
 			return fmt.Errorf("silo: Config.DataDir: %w", err)
 		}
+
 		if c.Disk == nil {
 			if err := disk.Protect(c.DataDir, filesDir, "lost+found"); err != nil {
 				s.silo.log.Warn("other accounts of this machine may be able to read the data directory", "directory", c.DataDir, "error", err)
 			}
 		}
 	}
-	s.life.Opened(func(context.Context) error { s.stores.Close(); return nil })
+
+	s.life.Opened(func(context.Context) error {
+		s.stores.Close()
+		return nil
+	})
+
 	// Remove what an earlier incarnation has left: working copies of the ledgers' states, and the rest of a restored backup.
 	if err := cmp.Or(s.stores.Clear(), s.restore.RemoveRest()); err != nil {
 		return fmt.Errorf("silo: Config.DataDir: %w", consensus.DiskError(c.DataDir, err))
 	}
-	if err = c.settleLedgers(store, s.restore.Pending()); err != nil {
+
+	err = c.settleLedgers(store, s.restore.Pending())
+	if err != nil {
 		return cmp.Or(otherLedgers(err), fmt.Errorf("silo: Config.DataDir: %w", err))
 	}
+
 	// The incarnation gets its number before the silo speaks to anybody.
 	last, next, err := c.mintIncarnation(time.Now())
 	if err != nil {
 		return fmt.Errorf("silo: Config.DataDir: %w", err)
 	}
+
 	who := identity.Config{Store: store, Before: store.Run(), Incarnation: next, Addr: c.Advertise, Views: views, Log: s.silo.log}
 	who.HasServed = s.silo.hasServed
+
 	// The proof is a lock of the process on a real file, so a simulated silo has none.
 	if c.DataDir != "" && c.Disk == nil && c.Network == nil {
 		who.ProveCrash(s.life, last)
 	}
+
 	if _, err := store.Begin(next, last, c.Advertise); err != nil {
 		return fmt.Errorf("silo: Config.DataDir: %w", err)
 	}
+
 	config := actor.Config{
 		Limit: c.MaxMessage + link.Overhead, TLS: c.TLS, Secret: c.Secret,
 		Connections: c.Connections, PeerServing: c.PeerCalls, BulkRate: c.BulkRate, HeapFloor: c.heapFloor(),
 	}
+
 	if c.Network != nil {
-		config.Network, config.Addr = c.Network.Messages, c.Advertise
+		config.Network = c.Network.Messages
+		config.Addr = c.Advertise
 	} else {
 		config.Addr = c.Listen
 	}
-	if s.self, err = identity.Start(s.life, who, config); err != nil {
+
+	s.self, err = identity.Start(s.life, who, config)
+	if err != nil {
 		return fmt.Errorf("silo: Config.Listen: %w", err)
 	}
+
 	s.life.Opened(func(ctx context.Context) error { return s.self.Stop(ctx, s.hasLeft()) })
 	exchange := schemas.NewExchange(schemas.ExchangeConfig{
 		Self: s.self, Judge: s.judge, Serving: func() bool { return s.membership.IsServing() },
@@ -114,6 +136,7 @@ func (s *run) open(views *view.Holder) (err error) {
 		Source: s.silo.source, Awaited: &s.silo.lifeStatus.awaited, Spell: s.config.spell, CheckPorts: s.config.checkPorts,
 		WasRemoved: s.config.wasRemoved, Unresolved: s.silo.unresolved, Invalid: invalid, Expect: s.config.Expect,
 	})
+
 	s.self.HandleForSilos(link.ServiceFounding, s.joiner.ServeFounding)
 	s.self.HandleForSilos(link.ServiceSchemas, exchange.Serve)
 	return nil
@@ -127,26 +150,33 @@ func (s *run) found(ctx context.Context) error {
 	if err := cmp.Or(s.joiner.CheckForOldCopy(ctx), lifetime.Halted(ctx)); err != nil {
 		return err
 	}
+
 	s.self.Node.Handle(link.ServiceAdmit, founding.Admitting(s.admission.Load))
 	orders := operations.NewOrders(operations.OrdersConfig{
 		Self: s.self, Joiner: s.joiner, Administrators: s.config.administrators(), Admin: s.admin.Load,
 	})
 	s.self.Node.Handle(link.ServiceAdmin, orders.Serve)
+
 	if s.config.Expect > 0 {
 		s.joiner.Announce() // the others wait for it
 	}
+
 	if err := s.joiner.RestoreAlone(ctx); err != nil {
 		return err
 	}
+
 	said := s.joiner.SayWaiting("for the cluster to be founded or joined: by " + s.silo.source.String())
+
 	// founders is empty if the store has joined. If an earlier release has founded the cluster, the store adopts that layout
 	// of the ledgers, and asks again.
 	founders, id, err := s.joiner.Belong(ctx)
 	if setting, earlier := s.config.foundedEarlier(err); earlier {
-		if err = s.self.Store.Settle(setting); err == nil {
+		err = s.self.Store.Settle(setting)
+		if err == nil {
 			founders, id, err = s.joiner.Belong(ctx)
 		}
 	}
+
 	said()
 	if wrong, is := errors.AsType[*schemas.Misfit](err); is {
 		return wrong
@@ -154,10 +184,12 @@ func (s *run) found(ctx context.Context) error {
 	if err != nil {
 		return cmp.Or(otherLedgers(err), fmt.Errorf("silo: Config.Join: %w", err))
 	}
+
 	at, err := address.OfLog(s.self.Addr)
 	if err != nil {
 		return &ConfigError{"Advertise", err.Error()}
 	}
+
 	self := consensus.Server{ID: s.self.Store.ID(), Addr: at}
 	var servers []consensus.Server
 	for _, f := range founders {
@@ -167,23 +199,27 @@ func (s *run) found(ctx context.Context) error {
 		}
 		servers = append(servers, consensus.Server{ID: f.ID, Addr: at})
 	}
+
 	times, detector := s.config.times()
-	if s.membership, err = membership.New(membership.Config{
+	s.membership, err = membership.New(membership.Config{
 		Member: s.asMember(), Times: times, Detector: detector, Founders: len(founders), Forget: s.config.Forget,
 		Now: membership.LeaseClock(s.self.Views.Lull), Views: s.self.Views, Node: s.self.Node, Log: s.self.Log,
-	}); err != nil {
+	})
+	if err != nil {
 		return &ConfigError{"Grains", err.Error()}
 	}
+
 	ledger := s.stores.Ledger(s.lattices.LedgerConfig(founders))
 	history := eras.New(eras.Config{Self: s.self, Membership: s.membership, Ledger: ledger})
 	s.builds = versions.New(versions.Config{Self: s.self, Kinds: s.silo.kinds, Ledger: ledger, AcceptSchemas: s.config.AcceptSchemas})
+
 	// Rights need the hosts, which need the variables, so s.rights is still nil here. Only a write asks for a successor, and
 	// none comes before the silo serves.
 	successor := func(ctx context.Context, of crdt.Actor) (crdt.Actor, error) { return s.rights.SuccessorOf(ctx, of) }
 
 	// OnTrial: a directory that has run before may be a copy. Its variables exchange nothing with other silos until serve
 	// has compared them with the cluster (eras.Trial).
-	if s.variables, err = variables.Open(ctx, variables.Config{
+	s.variables, err = variables.Open(ctx, variables.Config{
 		Self: s.self.ID, Incarnation: s.self.Incarnation, Actor: rights.ActorOf(s.self.ID), ActorOf: rights.ActorOf,
 		Views: s.self.Views, Kinds: s.silo.kinds, OwnZoneFirst: s.config.DistantZones,
 		Requests: link.Transport{Peers: s.self.Peers.With(link.ServiceVariables)},
@@ -196,27 +232,36 @@ func (s *run) found(ctx context.Context) error {
 		IdleAfter: s.config.IdleAfter, Short: func() bool { return grainhost.MemoryShort(s.config.MemoryLimit) },
 		OnTrial: s.self.Before.Number != 0 && !s.config.AcceptMixedCopies, Misfit: s.misfit(),
 		Leased: func() bool { return s.membership.Standing().Leased(s.membership.Now()) },
-	}); err != nil {
+	})
+	if err != nil {
 		return fmt.Errorf("silo: %w", err)
 	}
+
 	s.life.Opened(func(context.Context) error { return s.variables.Close() })
 
 	s.offers = undeclared.New(undeclared.Config{
 		Self: s.self, Life: s.life, Health: s.health, Kinds: s.silo.kinds, Ledger: ledger, Variables: s.variables,
 	})
 	ledger.WatchWrites(s.judge.NoteWrites)
+
 	// CheckTables: after an incarnation has noted damage, the next one reads all tables of the ledgers.
 	config := consensus.Config{
 		Self: self, Founders: servers, FS: s.config.on(), Lull: s.self.Views.Lull, Distant: s.config.DistantZones,
-		Fatal: func(err error) { s.stores.NoteDamage(err); s.life.Fail(err) }, CheckTables: s.stores.WasDamaged(),
+		Fatal: func(err error) {
+			s.stores.NoteDamage(err)
+			s.life.Fail(err)
+		}, CheckTables: s.stores.WasDamaged(),
 		Halt: s.disks.Context(), Crashed: s.self.Outlived != 0, Logger: s.self.Log,
 	}
+
 	if err := s.openLogs(ctx, config, id, founders, ledger, history); err != nil {
 		return err
 	}
+
 	if config.CheckTables {
 		s.stores.Checked()
 	}
+
 	return s.restore.LoadVariables(ctx, s.variables)
 }
 
@@ -240,15 +285,18 @@ const membershipSnapshotAfter = 1 << 20
 
 // openLogs opens the membership log, ledger 0 and this silo's replicas of the other ledgers, all over one port. config has
 // what is the same for all of them. cluster is the id of the cluster, and of its membership log.
-func (s *run) openLogs(ctx context.Context, config consensus.Config, cluster string, founders []consensus.Server, ledger *commit.Ledger, history *eras.Eras) error {
+func (s *run) openLogs(ctx context.Context, config consensus.Config, cluster string,
+	founders []consensus.Server, ledger *commit.Ledger, history *eras.Eras) error {
 	// Ledger 0 is a Raft group of its own, with its own id. part is this store's identity in that group.
 	part, id, err := s.joiner.BelongToLedger(ctx, cluster, founders)
 	if err != nil {
 		return fmt.Errorf("silo: the ledger: %w", err)
 	}
+
 	var port *consensus.Port
 	config.Guard = s.self.Node.Guard()
 	config.Dialer = s.self.Node.Dialer()
+
 	config.Locate = func(store string) string {
 		at, err := address.OfLog(s.self.Store.Where(store))
 		if err != nil {
@@ -256,6 +304,7 @@ func (s *run) openLogs(ctx context.Context, config consensus.Config, cluster str
 		}
 		return at
 	}
+
 	if s.config.Network != nil {
 		config.Network = s.config.Network.log
 	} else {
@@ -263,28 +312,35 @@ func (s *run) openLogs(ctx context.Context, config consensus.Config, cluster str
 		if err != nil {
 			return &ConfigError{"Listen", err.Error()}
 		}
+
 		l, err := net.Listen("tcp", listen)
 		if err != nil {
 			return fmt.Errorf("silo: the cluster's logs use the port after Config.Listen: %w", &actor.PortInUse{Addr: listen, Cause: err})
 		}
+
 		port = consensus.NewPort(l)
 		s.life.Opened(func(context.Context) error { return port.Close() })
 	}
+
 	open := func(number byte, config consensus.Config) (*consensus.Group, error) {
 		config.Group = number
 		if port != nil {
 			config.Listener = port.Group(number)
 		}
+
 		group, err := consensus.Open(ctx, config)
 		if err != nil {
 			return nil, fmt.Errorf("silo: %w", err)
 		}
+
 		s.life.Opened(func(context.Context) error { return group.Close() })
 		return group, nil
 	}
+
 	views := config
 	views.ClusterID, views.Identity, views.FSM = cluster, s.self.Store, s.membership.FSM()
-	views.Dir, views.Store = s.config.dataDir().Below("views"), s.config.Memory.views
+	views.Dir = s.config.dataDir().Below("views")
+	views.Store = s.config.Memory.views
 	views.Segment = 2 << 20 // its entries are small, and few
 	views.Routine = true    // nearly all are renewals
 	views.Prompt = true     // while the silos are awake for the entry
@@ -294,36 +350,47 @@ func (s *run) openLogs(ctx context.Context, config consensus.Config, cluster str
 	if err != nil {
 		return err
 	}
+
 	machine := ledgers.NewFSM(ledgers.FSMConfig{
 		Life: s.life, Ledger: ledger, Variables: s.variables, Fits: func() error { return s.judge.ByLedger(ledger) }, Restored: s.offers.KeepOwed,
 		Stores: s.stores, Own: s.self.Store, Eras: history,
 	})
+
 	config.SnapshotAfter = s.stores.LogLimit()
 	data := config
-	data.ClusterID, data.Identity, data.FSM, data.Form = id, part, machine, commit.Form
-	data.Dir, data.Store = s.config.dataDir().Below(ledgers.LedgerPart), s.config.Memory.log
+	data.ClusterID = id
+	data.Identity = part
+	data.FSM = machine
+	data.Form = commit.Form
+	data.Dir = s.config.dataDir().Below(ledgers.LedgerPart)
+	data.Store = s.config.Memory.log
 	seeds, err := s.restore.Seeds(s.self.Store.Cluster())
 	if err != nil {
 		return err
 	}
+
 	// A seed is the state with which a ledger begins; there are none without a backup. Prompt has the leader tell followers
 	// of a commit at once.
-	data.Seed, data.Prompt = seeds[0], true
+	data.Seed = seeds[0]
+	data.Prompt = true
 	data.Amend = stamps.Amend(s.silo.kinds, ledger)
 	group, err := open(ledgers.LedgerGroup, data)
 	if err != nil {
 		return err
 	}
+
 	s.life.Opened(func(ctx context.Context) error { return s.closeLedger(ctx, group, machine.Checkpoints()) })
 	s.membership.CountFormat(group)
 	s.admission.Store(founding.NewAdmission(founding.AdmissionConfig{
 		Self: s.self, Restore: s.restore, Joiner: s.joiner, Membership: s.membership, MembershipLog: membershipLog, LedgerLog: group,
 		Rejoin: s.config.Rejoin, OwnFiles: s.keepsFiles,
 	}))
+
 	s.ledgers, err = ledgers.Open(ctx, ledgers.Config{
 		Self: s.self, Life: s.life, Dir: s.config.dataDir(), Layout: ledgersOf(s.self.Store), MembershipLog: membershipLog, LedgerLog: group,
 		Ledger: ledger, FSM: machine, Stores: s.stores, Eras: history, Cluster: cluster, Common: config, Port: port, InMemory: s.config.Memory.ledger,
 	}, founders, seeds)
+
 	return err
 }
 
@@ -334,6 +401,7 @@ func (s *run) misfit() func(witness view.SiloID, older bool) error {
 		s.self.Log.Warn("Config.AcceptMixedCopies is set, so new writes may be lost. Take a backup, and restore it without that setting")
 		return nil
 	}
+
 	return func(witness view.SiloID, older bool) error {
 		return eras.Misfit(s.config.DataDir, s.self.Store.Where(string(witness)), older)
 	}

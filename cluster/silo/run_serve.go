@@ -48,36 +48,43 @@ func (s *run) host(context.Context) (err error) {
 		Self: s.self, Health: s.health, Ledgers: s.ledgers, Format: s.membership.Format, MaxMessage: s.config.MaxMessage,
 		AcceptMixedCopies: s.config.AcceptMixedCopies,
 	})
+
 	policy := access.New(access.Config{
 		Self: s.self, Kinds: s.silo.kinds, Ledger: s.ledgers.Ledger, Builds: s.builds, Authorize: s.config.Authorize,
 		AuthorizeRead: s.config.AuthorizeRead,
 	})
+
 	events := streams.Config{
 		Self: s.self, Life: s.life, Health: s.health, Kinds: s.silo.kinds, Dir: s.config.dataDir(), Restore: s.restore,
 		Membership: s.membership, LedgerLog: s.ledgers.LedgerLog, Invalid: invalid, Provider: s.eventProvider(),
 		MaxMessage: s.config.MaxMessage, Lease: s.config.Lease, Zone: s.config.Zone, Listen: s.config.Listen,
 		Secret: s.config.Secret, TLS: s.config.TLS,
 	}
+
 	attractor := attract.New(attract.Config{
 		Self: s.self, Life: s.life, Membership: s.membership, MembershipLog: s.ledgers.MembershipLog, LedgerLog: s.ledgers.LedgerLog,
 		Ledgers: s.ledgers.Layout, Kinds: s.silo.kinds, MaxMessage: s.config.MaxMessage, Simulated: s.config.Network != nil,
 		Intercepts: len(s.config.Incoming) > 0,
 	})
+
 	limits := grainhost.Config{
 		Limit: s.config.MaxMessage + link.Overhead/2, IdleAfter: s.config.IdleAfter, ReaderPause: s.config.ReaderPause,
 		MaxKey: s.config.MaxKey, MemoryLimit: s.config.MemoryLimit, Queue: s.config.Queue, Calls: s.config.Calls, CallBytes: s.config.CallBytes,
 		Incoming: s.config.Incoming, Outgoing: s.config.Outgoing, CountSlots: s.config.BalanceEvery > 0, ActivationTimeout: s.config.ActivationTimeout,
 		Meter: attractor.Meter,
 	}
-	if s.hosts, err = hosts.Open(hosts.Config{
+
+	s.hosts, err = hosts.Open(hosts.Config{
 		Self: s.self, Life: s.life, Health: s.health, Kinds: s.silo.kinds, Restore: s.restore, Membership: s.membership,
 		Ledgers: s.ledgers, Leaders: leaders, Variables: s.variables, Policy: policy, Invalid: invalid, Streams: events, Limits: limits,
 		Copies: s.silo.copies, Lag: s.config.Network.lagOf(s.self.Addr, s.self.Addr), MaxMessage: s.config.MaxMessage,
 		PeerCalls: s.config.PeerCalls, States: s.config.States, Revoker: s.silo, Region: (*regions.Settings)(s.config.Region),
 		Accounts: accountDeleter{s.silo}, Placement: attractor,
-	}); err != nil {
+	})
+	if err != nil {
 		return err
 	}
+
 	s.hostFiles()
 	attractor.Start(s.hosts.Grains)
 
@@ -85,19 +92,23 @@ func (s *run) host(context.Context) (err error) {
 		Self: s.self, Life: s.life, Health: s.health, Membership: s.membership, Ledgers: s.ledgers, Variables: s.variables,
 		Blocks: s.hosts.Blocks, HandedOver: func(m view.Member) bool { return s.rights.HasHandedOver(m) },
 	})
+
 	s.record = schemas.NewRecord(schemas.RecordConfig{
 		Self: s.self, Life: s.life, Health: s.health, Judge: s.judge, Ledger: s.ledgers.Ledger, Leaders: leaders,
 		Variables: s.variables, Blocks: s.hosts.Blocks, Warned: &s.silo.warned, Lease: s.config.Lease, Silence: s.config.Silence,
 		Linked: s.builds.NewConflicts,
 	})
+
 	s.past = eras.NewPast(eras.PastConfig{
 		Self: s.self, Life: s.life, Membership: s.membership, Ledger: s.ledgers.Ledger, Eras: s.ledgers.Eras, Variables: s.variables,
 		CatchUp: leaders.CatchUp,
 	})
+
 	s.rights = rights.New(rights.Config{
 		Self: s.self, Life: s.life, Kinds: s.silo.kinds, Membership: s.membership, LedgerLog: s.ledgers.LedgerLog, Ledger: s.ledgers.Ledger,
 		Eras: s.ledgers.Eras, Leaders: leaders, Blocks: s.hosts.Blocks,
 	})
+
 	s.health.Watch(s.rights.Examine)
 	s.edges = edges.New(edges.Config{
 		Self: s.self, Kinds: s.silo.kinds, Dir: s.config.dataDir(), Membership: s.membership, LedgerLog: s.ledgers.LedgerLog,
@@ -106,10 +117,12 @@ func (s *run) host(context.Context) (err error) {
 		Authorize: s.config.Authorize, AuthorizeRead: s.config.AuthorizeRead, Quota: s.config.Quota, QuotaOf: s.config.QuotaOf,
 		Friends: s.config.Friends, Logins: &s.silo.door.Logins, Activity: s.silo.activity, HasStaff: s.config.Live.Staff != nil,
 	})
+
 	s.health.Watch(s.edges.Examine)
 	s.health.Watch(s.silo.api.Examine)
 	directory := s.hosts.Directory()
 	s.silo.door.Logins.Directory.Store(directory)
+
 	s.admin.Store(operations.New(operations.Config{
 		Feeds: feeds.New(feeds.Config{Self: s.self, Life: s.life, Ledgers: s.ledgers, Blocks: s.hosts.Blocks}),
 		Self:  s.self, Membership: s.membership, Ledgers: s.ledgers, Administrators: s.config.administrators(), Letters: s.hosts.Letters,
@@ -117,11 +130,13 @@ func (s *run) host(context.Context) (err error) {
 		Hosts: s.hosts, Files: s.hosts.Files, Drain: s.silo.requestDrain, SetAside: s.config.setAside, Lease: s.config.Lease, Directory: directory,
 		Accounts: s.silo.accounts, Activity: s.silo.activity,
 	}))
+
 	s.health.Watch(s.admin.Load().Deleter.Examine)
 	balancer := balance.Start(balance.Config{
 		Self: s.self, Life: s.life, Membership: s.membership, MembershipLog: s.ledgers.MembershipLog, Grains: s.hosts.Grains, Every: s.config.BalanceEvery,
 		Rest: s.hosts.Rest,
 	})
+
 	s.health.Watch(balancer.Examine)
 	s.reporter = reports.New(reports.Config{
 		Self: s.self, Life: s.life, Health: s.health, Kinds: s.silo.kinds, Dir: s.config.dataDir(), Judge: s.judge,
@@ -130,6 +145,7 @@ func (s *run) host(context.Context) (err error) {
 		LiveState: &s.silo.lifeStatus.liveState.figures, CallRate: balancer.Rate, MaxMessage: s.config.MaxMessage, Zone: s.config.Zone,
 		HandedOver: s.rights.HasHandedOver, Stranded: s.rights.IsStranded,
 	})
+
 	s.handle()
 	return nil
 }
@@ -140,6 +156,7 @@ func (s *run) handle() {
 		Self: s.self, Life: s.life, Lattices: s.lattices, Ledgers: s.ledgers, Variables: s.variables, Administrators: s.config.administrators(),
 		Events: s.hosts.Events, Files: s.hosts.Files,
 	})
+
 	s.life.Opened(backup.Close)
 	s.hosts.Files.BackingUp = backup.Capturing
 	s.self.HandleForSilos(link.ServiceFiles, s.hosts.Files.Serve)
@@ -162,6 +179,7 @@ func (s *run) handle() {
 		Self: s.self, Membership: s.membership, Ledgers: s.ledgers, Leaders: s.hosts.Leaders, Variables: s.variables,
 		Policy: s.hosts.Policy, Hosts: s.hosts, MaxMessage: s.config.MaxMessage,
 	})
+
 	server.Handle()
 }
 
@@ -174,6 +192,7 @@ func (s *run) serve(ctx context.Context) error {
 		Self: s.self, Membership: s.membership, LedgerLog: s.ledgers.LedgerLog, MaxMessage: s.config.MaxMessage,
 	})
 	s.self.Views.Subscribe(watcher.Moved)
+
 	driver := membership.NewDriver(membership.DriverConfig{
 		Membership: s.membership, MembershipLog: s.ledgers.MembershipLog, LedgerLog: s.ledgers.LedgerLog,
 		Logs: s.ledgers.Logs, Locate: s.self.Store.Where,
@@ -184,6 +203,7 @@ func (s *run) serve(ctx context.Context) error {
 			}
 		},
 	})
+
 	s.life.Go(func() { driver.Run(s.life.Context()) })
 	s.life.Go(func() { s.admission.Load().Readmit(s.life.Context()) })
 	s.life.Go(func() { s.self.WatchDismissal(s.ledgers.MembershipLog, s.ledgers.LedgerLog) })
@@ -192,6 +212,7 @@ func (s *run) serve(ctx context.Context) error {
 	s.keeper.Start()
 	said := s.joiner.SayWaiting("for a majority of the silos of " + s.silo.source.String())
 	defer said()
+
 	for _, group := range []*consensus.Group{s.ledgers.MembershipLog, s.ledgers.LedgerLog} {
 		select {
 		case <-group.Ready():
@@ -201,16 +222,19 @@ func (s *run) serve(ctx context.Context) error {
 			return fmt.Errorf("silo: replaying the cluster's logs: %w", context.Cause(ctx))
 		}
 	}
+
 	// Several ledgers may have started from copies of different ages. Compare finds that out.
 	s.life.Go(s.hosts.Leaders.Compare)
 	stores, _ := s.ledgers.Members()
 	if err := trial.Pass(ctx, s.past, stores); err != nil {
 		return fmt.Errorf("silo: %w", err)
 	}
+
 	s.membership.CountFormat(s.ledgers.LedgerLog) // for the copies of the ledger
 	if err := cmp.Or(s.self.CheckUpgrade(s.membership.HasCopy), lifetime.Halted(ctx)); err != nil {
 		return err
 	}
+
 	// From here on, ledger 0 keeps the changes of variables until this store has confirmed them too.
 	if err := s.keeper.ConfirmFirst(ctx); err != nil {
 		return err
@@ -227,10 +251,12 @@ func (s *run) serve(ctx context.Context) error {
 	if err := regions.Check(s.ledgers.Ledger.Region(), s.silo.kinds, s.hosts.Region, invalid); err != nil {
 		return err
 	}
+
 	s.past.Entered()
 	s.life.Go(s.record.Tend)
 	s.life.Go(s.keeper.ConfirmLogged)
 	s.membership.Join()
+
 	select {
 	case <-s.membership.Serving():
 	case <-s.self.Dismissed():
@@ -240,19 +266,23 @@ func (s *run) serve(ctx context.Context) error {
 	case <-ctx.Done():
 		return fmt.Errorf("silo: waiting for a majority of the silos to admit this one (%s): %w", s.self.Views.Current(), context.Cause(ctx))
 	}
+
 	// The standing gets each view a moment before s.self.Views does. Wait until that has the view in which this silo serves.
 	s.self.AwaitView(ctx, s.membership.Standing().Table().Number)
 	s.membership.CountFormat(s.ledgers.LedgerLog)
 	if err := s.self.CheckUpgrade(s.membership.HasCopy); err != nil { // an old silo may have joined at the same time
 		return err
 	}
+
 	// Older builds refuse the directory from now on. Before the silo served, its view may have been an old one.
 	driver.MarkFormat()
 	s.hosts.Regions.Start()
 	s.edges.FollowRegions()
+
 	if err := s.hosts.Flows.Start(ctx); err != nil {
 		return err
 	}
+
 	s.life.Go(s.past.AskUptime)
 	s.life.Go(s.offers.Spread)
 	s.life.Go(s.hosts.FinishDeletions)
@@ -265,6 +295,7 @@ func (s *run) serve(ctx context.Context) error {
 	s.watchHealth()
 	s.hosts.PollStores()
 	s.joiner.Announce()
+
 	return nil
 }
 
@@ -277,9 +308,11 @@ func (s *run) watchHealth() {
 	s.health.Watch(s.disks.Examine)
 	s.reporter.WatchHealth()
 	s.sampleActivity()
+
 	if s.config.DataDir != "" {
 		s.life.Go(func() { s.config.dataDir().ProbeStreams(s.life) })
 	}
+
 	s.health.LogTo(s.self.Log)
 }
 

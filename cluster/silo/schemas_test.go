@@ -31,7 +31,12 @@ import (
 func described(motto string, back uint32, purse ...string) []grains.Kind {
 	return wire.WithSchema(&wire.Schema{Kinds: []wire.KindSchema{
 		{Name: "motto", Is: wire.IsVariable, Parts: []wire.PartSchema{{Is: wire.IsValue, Types: []string{motto}}}},
-		{Name: "theatre.Purse", Is: wire.IsGrain, Key: "string", Parts: []wire.PartSchema{{Is: wire.IsTxnState, Number: 1, Name: "money", Types: purse, Back: back}}},
+		{
+			Name:  "theatre.Purse",
+			Is:    wire.IsGrain,
+			Key:   "string",
+			Parts: []wire.PartSchema{{Is: wire.IsTxnState, Number: 1, Name: "money", Types: purse, Back: back}},
+		},
 	}}, theatre.Grains())
 }
 
@@ -70,8 +75,14 @@ func newEstate(t *testing.T, founders int) *estate {
 	for i := range founders {
 		addrs = append(addrs, fleetAddr(i))
 	}
-	e.config = silo.Config{Network: silo.NewNetwork(), Join: strings.Join(addrs, ","), Logger: slog.New(slog.NewTextHandler(e, &slog.HandlerOptions{Level: slog.LevelWarn}))}
+
+	e.config = silo.Config{
+		Network: silo.NewNetwork(),
+		Join:    strings.Join(addrs, ","),
+		Logger:  slog.New(slog.NewTextHandler(e, &slog.HandlerOptions{Level: slog.LevelWarn})),
+	}
 	t.Cleanup(e.stopAll)
+
 	return e
 }
 
@@ -95,23 +106,30 @@ func (e *estate) dir(i int) string {
 
 func (e *estate) try(i int, build []grains.Kind) error {
 	c := e.config
-	c.Advertise, c.Grains = fleetAddr(i), build
+	c.Advertise = fleetAddr(i)
+	c.Grains = build
+
 	e.mu.Lock()
 	if e.memory[i] == nil {
 		e.memory[i] = silo.NewMemory()
 	}
-	if c.Memory = e.memory[i]; e.root != "" {
-		c.DataDir, c.Memory = e.dir(i), nil
+	c.Memory = e.memory[i]
+	if e.root != "" {
+		c.DataDir = e.dir(i)
+		c.Memory = nil
 	}
 	e.mu.Unlock()
+
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
+
 	s, err := silo.Start(ctx, c)
 	if err == nil {
 		e.mu.Lock()
 		defer e.mu.Unlock()
 		e.up[i] = s
 	}
+
 	return err
 }
 
@@ -123,6 +141,7 @@ func (e *estate) start(build func() []grains.Kind, which ...int) {
 	for n, i := range which {
 		starts.Go(func() { errs[n] = e.try(i, build()) })
 	}
+
 	starts.Wait()
 	require.NoError(e.t, errors.Join(errs...))
 	time.Sleep(3 * time.Second)
@@ -133,12 +152,14 @@ func (e *estate) stop(which ...int) {
 	for _, i := range which {
 		s := e.up[i]
 		delete(e.up, i)
+
 		stops.Go(func() {
 			ctx, cancel := context.WithTimeout(context.Background(), 15*time.Second)
 			defer cancel()
 			_ = s.Stop(ctx) // of a silo that was killed, too
 		})
 	}
+
 	stops.Wait()
 }
 
@@ -165,6 +186,7 @@ func (e *estate) refused(i int, build []grains.Kind, kind string, words ...strin
 	wrong, is := errors.AsType[*silo.WrongBuild](err)
 	require.True(e.t, is, "%v", err)
 	require.Equal(e.t, []string{kind}, wrong.Kinds)
+
 	for _, w := range words {
 		require.ErrorContains(e.t, err, w)
 	}
@@ -177,10 +199,12 @@ func (e *estate) files(i int, without ...string) map[string]string {
 		if err != nil || d.IsDir() || slices.Contains(without, name) {
 			return err
 		}
+
 		b, err := os.ReadFile(filepath.Join(e.dir(i), name))
 		all[name] = string(b)
 		return err
 	}))
+
 	return all
 }
 
@@ -192,11 +216,13 @@ func (e *estate) operate(do func(*cluster.Operator)) {
 	for _, s := range e.up {
 		addrs = append(addrs, s.Addr())
 	}
+
 	o, err := cluster.Operate(e.t.Context(), cluster.Config{
 		Silos: strings.Join(addrs, ","), Listen: "operator:1", Network: e.config.Network.Messages, Logger: slog.New(slog.DiscardHandler),
 	}, "")
 	require.NoError(e.t, err)
 	defer func() { assert.NoError(e.t, o.Close()) }()
+
 	time.Sleep(time.Millisecond) // each cluster.Operator has a later incarnation
 	do(o)
 }
@@ -207,6 +233,7 @@ func (e *estate) report() (r *cluster.Report) {
 		r, err = o.Inspect(e.t.Context(), cluster.Inspection{Schema: true})
 		require.NoError(e.t, err)
 	})
+
 	return r
 }
 
@@ -224,12 +251,15 @@ func (e *estate) restored() *estate {
 		_, err := o.Backup(e.t.Context(), backup, cluster.BackupOptions{})
 		require.NoError(e.t, err)
 	})
+
 	e.stopAll()
 	root := e.t.TempDir()
 	next := newEstate(e.t, 1)
-	next.root, next.config.Ledgers = root, e.config.Ledgers
+	next.root = root
+	next.config.Ledgers = e.config.Ledgers
 	_, err := cluster.RestoreBackup(backup, next.dir(0))
 	require.NoError(e.t, err)
+
 	return next
 }
 
@@ -277,6 +307,7 @@ func TestABackupIsNotRestoredWithOtherTypes(t *testing.T) {
 		before := e.files(0)
 		e.refused(0, retypedBuild(), "motto", retypedWords...)
 		require.True(t, assert.ObjectsAreEqual(before, e.files(0)))
+
 		e.start(widerBuild, 0)
 		e.requireWritten(0)
 		require.Equal(t, 2, e.kind("theatre.Purse").Schemas)
@@ -291,6 +322,7 @@ func TestANewSiloWithOtherTypesJoinsNothing(t *testing.T) {
 		r := e.report()
 		require.Len(t, r.Silos, 1)
 		require.Empty(t, r.Problems)
+
 		e.start(firstBuild, 1)
 		e.requireWritten(1)
 	})
@@ -315,6 +347,7 @@ func TestASiloThatWasAwayLearnsTheSchemasFirst(t *testing.T) {
 		before := e.files(3, runFiles...)
 		e.refused(3, retypedBuild(), "motto", retypedWords...)
 		require.True(t, assert.ObjectsAreEqual(before, e.files(3, runFiles...)))
+
 		e.start(firstBuild, 3)
 		e.requireWritten(3)
 	})
@@ -343,6 +376,7 @@ func TestOfTwoConflictingBuildsThatStartAtOnceOneIsLetIn(t *testing.T) {
 				for i, build := range builds {
 					starts.Go(func() { errs[i] = e.try(3+i, build()) })
 				}
+
 				starts.Wait()
 				require.NotEqual(t, errs[0] == nil, errs[1] == nil, "%v", errs)
 				require.ErrorAs(t, errors.Join(errs[:]...), new(*silo.WrongBuild))
@@ -356,6 +390,7 @@ func TestGoingBackToANarrowerBuildWarns(t *testing.T) {
 		e.start(firstBuild, 0)
 		e.upgrade(widerBuild, 0)
 		require.Empty(t, e.warnings("level="))
+
 		e.upgrade(firstBuild, 0)
 		require.Len(t, e.warnings("stored as int64, and this build reads it as int32"), 1)
 		e.stop(0)
@@ -374,6 +409,7 @@ func TestAnOperatorAcceptsOtherTypesByKind(t *testing.T) {
 		e.config.AcceptSchemas = []string{"motto"}
 		e.start(retypedBuild, 0)
 		require.Len(t, e.warnings("Config.AcceptSchemas"), 1)
+
 		e.config.AcceptSchemas = nil
 		e.upgrade(retypedBuild, 0)
 		e.stop(0)
@@ -408,6 +444,7 @@ func TestAMigrationWithoutAWayBackRequiresThatAllSilosStop(t *testing.T) {
 				began := time.Now()
 				e.refused(2, oneWayBuild(), "theatre.Purse", "//grain:migrate back", "Stop all silos")
 				require.Less(t, time.Since(began), time.Second)
+
 				e.start(twoWayBuild, 2)
 				require.Len(t, e.kind("theatre.Purse").Running, 2)
 				e.upgrade(old, 2)
@@ -417,6 +454,7 @@ func TestAMigrationWithoutAWayBackRequiresThatAllSilosStop(t *testing.T) {
 						e.config.Network.Kill(fleetAddr(i))
 					}
 				}
+
 				e.stopAll()
 				e.start(oneWayBuild, 0, 1, 2)
 				e.requireWritten(1)
@@ -436,6 +474,7 @@ func TestMoreReplicasRequireThatAllSilosStop(t *testing.T) {
 			return build
 		}
 	}
+
 	onEstate(t, 3, func(t *testing.T, e *estate) {
 		e.start(replicas(2), 0, 1, 2)
 		e.upgrade(replicas(1), 0, 1, 2)
@@ -445,6 +484,7 @@ func TestMoreReplicasRequireThatAllSilosStop(t *testing.T) {
 		e.start(replicas(1), 2)
 		e.stopAll()
 		e.start(replicas(3), 0, 1, 2)
+
 		for i := range 3 {
 			e.requireWritten(i)
 		}

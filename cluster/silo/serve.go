@@ -60,14 +60,23 @@ func Serve(ctx context.Context, c Config, h HTTP) error {
 	if (h.Addr == "") != (h.Routes == nil) || h.TLS != nil && h.Addr == "" {
 		return errors.New("silo: HTTP.Addr and HTTP.Routes belong together, and HTTP.TLS requires them. Set both")
 	}
+
 	ctx, release := signals.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
 	defer release()
+
 	context.AfterFunc(ctx, release)
 	running, broken := context.WithCancelCause(ctx)
 	defer broken(nil)
 
 	c.Monitor = cmp.Or(c.Monitor, &Monitor{})
-	f := &appHandler{log: cmp.Or(c.Logger, slog.Default()), broken: broken, bodyTime: cmp.Or(h.BodyTime, time.Minute), startWait: h.StartWait, started: make(chan struct{})}
+	f := &appHandler{
+		log:       cmp.Or(c.Logger, slog.Default()),
+		broken:    broken,
+		bodyTime:  cmp.Or(h.BodyTime, time.Minute),
+		startWait: h.StartWait,
+		started:   make(chan struct{}),
+	}
+
 	probes := http.NewServeMux()
 	probes.Handle("/", c.Monitor)
 	probes.Handle("GET /readyz", state(func() error { return cmp.Or(c.Monitor.unready(), f.unready()) }))
@@ -76,6 +85,7 @@ func Serve(ctx context.Context, c Config, h HTTP) error {
 		return err
 	}
 	defer monitor.Close()
+
 	application, err := f.listen("HTTP.Addr", h.Addr, f, h.TLS)
 	if err != nil {
 		return err
@@ -89,6 +99,7 @@ func Serve(ctx context.Context, c Config, h HTTP) error {
 		if h.Routes != nil {
 			h.Routes(s.Silo, mux)
 		}
+
 		f.routes.Store(mux)
 		close(f.started)
 		err = s.finish(running, func() { f.stop(application) })
@@ -96,9 +107,11 @@ func Serve(ctx context.Context, c Config, h HTTP) error {
 		f.log.Info("the silo was stopped before it served", "reason", err)
 		return nil
 	}
+
 	if ctx.Err() == nil {
 		err = errors.Join(context.Cause(running), err)
 	}
+
 	return err
 }
 
@@ -123,11 +136,14 @@ func (f *appHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		case <-r.Context().Done():
 		}
 	}
+
 	if routes := f.routes.Load(); routes != nil {
 		routes.ServeHTTP(w, r)
 		return
 	}
+
 	w.Header().Set("Retry-After", "1")
+
 	// The TypeScript client knows by this text that the request has not run.
 	http.Error(w, "the server is starting", http.StatusServiceUnavailable)
 }
@@ -140,6 +156,7 @@ func (f *appHandler) unready() error {
 	case f.routes.Load() == nil:
 		return errors.New("the server is starting: HTTP.Routes has not returned")
 	}
+
 	return nil
 }
 
@@ -149,23 +166,32 @@ func (f *appHandler) listen(field, addr string, h http.Handler, secure *tls.Conf
 		Handler: bodies.InTime(h, f.bodyTime), Protocols: new(http.Protocols), TLSConfig: secure.Clone(), ReadHeaderTimeout: headerTime, IdleTimeout: idleTime,
 		ErrorLog: slog.NewLogLogger(f.log.Handler(), slog.LevelWarn),
 	}
+
 	server.Protocols.SetHTTP1(true)
 	server.Protocols.SetHTTP2(true)
 	server.Protocols.SetUnencryptedHTTP2(secure == nil)
+
 	if addr == "" {
 		return server, nil
 	}
+
 	l, err := net.Listen("tcp", addr)
 	if err != nil {
 		return nil, fmt.Errorf("silo: %s: %w", field, err)
 	}
+
 	// Close of the server closes the listener only after Serve has taken it. Serve asks for the base context then.
 	taken := make(chan struct{})
 	began := sync.OnceFunc(func() { close(taken) })
-	server.BaseContext = func(net.Listener) context.Context { began(); return context.Background() }
+	server.BaseContext = func(net.Listener) context.Context {
+		began()
+		return context.Background()
+	}
+
 	go func() {
 		defer began()
 		defer l.Close()
+
 		serve := server.Serve
 		if secure != nil {
 			serve = func(l net.Listener) error { return server.ServeTLS(l, "", "") }
@@ -174,6 +200,7 @@ func (f *appHandler) listen(field, addr string, h http.Handler, secure *tls.Conf
 			f.broken(fmt.Errorf("silo: %s: %w", field, err))
 		}
 	}()
+
 	<-taken
 	return server, nil
 }
@@ -183,6 +210,7 @@ func (f *appHandler) stop(server *http.Server) {
 	f.stopping.Store(true)
 	ctx, cancel := context.WithTimeout(context.Background(), requestsTime)
 	defer cancel()
+
 	if err := server.Shutdown(ctx); err != nil {
 		f.log.Warn("the server stops, and cuts off requests that have not ended", "after", requestsTime, "error", err)
 		_ = server.Close() // its listener is closed already

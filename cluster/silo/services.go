@@ -45,6 +45,7 @@ func checkServices(all []Service) error {
 			return &ConfigError{"Services", fmt.Sprintf("has two services with the name %q. Rename one", one.Name)}
 		}
 	}
+
 	return nil
 }
 
@@ -72,6 +73,7 @@ const (
 // startServices starts what the Config lists.
 func (s *server) startServices() {
 	v := &s.services
+
 	// TellerKey lets a service tell observers through the silo, as a turn can.
 	v.life, v.end = context.WithCancel(context.WithValue(context.WithValue(context.Background(), serviceKey{}, s), wire.TellerKey{}, &s.door))
 	v.left = map[string]chan struct{}{}
@@ -88,6 +90,7 @@ func (s *server) startServices() {
 // keepRunning runs a service until it is done or the silo stops.
 func (s *server) keepRunning(ctx context.Context, one Service, failing *wire.Failing) {
 	defer failing.Note(nil)
+
 	log := s.log.With(slog.String("service", one.Name))
 	for pause := firstServicePause; ; pause = backoff.Next(pause, lastServicePause) {
 		began := time.Now()
@@ -95,15 +98,18 @@ func (s *server) keepRunning(ctx context.Context, one Service, failing *wire.Fai
 		if err == nil {
 			return
 		}
+
 		if ctx.Err() != nil {
 			if !errors.Is(err, ctx.Err()) {
 				log.Warn("a service failed as it stopped", "error", err)
 			}
 			return
 		}
+
 		if time.Since(began) > lastServicePause { // it had recovered
 			pause = firstServicePause
 		}
+
 		log.Error("a service failed, and is run again after a pause", "error", err, "pause", pause)
 		failing.NoteRun(err, time.Since(began), pause)
 		if !backoff.Sleep(ctx, pause) {
@@ -134,8 +140,10 @@ func (s *server) runOnce(ctx context.Context, one Service) error {
 			}
 			result <- err
 		}()
+
 		err = one.Run(ctx, s.Silo)
 	}()
+
 	return <-result
 }
 
@@ -145,13 +153,16 @@ func (s *server) stopServices(ctx context.Context) {
 	if v.end == nil { // none was started
 		return
 	}
+
 	v.end()
 	within := serviceStopTime
 	if deadline, ok := ctx.Deadline(); ok {
 		within = time.Until(deadline) / 2
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
+
 	for name, over := range v.left {
 		select {
 		case <-over:
@@ -170,5 +181,6 @@ func (s *server) inService(ctx context.Context) error {
 	if ctx.Value(serviceKey{}) != s {
 		return nil
 	}
-	return fmt.Errorf("silo %s: Stop would wait for the service that calls it: call it on another goroutine, with a context that is not the service's: %w", s.Addr(), wire.ErrCycle)
+	return fmt.Errorf("silo %s: Stop would wait for the service that calls it: call it on another goroutine, with a context that is not the service's: %w",
+		s.Addr(), wire.ErrCycle)
 }

@@ -38,6 +38,7 @@ func (l *logged) String() string {
 
 func serving(t *testing.T, log *logged, all ...silo.Service) *silo.Silo {
 	t.Helper()
+
 	s, err := silo.Start(t.Context(), silo.Config{
 		Grains: bank.Grains(), Advertise: "a:1", Network: silo.NewNetwork(), Logger: slog.New(slog.NewTextHandler(log, nil)), Services: all,
 	})
@@ -47,13 +48,15 @@ func serving(t *testing.T, log *logged, all ...silo.Service) *silo.Silo {
 
 func TestStartupTasksRunWhenTheSiloServes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		runs, done := 0, make(chan error, 1)
+		runs := 0
+		done := make(chan error, 1)
 		s := serving(t, &logged{}, silo.Service{Name: "opening", Run: func(ctx context.Context, c grains.Caller) error {
 			runs++
 			_, err := bank.GetAccount(c, "house").Deposit(ctx, 5)
 			done <- err
 			return nil
 		}})
+
 		require.NoError(t, <-done)
 		time.Sleep(2 * time.Minute) // of the test's clock
 		require.Equal(t, 1, runs)
@@ -79,7 +82,8 @@ func TestAServiceThatFailsIsRunAgain(t *testing.T) {
 		var began []time.Time
 		log := &logged{}
 		s := serving(t, log, silo.Service{Name: "pump", Run: func(ctx context.Context, _ grains.Caller) error {
-			switch began = append(began, time.Now()); len(began) {
+			began = append(began, time.Now())
+			switch len(began) {
 			case 1:
 				panic("no water")
 			case 2:
@@ -87,18 +91,23 @@ func TestAServiceThatFailsIsRunAgain(t *testing.T) {
 			case 3:
 				runtime.Goexit()
 			}
+
 			<-ctx.Done()
 			return nil
 		}})
+
 		time.Sleep(time.Minute) // of the test's clock
 		synctest.Wait()
 		require.Len(t, began, 4)
+
 		for i, pause := range []time.Duration{time.Second, 2 * time.Second, 4 * time.Second} {
 			require.Equal(t, pause, began[i+1].Sub(began[i]))
 		}
+
 		for _, text := range []string{"service=pump", "no water", "services_test.go", "no power", "Goexit"} {
 			require.Contains(t, log.String(), text)
 		}
+
 		_, err := bank.GetAccount(s, "house").Deposit(t.Context(), 5)
 		require.NoError(t, err)
 		require.NoError(t, s.Stop(t.Context()))
@@ -107,23 +116,28 @@ func TestAServiceThatFailsIsRunAgain(t *testing.T) {
 
 func TestAServiceThatHangsDoesNotKeepTheSiloFromStopping(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		log, let := &logged{}, make(chan struct{})
+		log := &logged{}
+		let := make(chan struct{})
 		s := serving(t, log, silo.Service{Name: "deaf", Run: func(context.Context, grains.Caller) error {
 			<-let
 			return nil
 		}})
+
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 		defer cancel()
+
 		began := time.Now()
 		require.NoError(t, s.Stop(ctx))
 		require.Less(t, time.Since(began), 15*time.Second)
 		require.Contains(t, log.String(), "service=deaf")
+
 		close(let)
 	})
 }
 
 func TestStopInAService(t *testing.T) {
 	t.Parallel()
+
 	told := make(chan error, 1)
 	var s *silo.Silo
 	ready := make(chan struct{})
@@ -132,6 +146,7 @@ func TestStopInAService(t *testing.T) {
 		told <- s.Stop(ctx)
 		return nil
 	}})
+
 	close(ready)
 	require.ErrorIs(t, <-told, grains.ErrCycle)
 	require.NoError(t, s.Stop(t.Context()))

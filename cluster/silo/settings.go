@@ -25,7 +25,8 @@ import (
 // hosted lists the kinds that have slots here: grains, processes and operators. Grains that are placed by a label which
 // this silo does not have are in lacking, by that label.
 func (s *run) hosted() (names []string, lacking map[string][]string) {
-	names, lacking = []string{dataflow.NodeKind}, map[string][]string{}
+	names = []string{dataflow.NodeKind}
+	lacking = map[string][]string{}
 	for name, k := range s.silo.kinds {
 		switch g := k.Grain(); {
 		case g != nil && g.Label != "" && !s.config.hasLabel(g.Label):
@@ -34,6 +35,7 @@ func (s *run) hosted() (names []string, lacking map[string][]string) {
 			names = append(names, name)
 		}
 	}
+
 	return names, lacking
 }
 
@@ -60,12 +62,14 @@ func (s *run) asMember() view.Member {
 			view.DiskVersion(s.config.DataDir != ""),
 		},
 	}
+
 	if s.config.DistantZones { // early, so that it is never cut off: safety rests on it
 		m.Versions = append(m.Versions, view.DistantVersion(s.config.Lease))
 	}
 	if s.config.FixedPlacement {
 		m.Versions = append(m.Versions, view.FixedVersion())
 	}
+
 	m.Versions = append(m.Versions, ledgersOf(s.self.Store).Versions()...)
 	m.Versions = append(m.Versions, reminder.CronVersion)
 	if files.StoreIn(s.silo.kinds) != nil {
@@ -77,19 +81,24 @@ func (s *run) asMember() view.Member {
 	if s.config.BalanceEvery > 0 {
 		m.Versions = append(m.Versions, view.BalanceVersion())
 	}
+
 	m.Versions = append(m.Versions, view.GroupingVersions(s.silo.kinds)...)
 	m.Versions = append(m.Versions, view.GatherVersions(s.silo.kinds)...)
 	m.Versions = append(m.Versions, versions.OfVariables(s.silo.kinds)...)
 	m.Versions = append(m.Versions, versions.OfFields(s.silo.kinds)...)
+
 	// The last incarnation is proven dead, so the others need not wait for its lease.
 	if s.self.Outlived != 0 {
 		m.Versions = append(m.Versions, view.OutlivedVersion(s.self.Outlived))
 	}
+
 	m.Versions = append(m.Versions, view.LackingVersions(lacking)...)
 	m.Versions = m.Versions[:min(len(m.Versions), view.MaxVersions)] // the last ones only save time, or make errors clearer
+
 	for name, value := range s.config.Labels {
 		m.Labels = append(m.Labels, view.Pair{Name: name, Value: value})
 	}
+
 	return m
 }
 
@@ -99,10 +108,12 @@ func (c Config) mintIncarnation(now time.Time) (last, next uint64, err error) {
 	last = c.Memory.incarnation
 	file := c.on().PathJoin(c.DataDir, "incarnation")
 	if c.DataDir != "" {
-		if last, err = lastIncarnation(c.on(), file); err != nil {
+		last, err = lastIncarnation(c.on(), file)
+		if err != nil {
 			return 0, 0, fmt.Errorf("the number of the last incarnation cannot be read: %w", consensus.DiskError(c.DataDir, err))
 		}
 	}
+
 	next = max(uint64(now.UnixNano()), last+1)
 	c.Memory.incarnation = next
 	if c.DataDir == "" {
@@ -111,6 +122,7 @@ func (c Config) mintIncarnation(now time.Time) (last, next uint64, err error) {
 	if err := disk.Replace(c.on(), file, []byte(strconv.FormatUint(next, 10)+"\n")); err != nil {
 		return 0, 0, fmt.Errorf("the number of this incarnation cannot be written: %w", consensus.DiskError(c.DataDir, err))
 	}
+
 	return last, next, nil
 }
 
@@ -128,10 +140,12 @@ func lastIncarnation(on disk.FS, file string) (uint64, error) {
 	if last, err := strconv.ParseUint(strings.TrimSuffix(string(b), "\n"), 10, 64); err == nil && len(b) == incarnationSize {
 		return last, nil
 	}
+
 	info, err := on.Stat(file)
 	if err != nil {
 		return 0, err
 	}
+
 	return uint64(info.ModTime().Add(time.Second).UnixNano()), nil // files are dated by a clock that is a little late
 }
 

@@ -26,6 +26,7 @@ func TestIncarnationsGrow(t *testing.T) {
 		if c.DataDir != "" {
 			c.Memory = NewMemory() // another process
 		}
+
 		last, second, err := c.mintIncarnation(now.Add(-time.Hour))
 		require.NoError(t, err, name)
 		require.Equal(t, first, last, name)
@@ -50,11 +51,13 @@ func TestTornIncarnation(t *testing.T) {
 // A silo whose disk does nothing says so by a typed error, wherever its start meets that first.
 func TestStartOnADiskThatFails(t *testing.T) {
 	t.Parallel()
+
 	disk := NewDisk()
 	c := Config{DataDir: "data", Disk: disk, Memory: NewMemory()}
 	disk.CutPower(0, 1)
 	_, _, err := c.mintIncarnation(time.Now())
 	require.ErrorAs(t, err, new(*consensus.DiskFailed))
+
 	_, err = Start(t.Context(), Config{DataDir: "data", Disk: disk, Network: NewNetwork(), Advertise: "a:1"})
 	require.ErrorAs(t, err, new(*consensus.DiskFailed))
 }

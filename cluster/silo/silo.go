@@ -114,20 +114,26 @@ func startServer(ctx context.Context, c Config) (_ *server, err error) {
 			c.Monitor.fails(err)
 		}
 	}()
+
 	if err := c.check(); err != nil {
 		return nil, err
 	}
+
 	c = c.withDefaults()
 	source, err := c.source()
 	if err != nil {
 		return nil, err
 	}
+
 	if list, ok := source.(discovery.Static); ok && c.Network == nil {
 		var other string
-		if c.Advertise, other = address.Spelled(address.Canonical(c.Advertise), list); other != "" {
-			c.Logger.Warn("Config.Join may name this silo in another way than its own address: write both in the same way if it is to be one of the founders", "join", other, "own", c.Advertise)
+		c.Advertise, other = address.Spelled(address.Canonical(c.Advertise), list)
+		if other != "" {
+			c.Logger.Warn("Config.Join may name this silo in another way than its own address: write both in the same way if it is to be one of the founders",
+				"join", other, "own", c.Advertise)
 		}
 	}
+
 	kinds, err := kindsOf(c.Grains)
 	if err != nil {
 		return nil, err
@@ -135,22 +141,27 @@ func startServer(ctx context.Context, c Config) (_ *server, err error) {
 	if err := cmp.Or(c.checkStreams(kinds), c.checkIndexes(kinds), c.checkFiles(kinds, source)); err != nil {
 		return nil, err
 	}
+
 	book, err := c.rulesOf(kinds)
 	if err != nil {
 		return nil, err
 	}
+
 	accounts, err := c.Accounts.plan(kinds)
 	if err != nil {
 		return nil, err
 	}
+
 	if c.DataDir == "" && c.Network == nil {
 		c.Logger.Warn("this silo has no DataDir: nothing that it keeps survives it", "silo", c.Advertise)
 	}
+
 	s := &server{
 		config: c.inMemory(), source: source, kinds: kinds, rules: book, build: builds.New(c.Grains), log: c.Logger.With("silo", c.Advertise),
 		supervisorDone: make(chan struct{}), failure: make(chan error, 1), drainRequested: make(chan struct{}), gone: make(chan struct{}),
 		accounts: accounts, activity: c.Live.newActivity(),
 	}
+
 	s.Silo = &Silo{caller: wire.NewCaller(&s.door), held: s}
 	s.services.failing = make([]wire.Failing, len(c.Services))
 	s.services.findings = make([]findings.Source, len(c.Services))
@@ -159,14 +170,17 @@ func startServer(ctx context.Context, c Config) (_ *server, err error) {
 	s.life, s.end = context.WithCancel(context.Background())
 	s.untilStopDeadline, s.reachStopDeadline = context.WithCancel(context.Background())
 	c.Monitor.begins(s.Silo)
-	if s.run, err = s.beginOrRejoin(ctx); err != nil {
+	s.run, err = s.beginOrRejoin(ctx)
+	if err != nil {
 		s.end()
 		return nil, err
 	}
+
 	s.serving.Store(s.run)
 	s.door.Open(&s.run.hosts.Engine)
 	go s.supervise()
 	s.startServices()
+
 	return s, nil
 }
 
@@ -174,6 +188,7 @@ func startServer(ctx context.Context, c Config) (_ *server, err error) {
 // is drained, if its store is dismissed, or if it cannot join again.
 func (s *server) supervise() {
 	defer close(s.supervisorDone)
+
 	for {
 		select {
 		case <-s.life.Done():
@@ -186,6 +201,7 @@ func (s *server) supervise() {
 			return
 		case <-s.run.membership.Removed():
 		}
+
 		s.log.Warn("the other silos have removed this one, which they did not hear for longer than its lease: it joins again")
 		removed := time.Now()
 		if err := s.replaceRun(); err != nil {
@@ -194,6 +210,7 @@ func (s *server) supervise() {
 			}
 			return
 		}
+
 		s.readmissions.Note(removed)
 	}
 }
@@ -206,17 +223,22 @@ func (s *server) replaceRun() error {
 		old.hosts.Grains.Drop()
 		old.handOverWrites(s.untilStopDeadline, removedPartingTime) // Stop may come before the next incarnation serves
 	})
+
 	over, cancel := context.WithCancel(s.life)
 	cancel() // its turns have no effect any more: nothing is gained by waiting for them
 	if err := old.close(over); err != nil && !errors.Is(err, context.Canceled) {
 		s.log.Warn("ending an incarnation that was removed", "error", err)
 	}
-	s.run, s.hasServed = nil, true
+
+	s.run = nil
+	s.hasServed = true
 	s.serving.Store(nil)
+
 	for {
 		if err := cmp.Or(old.disks.Stall(), s.life.Err()); err != nil {
 			return err
 		}
+
 		r, err := s.begin(s.life)
 		if err == nil {
 			s.run = r
@@ -224,11 +246,13 @@ func (s *server) replaceRun() error {
 			s.door.Open(&r.hosts.Engine)
 			return nil
 		}
+
 		// What was closed may be held for a moment, and a silo that stands still as it joins is removed again.
 		passing := errors.As(err, new(*actor.PortInUse)) || errors.As(err, new(*consensus.InUse)) || errors.Is(err, errRemoved)
 		if !passing {
 			return err
 		}
+
 		backoff.Sleep(s.life, againPause)
 	}
 }
@@ -243,6 +267,7 @@ func kindsOf(list []wire.Kind) (map[string]wire.Kind, error) {
 	if slices.ContainsFunc(list, func(k wire.Kind) bool { return k.Variable() != nil && k.Variable().Global }) {
 		own = append(own, builtin.Kinds()...)
 	}
+
 	for _, k := range append(own, list...) {
 		if k.Name() == "" {
 			return nil, &ConfigError{"Grains", "a kind without a name: it was not made by generated code"}
@@ -256,8 +281,10 @@ func kindsOf(list []wire.Kind) (map[string]wire.Kind, error) {
 		if e := k.Events(); e != nil && e.Problem != nil {
 			return nil, &ConfigError{"Grains", fmt.Sprintf("stream %q: %v", k.Name(), e.Problem)}
 		}
+
 		kinds[k.Name()] = k
 	}
+
 	grouped, withLedger := 0, 0
 	for _, k := range kinds {
 		if k.Grouping() != wire.Ungrouped {
@@ -266,24 +293,38 @@ func kindsOf(list []wire.Kind) (map[string]wire.Kind, error) {
 		if g := k.Grain(); g != nil && g.WithLedger {
 			withLedger++
 		}
+
 		if p := k.Process(); p != nil && p.Of != "" {
 			if of, ok := kinds[p.Of]; !ok || of.Variable() == nil {
 				return nil, &ConfigError{"Grains", fmt.Sprintf("process %q runs for each key of %q, which is no variable here", k.Name(), p.Of)}
 			}
 		}
+
 		if p := k.Process(); p != nil && p.HasAction() {
 			watched := cmp.Or(p.Of, p.Watches)
 			if v := kinds[watched].Variable(); v != nil && v.Global {
-				return nil, &ConfigError{"Grains", fmt.Sprintf("%q watches the global variable %q, so each region would run its action. Act where the variable is written", k.Name(), watched)}
+				return nil, &ConfigError{
+					"Grains",
+					fmt.Sprintf("%q watches the global variable %q, so each region would run its action. Act where the variable is written", k.Name(), watched),
+				}
 			}
 		}
 	}
+
 	if grouped > view.MaxGrouped {
-		return nil, &ConfigError{"Grains", fmt.Sprintf("%d kinds have //grain:group, and a silo can have %d: host some on other silos", grouped, view.MaxGrouped)}
+		return nil, &ConfigError{
+			"Grains",
+			fmt.Sprintf("%d kinds have //grain:group, and a silo can have %d: host some on other silos", grouped, view.MaxGrouped),
+		}
 	}
+
 	if withLedger > view.MaxGathered {
-		return nil, &ConfigError{"Grains", fmt.Sprintf("%d kinds have //grain:place ledger, and a silo can have %d: remove it from some", withLedger, view.MaxGathered)}
+		return nil, &ConfigError{
+			"Grains",
+			fmt.Sprintf("%d kinds have //grain:place ledger, and a silo can have %d: remove it from some", withLedger, view.MaxGathered),
+		}
 	}
+
 	return kinds, nil
 }
 
@@ -291,9 +332,14 @@ func kindsOf(list []wire.Kind) (map[string]wire.Kind, error) {
 func (c Config) checkIndexes(kinds map[string]wire.Kind) error {
 	for name, k := range kinds {
 		if n := k.Node(); n != nil && n.Index != nil && n.Index.Durable && !c.canList(n.Index.Grain) {
-			return &ConfigError{"States", fmt.Sprintf("keeps the grains.State of the index %s at a provider that cannot list its states. Make that a state.Lister, or the state a txn.State", name)}
+			return &ConfigError{
+				"States",
+				fmt.Sprintf("keeps the grains.State of the index %s at a provider that cannot list its states. Make that a state.Lister, "+
+					"or the state a txn.State", name),
+			}
 		}
 	}
+
 	return nil
 }
 
@@ -304,6 +350,7 @@ func (s *server) fail(err error) {
 	case s.failure <- err:
 	default:
 	}
+
 	s.log.Error("the silo stops", "error", err) // last: the log may be on a disk that has stalled
 }
 
@@ -321,18 +368,22 @@ func (s *Silo) Stop(ctx context.Context) error {
 	srv := serverOf(s)
 	if r := srv.serving.Load(); r != nil {
 		if grain, within := r.hosts.Grains.Within(ctx); within {
-			return fmt.Errorf("silo %s: Stop would wait for the turn of %s that calls it: call it on another goroutine, with a context that is not the turn's: %w", s.Addr(), grain, wire.ErrCycle)
+			return fmt.Errorf("silo %s: Stop would wait for the turn of %s that calls it: call it on another goroutine, "+
+				"with a context that is not the turn's: %w", s.Addr(), grain, wire.ErrCycle)
 		}
 	}
+
 	if err := srv.inService(ctx); err != nil {
 		return err
 	}
+
 	if srv.stop.Swap(true) {
 		select {
 		case <-srv.gone:
 			return srv.stopped
 		default:
 		}
+
 		select {
 		case <-srv.gone:
 			return srv.stopped
@@ -342,21 +393,25 @@ func (s *Silo) Stop(ctx context.Context) error {
 	}
 	defer close(srv.gone)
 	defer context.AfterFunc(ctx, srv.reachStopDeadline)()
+
 	// Services end first, while the silo still takes their calls. Then supervise ends, so that only Stop uses srv.run.
 	srv.stopServices(ctx)
 	srv.door.Close()
 	srv.end()
 	<-srv.supervisorDone
+
 	if srv.run != nil {
 		notHandedOver := srv.run.leave(ctx)
 		late := ctx.Err() != nil && !srv.run.hasLeft()
-		if srv.stopped = srv.run.close(ctx); srv.stopped != nil && late {
+		srv.stopped = srv.run.close(ctx)
+		if srv.stopped != nil && late {
 			srv.stopped = fmt.Errorf("silo %s ran out of time before it had left the cluster: %w", s.Addr(), srv.stopped)
 		}
 		if notHandedOver != nil {
 			srv.stopped = errors.Join(notHandedOver, srv.stopped)
 		}
 	}
+
 	return srv.stopped
 }
 
@@ -390,9 +445,11 @@ func (s *server) finish(ctx context.Context, before func()) (err error) {
 			err = nil
 		}
 	}
+
 	before()
 	bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.config.StopTimeout)
 	defer cancel()
+
 	return errors.Join(err, s.Stop(bounded))
 }
 

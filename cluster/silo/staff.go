@@ -119,5 +119,6 @@ func (s *Staff) check() error {
 	if field, reason := staff.Roster(*s).Check(); field != "" {
 		return &ConfigError{"Live.Staff." + field, reason}
 	}
+
 	return nil
 }

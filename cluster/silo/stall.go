@@ -27,6 +27,7 @@ func (s *server) watchDisks(r *run) *disks.Disks {
 			}
 		}
 	}
+
 	return disks.Watch(disks.Config{
 		Path: r.config.DataDir, Watched: r.config.watched, Providers: slices.Collect(maps.Values(providers)),
 		Timeout: r.config.DiskTimeout, IdleClock: r.config.Network.clock(), CutOff: func(err error) { s.cutOff(r, err) },
@@ -39,21 +40,26 @@ func (s *server) cutOff(r *run, err error) {
 	if !r.life.Abort(err) {
 		return // begin closes it
 	}
+
 	s.lifeStatus.ended(err)
 	s.end() // no other incarnation begins
 	s.door.Close()
 	go s.fail(err)
 	r.variables.Halt(err)
+
 	for _, m := range r.self.Views.Current().Living() {
 		if m.ID != r.self.ID {
-			_ = r.self.Node.NotifyPeer(actor.Peer{Addr: m.Addr, Silo: true, Store: string(m.ID)}, link.ServiceStalled, []byte(err.Error())) // one that hears it is enough
+			// one that hears it is enough
+			_ = r.self.Node.NotifyPeer(actor.Peer{Addr: m.Addr, Silo: true, Store: string(m.ID)}, link.ServiceStalled, []byte(err.Error()))
 		}
 	}
+
 	r.life.End()
 	go r.hosts.Grains.Drop()
 	go r.hosts.Blocks.Stop()
 	go r.edges.Close(r.life.Context())
 	ctx, cancel := context.WithTimeout(context.Background(), disks.NotifyTime/2)
 	defer cancel()
+
 	_ = r.self.Node.Stop(ctx) // requests that wait for the disk are cut off
 }

@@ -38,6 +38,7 @@ func newSickly(t *testing.T, limit time.Duration, addrs ...string) *sickly {
 	for i := range addrs {
 		starts.Go(func() { assert.NoError(t, c.start(i)) })
 	}
+
 	starts.Wait()
 	require.False(t, t.Failed())
 	return c
@@ -54,6 +55,7 @@ func (c *sickly) start(i int) error {
 		c.silos[i] = s
 		c.t.Cleanup(func() { _ = s.Stop(c.t.Context()) }) // which has ended, so nothing is handed over
 	}
+
 	return err
 }
 
@@ -64,6 +66,7 @@ func (c *sickly) restart(i int) {
 		err = c.start(i)
 		return !errors.As(err, new(*consensus.InUse))
 	}, 60*time.Second, 20*time.Millisecond)
+
 	require.NoError(c.t, err)
 }
 
@@ -74,8 +77,13 @@ func (c *sickly) stall(path string, ops disk.Ops) (resume func()) {
 }
 
 func (c *sickly) inspect(t require.TestingT) *cluster.Report {
-	report, err := cluster.Inspect(c.ctx, cluster.Config{Silos: strings.Join(c.addrs, ","), Network: c.net.Messages, Logger: slog.New(slog.DiscardHandler)}, cluster.Inspection{})
+	report, err := cluster.Inspect(c.ctx, cluster.Config{
+		Silos:   strings.Join(c.addrs, ","),
+		Network: c.net.Messages,
+		Logger:  slog.New(slog.DiscardHandler),
+	}, cluster.Inspection{})
 	require.NoError(t, err)
+
 	return report
 }
 
@@ -90,6 +98,7 @@ func (c *sickly) fails(i int, path string) {
 	case <-c.ctx.Done():
 		require.Fail(c.t, "the silo has not noticed")
 	}
+
 	says(c.t, c.silos[i].Handler(), "/healthz", 503, path)
 }
 
@@ -119,6 +128,7 @@ func (c *sickly) hasAll(at *silo.Silo, saved *[12]int64) {
 // Whichever store of whichever silo stalls, the others go on, and say why it has ended. It comes back with its directory.
 func TestOneStalledDiskOfThreeStopsNothing(t *testing.T) {
 	t.Parallel()
+
 	leads := func(s cluster.SiloReport) bool { return s.Leads }
 	decides := func(s cluster.SiloReport) bool { return s.LeadsLedger }
 	follows := func(s cluster.SiloReport) bool { return !s.Leads && !s.LeadsLedger }
@@ -134,6 +144,7 @@ func TestOneStalledDiskOfThreeStopsNothing(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			c := newSickly(t, 2*time.Second, "a:1", "b:1", "c:1")
 			var saved [12]int64
 			c.allSave(c.silos[0], &saved)
@@ -144,6 +155,7 @@ func TestOneStalledDiskOfThreeStopsNothing(t *testing.T) {
 				i = slices.IndexFunc(report.Silos, sick.is)
 				require.GreaterOrEqual(t, i, 0)
 			}, 30*time.Second, 20*time.Millisecond)
+
 			other, path := c.silos[(i+1)%3], c.dir(i)+sick.below
 			resume := c.stall(path, sick.ops)
 			var waiting sync.WaitGroup // they have no deadline, and end with the silo all the same
@@ -159,6 +171,7 @@ func TestOneStalledDiskOfThreeStopsNothing(t *testing.T) {
 			if sick.ops != disk.Everything {
 				require.ErrorAs(t, c.start(i), new(*consensus.InUse), "a write is still under way")
 			}
+
 			resume()
 			c.restart(i)
 			c.hasAll(c.silos[i], &saved)
@@ -203,11 +216,13 @@ func TestTheOnlySiloLosesNothingToAStalledDisk(t *testing.T) {
 // A disk that answers before the limit is a trouble meanwhile, and ends nothing.
 func TestADiskThatHesitatesIsATrouble(t *testing.T) {
 	t.Parallel()
+
 	c := newSickly(t, 30*time.Second, "a:1")
 	resume := c.stall(c.dir(0), disk.Syncs)
 	require.EventuallyWithT(t, func(t *assert.CollectT) {
 		require.Contains(t, strings.Join(c.inspect(t).Warnings, "\n"), "silo disk: the disk of the data directory does not answer")
 	}, 25*time.Second, 200*time.Millisecond)
+
 	_, metrics := ask(c.silos[0].Handler(), "GET", "/metrics")
 	require.Regexp(t, `(?m)^martinelli_disk_wait_seconds [1-9]`, metrics)
 	resume()

@@ -23,6 +23,7 @@ func TestABackupOfSilosThatStartHasTheWholeLedger(t *testing.T) {
 				starting.Go(func() { silos[i] = c.start(name+":1", "a:1,b:1", name) })
 			}
 		}
+
 		startAll()
 		starting.Wait()
 		c.blockAt(silos[0])
@@ -33,17 +34,21 @@ func TestABackupOfSilosThatStartHasTheWholeLedger(t *testing.T) {
 			for _, s := range silos {
 				killServer(s)
 			}
+
 			startAll()
 			require.NoError(c, c.operate(func(o *cluster.Operator) (err error) {
 				for began := time.Now(); time.Since(began) < 30*time.Second; time.Sleep(20 * time.Millisecond) {
 					var b *cluster.Backup
-					if b, err = o.Backup(c.Context(), c.TempDir(), cluster.BackupOptions{}); err == nil {
+					b, err = o.Backup(c.Context(), c.TempDir(), cluster.BackupOptions{})
+					if err == nil {
 						assert.GreaterOrEqual(c, b.Position, committed)
 						break
 					}
 				}
+
 				return err
 			}))
+
 			starting.Wait()
 		}
 	})

@@ -150,14 +150,17 @@ func (s *run) handOverVotes(ctx context.Context) bool {
 func (s *run) awaitClients(ctx context.Context, heard map[string]uint64) {
 	ctx, cancel := withinHalf(ctx, clientsTime)
 	defer cancel()
+
 	for ctx.Err() == nil {
 		began := time.Now()
 		_ = lifetime.AtOnce(slices.Collect(maps.Keys(heard)), func(client string) error {
 			_, err := s.self.Node.Request(ctx, client, link.ServiceEcho, nil)
 			return err // any answer will do, and so will the news that it has gone
 		})
+
 		before := heard
-		switch heard = s.self.Node.Clients(); {
+		heard = s.self.Node.Clients()
+		switch {
 		case time.Since(began) > silenceTime: // a client stood still, and has yet to ask for the view
 			backoff.Sleep(ctx, lingerTime)
 		case sentMore(before, heard):
@@ -183,6 +186,7 @@ func sentMore(before, now map[string]uint64) bool {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -210,6 +214,7 @@ const removedPartingTime = 1500 * time.Millisecond
 // close ends everything that the incarnation has opened. Turns may end until ctx does.
 func (s *run) close(ctx context.Context) error {
 	defer s.disks.Close()
+
 	return s.disks.UnlessStalled(func() error {
 		if s.edges != nil { // a start may fail before
 			s.edges.Close(ctx)
@@ -226,12 +231,14 @@ func (s *run) hasLeft() bool { return s.membership != nil && s.membership.HasLef
 func (s *run) loseVote(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, loseVoteTime)
 	defer cancel()
+
 	for _, group := range s.ledgers.Logs() {
 		for {
 			members, changed := group.Members()
 			if members.Self != consensus.Voter || members.Voters()%2 == 1 {
 				break
 			}
+
 			select {
 			case <-changed:
 			case <-ctx.Done():
@@ -253,8 +260,10 @@ func (s *run) closeLedger(ctx context.Context, group *consensus.Group, checkpoin
 	if !s.lattices.Used() && !checkpoints || ctx.Err() != nil {
 		return nil
 	}
+
 	taken := make(chan error, 1) // one: nobody may wait for it
 	go func() { taken <- group.Snapshot() }()
+
 	select {
 	case err := <-taken:
 		if err != nil { // the log has everything, and a build that cannot apply it says so
@@ -262,5 +271,6 @@ func (s *run) closeLedger(ctx context.Context, group *consensus.Group, checkpoin
 		}
 	case <-ctx.Done():
 	}
+
 	return nil
 }

@@ -30,17 +30,20 @@ func stopBesideAStarvedClient(t *testing.T, callsTake time.Duration) {
 		time.Sleep(callsTake)
 		return next(ctx)
 	}
+
 	f := newFleet(t, 3, silo.Config{Incoming: []grains.Interceptor{slow}})
 	time.Sleep(5 * time.Second) // each silo has its slots
 	c, err := cluster.Connect(t.Context(), f.visitor("client:1"))
 	require.NoError(t, err)
 	defer func() { assert.NoError(t, c.Close()) }()
+
 	var calls sync.WaitGroup
 	callFrom := func(first int64) {
 		for key := first; key < first+30; key++ {
 			calls.Go(func() { assert.NoError(t, purse.GetPurse(c, key).Change(t.Context(), 1)) })
 		}
 	}
+
 	callFrom(0) // long ones keep the silo leaving until the client runs again
 	time.Sleep(time.Second + callsTake/2)
 
@@ -72,21 +75,25 @@ func TestStopWaitsForClientsWithinABound(t *testing.T) {
 				node, err := actor.Start(actor.Config{Addr: "client:1", Network: messages, Logger: f.config.Logger})
 				require.NoError(t, err)
 				defer func() { require.NoError(t, node.Stop(t.Context())) }()
+
 				send := func() { _, _ = node.Request(t.Context(), fleetAddr(0), link.ServiceCalls, nil) }
 				send()
 				if c.standsStill {
 					messages.Pause("client:1")
 					defer messages.Resume("client:1")
 				}
+
 				began := time.Now()
 				var sender sync.WaitGroup
 				defer sender.Wait()
+
 				sender.Go(func() {
 					for time.Since(began) < c.sends {
 						send()
 						time.Sleep(5 * time.Millisecond)
 					}
 				})
+
 				require.NoError(t, f.up[0].Stop(within(t, c.limit)))
 				require.GreaterOrEqual(t, time.Since(began), c.stops)
 				require.Less(t, time.Since(began), c.stops+3*time.Second)

@@ -26,6 +26,7 @@ import (
 // A silo that is stopped in one of its own turns says so. Each Stop waits for as long as its own context says.
 func TestStopInATurn(t *testing.T) {
 	t.Parallel()
+
 	ctx := within(t, 60*time.Second)
 	var s *silo.Silo
 	inTurn := make(chan error, 1)
@@ -42,20 +43,24 @@ func TestStopInATurn(t *testing.T) {
 		}},
 	})
 	require.NoError(t, err)
+
 	called := make(chan error, 1)
 	go func() {
 		_, err := bank.GetAccount(s, "alice").Deposit(ctx, 1)
 		called <- err
 	}()
+
 	require.ErrorIs(t, <-inTurn, grains.ErrCycle)
 	stopped := make(chan error, 1)
 	go func() { stopped <- s.Stop(ctx) }() // waits for the turn
+
 	require.Eventually(t, func() bool {
 		ctx, cancel := context.WithTimeout(ctx, 50*time.Millisecond)
 		defer cancel()
 		_, err := bank.GetAccount(s, "bob").Deposit(ctx, 1)
 		return err != nil && strings.Contains(err.Error(), "has been stopped")
 	}, 10*time.Second, time.Millisecond)
+
 	require.ErrorIs(t, s.Stop(within(t, 10*time.Millisecond)), context.DeadlineExceeded)
 	close(let)
 	<-called
@@ -71,6 +76,7 @@ func TestStopDoesNotWaitForWhatCannotBeAnswered(t *testing.T) {
 		node, err := actor.Start(actor.Config{Addr: "client:1", Network: f.config.Network.Messages, Logger: f.config.Logger})
 		require.NoError(t, err)
 		defer func() { require.NoError(t, node.Stop(t.Context())) }()
+
 		f.kill(1, 2)
 		time.Sleep(5 * time.Second)
 		ended := make(chan error, 1)
@@ -79,6 +85,7 @@ func TestStopDoesNotWaitForWhatCannotBeAnswered(t *testing.T) {
 			_, err := node.Request(within(t, time.Minute), fleetAddr(0), link.ServicePropose, r.Append(nil))
 			ended <- err
 		}()
+
 		synctest.Wait()
 		ctx := within(t, 5*time.Second)
 		require.NoError(t, f.up[0].Stop(ctx))
@@ -101,9 +108,11 @@ func TestStopGivesUpOnAllLedgersAtOnce(t *testing.T) {
 		stopped := make(chan error, 1)
 		go func() { stopped <- f.up[0].Stop(within(t, time.Minute)) }()
 		left := <-gone.at
+
 		for i := 1; i < 4; i++ {
 			f.config.Network.Kill(fleetAddr(i))
 		}
+
 		require.NoError(t, <-stopped)
 		require.Less(t, time.Since(left), 4*time.Second, "each is given up on after two")
 	})
@@ -119,12 +128,15 @@ func TestARemovedSiloHandsItsWritesOver(t *testing.T) {
 				f, removed := cutOffWithAWrite(t, stopsAfter)
 				f.config.Network.Heal(fleetAddr(0), fleetAddr(1))
 				f.config.Network.Heal(fleetAddr(0), fleetAddr(2))
+
 				if stopsAfter != "" {
 					<-removed.at
 					synctest.Wait()
 				}
+
 				require.NoError(t, f.up[0].Stop(within(t, time.Minute)))
 				time.Sleep(time.Second)
+
 				for _, s := range []*silo.Silo{f.up[1], f.up[2]} {
 					n, err := theatre.Payments.On(s).Value(t.Context())
 					require.NoError(t, err)
@@ -147,6 +159,7 @@ func TestARemovedSiloHandsOverToTheReplicaThatItReaches(t *testing.T) {
 			<-removed.at
 			synctest.Wait()
 			require.NoError(t, f.up[0].Stop(within(t, time.Minute)))
+
 			n, err := theatre.Payments.On(f.up[reached]).Value(t.Context())
 			require.NoError(t, err)
 			require.EqualValues(t, 7, n)
@@ -178,6 +191,7 @@ func cutOffWithAWrite(t *testing.T, message string) (*fleet, *heard) {
 	f.config.Network.Cut(fleetAddr(0), fleetAddr(2))
 	time.Sleep(10 * time.Second)
 	require.NoError(t, theatre.Payments.On(f.up[0]).Add(t.Context(), 7))
+
 	return f, log
 }
 
@@ -197,11 +211,13 @@ func (h *heard) Handle(_ context.Context, r slog.Record) error {
 		if h.then != nil {
 			h.then()
 		}
+
 		select {
 		case h.at <- r.Time:
 		default:
 		}
 	}
+
 	return nil
 }
 
@@ -215,9 +231,11 @@ func TestASilentSiloIsRemovedAfterOneLease(t *testing.T) {
 			client, err := cluster.Connect(t.Context(), f.visitor("client:1"))
 			require.NoError(t, err)
 			defer func() { require.NoError(t, client.Close()) }()
+
 			f.config.Network.Pause(fleetAddr(2))
 			time.Sleep(c.Lease * 17 / 10)
 			assert.Len(t, client.View().Living(), 2, "lease %v", c.Lease)
+
 			f.kill(2)
 			f.config.Network.Resume(fleetAddr(2))
 		})

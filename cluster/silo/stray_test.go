@@ -21,16 +21,27 @@ func TestAReplicaThatWasDroppedAtOnceIsClosed(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const all, ledger, version = "a:1,b:1,c:1,d:1", 1, 1
-		network, silos := NewNetwork(), make([]*server, 4)
+		network := NewNetwork()
+		silos := make([]*server, 4)
 		var starts sync.WaitGroup
 		for i, addr := range strings.Split(all, ",") {
 			starts.Go(func() {
-				s, err := startServer(t.Context(), Config{Advertise: addr, Join: all, Ledgers: 2, LedgerReplicas: 3, Network: network, Logger: slog.New(slog.DiscardHandler)})
-				if silos[i] = s; assert.NoError(t, err) {
+				s, err := startServer(t.Context(), Config{
+					Advertise:      addr,
+					Join:           all,
+					Ledgers:        2,
+					LedgerReplicas: 3,
+					Network:        network,
+					Logger:         slog.New(slog.DiscardHandler),
+				})
+
+				silos[i] = s
+				if assert.NoError(t, err) {
 					t.Cleanup(func() { _ = s.Stop(context.Background()) })
 				}
 			})
 		}
+
 		starts.Wait()
 		require.False(t, t.Failed())
 		time.Sleep(10 * time.Second)

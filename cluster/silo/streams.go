@@ -18,11 +18,13 @@ func (c Config) checkStreams(kinds map[string]wire.Kind) error {
 	if c.Streams != nil || c.Network != nil || c.Listen == "" {
 		return nil
 	}
+
 	for _, k := range kinds {
 		if k.Events() != nil {
 			return &ConfigError{"Streams", fmt.Sprintf("is empty, and Grains has the stream %q. Set it to natsserver.New(…) or natsstream.New(…)", k.Name())}
 		}
 	}
+
 	return nil
 }
 
@@ -32,6 +34,7 @@ func (s *run) eventProvider() wire.EventProvider {
 	if s.config.Streams != nil { // without streams too: it may keep states
 		return s.config.Streams
 	}
+
 	for _, k := range s.silo.kinds {
 		if e := k.Events(); e != nil {
 			own := &s.config.Network.events
@@ -39,5 +42,6 @@ func (s *run) eventProvider() wire.EventProvider {
 			return own.kept
 		}
 	}
+
 	return nil
 }

@@ -39,12 +39,15 @@ func (e *estate) writeAll(i int) {
 	require.NoError(t, theatre.Motto.On(s).Set(ctx, "play on"))
 	require.NoError(t, theatre.GetPurse(s, "ada").Fill(ctx, theatre.Payment{Coins: 507}))
 	require.NoError(t, theatre.GetPurse(s, "ada").Pay(ctx, "bob", 7, "first"))
+
 	for seat := range int64(seats) { // each has one replica
 		require.NoError(t, theatre.Clicks.At(s, theatre.Place{Hall: "a", Seat: seat}).Add(ctx, seat+1))
 	}
+
 	for n := range 3 { // more than a message together
 		require.NoError(t, theatre.Ever.On(s).Add(ctx, fmt.Sprint(n, longLine())))
 	}
+
 	_, err := saved.GetProfile(s, "ada").Move(ctx, saved.Address{City: "London"})
 	require.NoError(t, err)
 	require.NoError(t, saved.GetProfile(s, "ada").Pay(ctx, 3))
@@ -57,19 +60,23 @@ func (e *estate) requireAll(i int) {
 	paid, err := theatre.Receipts.At(s, "ada").Contains(ctx, "first")
 	require.NoError(t, err)
 	require.True(t, paid)
+
 	for seat := range int64(seats) {
 		n, err := theatre.Clicks.At(s, theatre.Place{Hall: "a", Seat: seat}).Value(ctx)
 		require.NoError(t, err)
 		require.Equal(t, seat+1, n)
 	}
+
 	for n := range 3 {
 		held, err := theatre.Ever.On(s).Contains(ctx, fmt.Sprint(n, longLine()))
 		require.NoError(t, err)
 		require.True(t, held)
 	}
+
 	before, err := saved.GetProfile(s, "ada").Move(ctx, saved.Address{})
 	require.NoError(t, err)
 	require.Equal(t, "London", before.City)
+
 	time.Sleep(time.Minute)
 	ticks, err := saved.GetTenant(s, 1).Paid(ctx)
 	require.NoError(t, err)
@@ -83,6 +90,7 @@ func (e *estate) requireListed() {
 		{Kind: "clicks", Variables: seats}, {Kind: "ever", Variables: 1}, {Kind: "motto", Variables: 1}, {Kind: "receipts", Variables: 1},
 		{Kind: "saved.Profile", States: 2}, {Kind: "saved.Tenant", Reminders: 1}, {Kind: "theatre.Purse", States: 2},
 	}, r.Undeclared)
+
 	require.Empty(e.t, r.Problems)
 }
 
@@ -96,12 +104,14 @@ func TestUndeclaredDataOutlivesAllSilosAndABackup(t *testing.T) {
 				e.upgrade(bareBuild, 0, 1)
 				require.Empty(t, e.report().Undeclared, "one silo still declares it")
 				require.Equal(t, []string{fleetAddr(0), fleetAddr(1)}, e.kind("motto").Lacking)
+
 				e.upgrade(bareBuild, 2)
 				e.requireListed()
 
 				e.start(bareBuild, 3, 4, 5)
 				time.Sleep(5 * time.Second)
 				e.requireListed()
+
 				for i := range 3 {
 					e.operate(func(o *cluster.Operator) {
 						require.NoError(t, o.Drain(t.Context(), fleetAddr(i), nil))
@@ -110,6 +120,7 @@ func TestUndeclaredDataOutlivesAllSilosAndABackup(t *testing.T) {
 						require.NoError(t, o.Remove(t.Context(), fleetAddr(i), false, nil))
 					})
 				}
+
 				time.Sleep(5 * time.Second)
 				e.requireListed()
 
@@ -118,6 +129,7 @@ func TestUndeclaredDataOutlivesAllSilosAndABackup(t *testing.T) {
 				e.root = ""
 				e.start(bareBuild, 1)
 				e.requireListed()
+
 				e.operate(func(o *cluster.Operator) {
 					e.start(bareBuild, 2, 3)
 					require.NoError(t, o.Drain(t.Context(), fleetAddr(0), nil))
@@ -125,6 +137,7 @@ func TestUndeclaredDataOutlivesAllSilosAndABackup(t *testing.T) {
 					e.stop(0)
 					require.NoError(t, o.Remove(t.Context(), fleetAddr(0), false, nil))
 				})
+
 				e.upgrade(fullBuild, 1, 2, 3)
 				e.requireAll(1)
 				require.Empty(t, e.report().Undeclared)

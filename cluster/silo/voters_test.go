@@ -22,6 +22,7 @@ func TestAHealthyClusterOfThreeSurvivesALossRightAfterAJoin(t *testing.T) {
 				client, err := cluster.Connect(t.Context(), f.visitor("client:1"))
 				require.NoError(t, err)
 				defer client.Close()
+
 				fill(t, client)
 
 				f.start(2)

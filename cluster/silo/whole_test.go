@@ -23,9 +23,11 @@ func TestSavesAreFencedInEveryLedger(t *testing.T) {
 	type show struct {
 		grains.Implements[grains.Keyed[string]]
 	}
+
 	local := wire.NewKind(kind, wire.KindOptions{PreferLocal: true}, func(*wire.Grain) *show { return &show{} })
 	withSilosOf(t, Config{Grains: []grains.Kind{local}, Ledgers: 3}, func(t *testing.T, runs []*run, _ *actor.Node) {
-		ctx, field := t.Context(), states.Field{Number: 1, Name: "title"}
+		ctx := t.Context()
+		field := states.Field{Number: 1, Name: "title"}
 		by := func(silo, show int) states.Owner {
 			return states.Owner{Grain: wire.NewID(kind, fmt.Sprint(show)), Slot: slot, Token: uint64(1 + silo)}
 		}
@@ -36,20 +38,24 @@ func TestSavesAreFencedInEveryLedger(t *testing.T) {
 				require.ErrorIs(t, err, states.ErrFenced)
 			}
 		}
+
 		for n := range saved {
 			saved[n].Value = make([]byte, 100<<10+n)
 			version, err := runs[0].hosts.Grains.States.Save(ctx, by(0, n), field, saved[n])
 			require.NoError(t, err)
 			saved[n].Version = version
 		}
+
 		for n, want := range saved {
 			got, err := runs[1].hosts.Grains.States.Load(ctx, by(1, n), slices.Repeat([]states.Field{field}, 4))
 			require.NoError(t, err)
 			require.Equal(t, slices.Repeat([]states.Record{want}, 4), got)
 		}
+
 		requireFenced(0)
 		require.NoError(t, runs[2].hosts.Backfill.States.Fence(ctx, kind, map[int]uint64{slot: 3}))
 		requireFenced(1)
+
 		held := view.SlotsWhere(func(n int) bool { return n == slot })
 		for number, want := range []int{shows, shows, 0} {
 			found := 0
@@ -69,6 +75,7 @@ func TestALeaderAnswersReadsOnlyOfSilosThatAreNotAheadOfIt(t *testing.T) {
 		}
 		require.Equal(t, link.LeaderOK, s.hosts.Leaders.Lead(t.Context(), read(0)).Status)
 		require.Equal(t, link.LeaderRefused, s.hosts.Leaders.Lead(t.Context(), read(100)).Status)
+
 		_, err := client.Request(t.Context(), s.self.Addr, link.ServicePropose, read(0).Append(nil))
 		require.ErrorContains(t, err, "only silos may ask this")
 	})
@@ -83,6 +90,7 @@ func TestALeaderAwaitsThePreparesOfReminders(t *testing.T) {
 				Attempt: commit.Attempt{ID: commit.ID{Client: 20, Seq: uint64(1 + i)}, N: 1},
 				Reads:   []commit.Read{{Key: key}}, Writes: []commit.Write{{Key: key, Value: []byte{1}}},
 			}})
+
 			_, err := runs[0].hosts.Leaders.Link.Do(t.Context(), &link.LeaderRequest{Op: link.OpPropose, Ledger: 1, Entry: entry})
 			require.NoError(t, err)
 			began := time.Now()

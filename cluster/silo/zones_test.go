@@ -43,21 +43,27 @@ func layout(r *cluster.Report) (voters, ledgers, leaders string) {
 	zones := map[string]string{}
 	var voting, replicas []string
 	for _, s := range r.Silos {
-		if zones[s.Addr] = s.Zone; s.Log == cluster.LogVoter {
+		zones[s.Addr] = s.Zone
+		if s.Log == cluster.LogVoter {
 			voting = append(voting, s.Zone)
 		}
 	}
+
 	leading := []string{zones[r.Leader], zones[r.LedgerLeader]}
 	for _, l := range r.Ledgers {
 		var in []string
 		for _, m := range l.Replicas {
-			if in = append(in, zones[m.Addr]); !m.Voter {
+			in = append(in, zones[m.Addr])
+			if !m.Voter {
 				in = append(in, "?")
 			}
 		}
+
 		slices.Sort(in)
-		replicas, leading = append(replicas, strings.Join(in, "")), append(leading, zones[l.Leader])
+		replicas = append(replicas, strings.Join(in, ""))
+		leading = append(leading, zones[l.Leader])
 	}
+
 	each := func(all []string) string { return strings.Join(slices.Compact(slices.Sorted(slices.Values(all))), " ") }
 	return each(voting), each(replicas), each(leading)
 }
@@ -78,6 +84,7 @@ func zoneTroubles(r *cluster.Report) string {
 			all = append(all, t.Name+": "+strings.TrimPrefix(t.What, "its loss would stop "))
 		}
 	}
+
 	slices.Sort(all)
 	return strings.Join(all, "; ")
 }
@@ -85,6 +92,7 @@ func zoneTroubles(r *cluster.Report) string {
 func TestAClusterGoesOnWithoutAZone(t *testing.T) {
 	t.Parallel()
 	t.Run("at once", func(t *testing.T) { goOnWithoutAZone(t, func(f *fleet) { f.kill(4, 5) }) })
+
 	t.Run("one by one", func(t *testing.T) {
 		goOnWithoutAZone(t, func(f *fleet) {
 			f.kill(4)
@@ -101,10 +109,16 @@ func goOnWithoutAZone(t *testing.T, loseZone func(*fleet)) {
 			voters, ledgers, leaders := layout(r)
 			return fmt.Sprint(voters, "/", ledgers, "/", leaders, "/", r.Healthy(), zoneTroubles(r))
 		}
-		ledgers := func(r *cluster.Report) string { _, ledgers, _ := layout(r); return ledgers }
+
+		ledgers := func(r *cluster.Report) string {
+			_, ledgers, _ := layout(r)
+			return ledgers
+		}
+
 		client, err := cluster.Connect(t.Context(), f.visitor("client:1"))
 		require.NoError(t, err)
 		defer client.Close()
+
 		fill(t, client)
 		f.await("a b c/abc/c/true", whole)
 		tally(t, client, 1)
@@ -116,11 +130,13 @@ func goOnWithoutAZone(t *testing.T, loseZone func(*fleet)) {
 		audit()
 		tally(t, client, 2)
 		require.NoError(t, purse.GetPurse(client, 100).Change(t.Context(), 7))
+
 		r := f.report()
 		// Until both silos are found dead, a ledger may begin to move from the one to the other.
 		require.Contains(t, []string{"abc", "?abcc", "?abcc abc"}, ledgers(r), "the ledgers wait for the zone")
 		require.Contains(t, zoneTroubles(r), "a: the membership")
 		require.Contains(t, zoneTroubles(r), "b: ledgers of transactional state")
+
 		f.await("false", func(r *cluster.Report) string { return fmt.Sprint(strings.ContainsAny(ledgers(r), "c?")) })
 
 		f.start(4, 5)
@@ -142,31 +158,38 @@ func TestAClusterGetsItsZonesByARollingRestart(t *testing.T) {
 		client, err := cluster.Connect(t.Context(), f.visitor("client:1"))
 		require.NoError(t, err)
 		defer client.Close()
+
 		fill(t, client)
 		audit := pay(t, client)
 		f.zones = []string{"a", "a", "b", "b", "c", "c"}
+
 		for i := range 6 {
 			require.NoError(t, f.up[i].Stop(within(t, 15*time.Second)))
 			f.start(i)
 			time.Sleep(2 * time.Second)
 			tally(t, client, i+1)
+
 			if i == 0 {
 				f.await("Config.Zone: some silos name no zone, so they may fail together with any other", zoneTroubles)
 			}
 		}
+
 		audit()
 		f.await("a b c/abc", func(r *cluster.Report) string {
 			voters, ledgers, _ := layout(r)
 			return voters + "/" + ledgers + zoneTroubles(r)
 		})
+
 		refused := func(*cluster.Report) (stores string) { // by builds without zones
 			for i := range 6 {
 				if f.memory[i].Zoned() {
 					stores += fmt.Sprint(i)
 				}
 			}
+
 			return stores
 		}
+
 		f.await("012345", refused)
 		f.kill(2, 3)
 		time.Sleep(10 * time.Second)
@@ -175,11 +198,13 @@ func TestAClusterGetsItsZonesByARollingRestart(t *testing.T) {
 
 		f.zones = nil // the way back
 		f.start(2, 3)
+
 		for _, i := range []int{0, 1, 4, 5} {
 			time.Sleep(2 * time.Second)
 			require.NoError(t, f.up[i].Stop(within(t, 15*time.Second)))
 			f.start(i)
 		}
+
 		f.await("", refused)
 		tally(t, client, 8)
 	})
@@ -189,29 +214,35 @@ func TestStatusNamesTheZoneThatHasTheMajority(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, 3, silo.Config{Grains: zoneGrains(), Ledgers: 2}, "a", "a", "b")
-		f.await("a: ledgers of transactional state; a: reads and writes of variables with the level Majority; a: the ledger that all silos have; a: the membership, and with it all grains", zoneTroubles)
+		f.await("a: ledgers of transactional state; a: reads and writes of variables with the level Majority; a: "+
+			"the ledger that all silos have; a: the membership, and with it all grains", zoneTroubles)
+
 		stops := map[string]int{}
 		for i, zone := range f.zones {
 			_, figures := ask(f.up[i].Handler(), "GET", "/metrics")
 			require.Contains(t, figures, fmt.Sprintf("\nmartinelli_zone_info{zone=%q} 1\n", zone))
+
 			for _, m := range regexp.MustCompile(`(?m)^martinelli_zone_loss_stops\{zone="(.)"\} (\d+)$`).FindAllStringSubmatch(figures, -1) {
 				n, err := strconv.Atoi(m[2])
 				require.NoError(t, err)
 				stops[m[1]] += n
 			}
 		}
+
 		variables := 0
 		for _, trouble := range f.report().Troubles {
 			if strings.Contains(trouble.What, "variables with the level Majority") {
 				variables = trouble.Count
 			}
 		}
+
 		require.Equal(t, map[string]int{"a": 4 + variables, "b": 0}, stops, "the membership and three ledgers")
 	})
 }
 
 func TestWrongZonesAreRefused(t *testing.T) {
 	t.Parallel()
+
 	for _, c := range []struct{ zone, leaders, field string }{
 		{"eu west", "", "Zone"}, {strings.Repeat("a", 64), "", "Zone"}, {"a", "ä", "LeaderZone"}, {"", "a", "LeaderZone"},
 	} {
@@ -220,6 +251,7 @@ func TestWrongZonesAreRefused(t *testing.T) {
 		require.ErrorAs(t, err, &wrong)
 		require.Equal(t, c.field, wrong.Field)
 	}
+
 	_, err := silo.Start(t.Context(), silo.Config{DistantZones: true})
 	require.ErrorContains(t, err, "DistantZones")
 }

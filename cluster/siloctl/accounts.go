@@ -42,10 +42,12 @@ func deleteAccount(ctx context.Context, r *dataInvocation) error {
 	if !r.yes {
 		return misuse("delete-account cannot be undone: check the principal with siloctl get, and add --yes")
 	}
+
 	d, err := r.open(ctx)
 	if err != nil {
 		return err
 	}
+
 	r.showProgress("erasing the account")
 	if err := d.DeleteAccount(ctx, r.words[0]); err != nil {
 		return err
@@ -56,6 +58,7 @@ func deleteAccount(ctx context.Context, r *dataInvocation) error {
 	if r.json {
 		return printJSON(r.stdout, map[string]bool{"erased": true})
 	}
+
 	fmt.Fprintf(r.stdout, "The account is erased.\n%s\n", notErased)
 	return nil
 }
@@ -84,6 +87,7 @@ func deletedAccounts(ctx context.Context, r *dataInvocation) error {
 	if err != nil {
 		return err
 	}
+
 	list, err := d.DeletedAccounts(ctx)
 	switch {
 	case err != nil:
@@ -94,14 +98,17 @@ func deletedAccounts(ctx context.Context, r *dataInvocation) error {
 		fmt.Fprintln(r.stdout, "No deleted account awaits its erasure.")
 		return nil
 	}
+
 	t := newTable("principal", "deleted", "waits for")
 	for _, a := range list.Accounts {
 		t.AppendRow(table.Row{printable(a.Principal), a.Deleted.Format(time.RFC3339), printable(a.WaitsFor())})
 	}
+
 	render(r.stdout, t)
 	if more := list.Count - len(list.Accounts); more > 0 {
 		fmt.Fprintf(r.stdout, "%d more are not shown.\n", more)
 	}
+
 	return nil
 }
 
@@ -134,6 +141,7 @@ func revoke(ctx context.Context, r *dataInvocation) error {
 	default:
 		fmt.Fprintf(r.stdout, "If %q is a principal, its sessions have ended. siloctl cannot check that it is one.\n", who)
 	}
+
 	return nil
 }
 
@@ -189,7 +197,9 @@ func addressOf(ctx context.Context, d *cluster.Data, principal string) (address 
 		if err := json.Unmarshal(record.Value, &user); err != nil {
 			return "", false, err
 		}
+
 		exists = true
 	}
+
 	return user.Last.Email, exists, nil
 }

@@ -34,6 +34,7 @@ func fieldsText(b []byte, depth int) string {
 	}) != nil {
 		return strconv.Quote(string(b))
 	}
+
 	return "{" + strings.Join(fields, ", ") + "}"
 }
 
@@ -50,9 +51,11 @@ func valueText(f wire.Field, depth int) string {
 		x, _ := f.Float64()
 		return fmt.Sprint(x)
 	}
+
 	b, _ := f.Bytes()
 	if text := string(b); printable(text) == text {
 		return strconv.Quote(text)
 	}
+
 	return fieldsText(b, depth-1)
 }

@@ -63,10 +63,12 @@ func backUp(ctx context.Context, to admin, o orderOptions, tell func(cluster.Pro
 	if err != nil {
 		return orderResult{}, err
 	}
+
 	rest := ". It does not hold the events of streams, nor what Config.States keeps"
 	if b.HasStreams() {
 		rest = ". It holds what the silos' own NATS servers keep, and nothing of other servers"
 	}
+
 	return orderResult{cluster: b.Cluster, message: o.argument + " has " + described(b) + rest}, nil
 }
 
@@ -76,7 +78,9 @@ func described(b *cluster.Backup) string {
 	for _, f := range b.Files {
 		size += f.Size
 	}
-	text := fmt.Sprintf("a backup of cluster %s at position %d of its ledger, taken %s, %s", b.Cluster, b.Position, b.Taken.Format(time.RFC3339), sizeText(size))
+
+	text := fmt.Sprintf("a backup of cluster %s at position %d of its ledger, taken %s, %s",
+		b.Cluster, b.Position, b.Taken.Format(time.RFC3339), sizeText(size))
 	if b.Incremental() {
 		size = 0
 		for _, f := range b.Changes {
@@ -84,6 +88,7 @@ func described(b *cluster.Backup) string {
 		}
 		text += fmt.Sprintf("; stored as %s of changes to its base %s", sizeText(size), b.Base.Dir)
 	}
+
 	switch s := b.Stored; {
 	case s == nil:
 	case s.LeftOut:
@@ -94,9 +99,11 @@ func described(b *cluster.Backup) string {
 			text += fmt.Sprintf("; without %s whose bytes were lost", counted(len(s.Lost), "file"))
 		}
 	}
+
 	for _, addr := range b.Missing {
 		text += fmt.Sprintf("; without what the dead silo %s alone had", addr)
 	}
+
 	return text
 }
 
@@ -115,13 +122,19 @@ var localCommands = []localCommand{
 		}
 		return orderResult{cluster: b.Cluster, message: args[0] + " is whole: " + described(b)}, nil
 	}},
-	{"restore", "DIR DATADIR", "create the data directory of a new cluster's first silo from a backup", restoreHelp, 2, func(args []string) (orderResult, error) {
-		b, err := cluster.RestoreBackup(args[0], args[1])
-		if err != nil {
-			return orderResult{}, err
-		}
-		return orderResult{cluster: b.Cluster, message: fmt.Sprintf("%s is made from %s. Start one silo with it as Config.DataDir: it founds a new cluster. Then start the others with empty directories", args[1], described(b))}, nil
-	}},
+	{"restore", "DIR DATADIR", "create the data directory of a new cluster's first silo from a backup",
+		restoreHelp, 2, func(args []string) (orderResult, error) {
+			b, err := cluster.RestoreBackup(args[0], args[1])
+			if err != nil {
+				return orderResult{}, err
+			}
+
+			return orderResult{
+				cluster: b.Cluster,
+				message: fmt.Sprintf("%s is made from %s. Start one silo with it as Config.DataDir: it founds a new cluster. "+
+					"Then start the others with empty directories", args[1], described(b)),
+			}, nil
+		}},
 }
 
 // local runs a command that asks no silo. It accepts the flags of those that do, so that one alias or script with the
@@ -138,13 +151,18 @@ func (p program) local(c localCommand, args []string) int {
 		case err != nil:
 			return p.misused("%v", err)
 		}
-		if args = f.Args(); len(args) > 0 {
-			names, args = append(names, args[0]), args[1:]
+
+		args = f.Args()
+		if len(args) > 0 {
+			names = append(names, args[0])
+			args = args[1:]
 		}
 	}
+
 	if len(names) != c.arguments {
 		return p.misused("%s takes %s, and was given %s", c.name, c.argument, counted(len(names), "argument"))
 	}
+
 	o.argument = names[0]
 	result, err := c.run(names)
 	return p.reportOrder(order{name: c.name}, o, result, nil, err)

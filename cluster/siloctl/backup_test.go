@@ -14,14 +14,17 @@ func TestBackupWithABase(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, siloctl := bankWith(t)
 		dir := t.TempDir()
-		monday, tuesday := filepath.Join(dir, "monday"), filepath.Join(dir, "tuesday")
+		monday := filepath.Join(dir, "monday")
+		tuesday := filepath.Join(dir, "tuesday")
 		require.Contains(t, siloctl(exitUnhealthy, "backup", tuesday, "--base", monday), "take a full backup")
+
 		siloctl(exitHealthy, "put", "Account", "ada", "5", "--if", "none")
 		siloctl(exitHealthy, "backup", monday)
 		siloctl(exitHealthy, "put", "Account", "bob", "7", "--if", "none")
 		siloctl(exitHealthy, "backup", tuesday, "--base", monday)
 		require.Contains(t, siloctl(exitHealthy, "verify", tuesday), "bytes of changes to its base ../monday")
 		require.Regexp(t, `ada,5,\w+\nbob,7,`, siloctl(exitHealthy, "export", "-", "--backup", tuesday, "--kind", "Account", "--format", "csv"))
+
 		siloctl(exitHealthy, "restore", tuesday, t.TempDir())
 		require.NoError(t, os.RemoveAll(monday))
 		require.Contains(t, siloctl(exitUnhealthy, "restore", tuesday, t.TempDir()), "monday holds no backup: put the base there")
@@ -31,6 +34,7 @@ func TestBackupWithABase(t *testing.T) {
 // Commands that ask no silo accept the flags of those that do, before and after their arguments.
 func TestFlagsOfLocalCommands(t *testing.T) {
 	t.Parallel()
+
 	dir := filepath.Join(t.TempDir(), "none")
 	for _, c := range []struct {
 		args []string
@@ -48,6 +52,7 @@ func TestFlagsOfLocalCommands(t *testing.T) {
 		require.Contains(t, got.stderr, c.want)
 		require.Empty(t, got.stdout)
 	}
+
 	got := run(t, nil, "verify", dir, "--json")
 	require.Equal(t, exitUnhealthy, got.code)
 	require.Contains(t, got.stdout, `"done": false`)

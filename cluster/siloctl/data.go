@@ -36,11 +36,20 @@ type dataCommand struct {
 var dataCommands = []dataCommand{
 	{"list", "[KIND]", "list the kinds that have stored data, or the keys of one kind", listHelp, 0, 1, orderTimeout, listFlags, list},
 	{"get", "KIND [KEY]", "show the stored data of a grain, a variable or a run, or the contents of a view", getHelp, 1, 2, orderTimeout, getFlags, get},
-	{"put", "KIND [KEY] JSON", "replace a state, a set, a map or a register, unless it has changed since you read it", putHelp, 2, 3, orderTimeout, putFlags, put},
+	{
+		"put", "KIND [KEY] JSON", "replace a state, a set, a map or a register, unless it has changed since you read it",
+		putHelp, 2, 3, orderTimeout, putFlags, put,
+	},
 	{"export", "FILE", "write a point-in-time snapshot of the stored values as JSON Lines or CSV", exportHelp, 1, 1, backupTimeout, exportFlags, export},
 	{"import", "FILE", "load states, sets, maps and registers from a JSON Lines or CSV file", importHelp, 1, 1, backupTimeout, importFlags, importFile},
-	{"erase", "KIND KEY…", "delete grains, runs and variables, and purge their data from the disks of all silos", eraseHelp, 2, math.MaxInt, backupTimeout, eraseFlags, erase},
-	{"delete-account", "WHO", "end the login of a principal, and erase its data now", deleteAccountHelp, 1, 1, backupTimeout, deleteAccountFlags, deleteAccount},
+	{
+		"erase", "KIND KEY…", "delete grains, runs and variables, and purge their data from the disks of all silos",
+		eraseHelp, 2, math.MaxInt, backupTimeout, eraseFlags, erase,
+	},
+	{
+		"delete-account", "WHO", "end the login of a principal, and erase its data now",
+		deleteAccountHelp, 1, 1, backupTimeout, deleteAccountFlags, deleteAccount,
+	},
 	{"deleted-accounts", "", "list the deleted accounts that await their erasure", deletedAccountsHelp, 0, 0, orderTimeout, noDataFlags, deletedAccounts},
 	{"revoke", "WHO", "end the sessions of a principal, and its sign-ins to the dashboard", revokeHelp, 1, 1, orderTimeout, noDataFlags, revoke},
 }
@@ -111,10 +120,12 @@ func (m misuse) Error() string { return string(m) }
 func (p program) data(ctx context.Context, c dataCommand, args []string) int {
 	r := &dataInvocation{program: p, told: time.Now()}
 	f := newFlags(c.name, &r.options, c.timeout)
-	f.StringVar(&r.secretFile, "secret-file", "", "`file` with the cluster's secret, which proves that you are an administrator (default: the value of $"+secretVariable+")")
+	f.StringVar(&r.secretFile, "secret-file", "",
+		"`file` with the cluster's secret, which proves that you are an administrator (default: the value of $"+secretVariable+")")
 	c.flags(f, &r.dataOptions)
 	var err error
-	switch r.words, err = parseWords(f, args); {
+	r.words, err = parseWords(f, args)
+	switch {
 	case errors.Is(err, flag.ErrHelp):
 		fmt.Fprintf(p.stdout, "siloctl %s %s: %s.\n\n%s\n%s%s", c.name, c.argument, c.about, c.more, flagUsage(f), exitCodesHelp)
 		return exitHealthy
@@ -125,11 +136,15 @@ func (p program) data(ctx context.Context, c dataCommand, args []string) int {
 	case r.timeout <= 0:
 		return p.misused("--timeout %v is no time to wait", r.timeout)
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, r.timeout)
 	defer cancel()
-	if err = c.run(ctx, r); r.admin != nil {
+
+	err = c.run(ctx, r)
+	if r.admin != nil {
 		defer r.admin.Close()
 	}
+
 	return p.exitCodeOf(err)
 }
 
@@ -146,6 +161,7 @@ func (p program) exitCodeOf(err error) int {
 		fmt.Fprintln(p.stderr, unreachable(err))
 		return exitUnreachable
 	}
+
 	fmt.Fprintln(p.stderr, "siloctl:", printable(strings.TrimPrefix(err.Error(), "cluster: ")))
 	return exitUnhealthy
 }
@@ -155,17 +171,27 @@ func (r *dataInvocation) open(ctx context.Context) (*cluster.Data, error) {
 	if r.resolveSilos(&r.options) != exitHealthy {
 		return nil, misuse("")
 	}
+
 	secret, err := r.secret(r.orderOptions)
 	if err != nil {
 		return nil, misuse("--secret-file: " + err.Error())
 	}
-	to, err := r.operate(ctx, cluster.Config{Silos: r.silos, Listen: r.listen, TLS: r.tls, TrustNetwork: r.trust, Logger: slog.New(slog.DiscardHandler)}, secret)
+
+	to, err := r.operate(ctx, cluster.Config{
+		Silos:        r.silos,
+		Listen:       r.listen,
+		TLS:          r.tls,
+		TrustNetwork: r.trust,
+		Logger:       slog.New(slog.DiscardHandler),
+	}, secret)
+
 	if wrong, ok := errors.AsType[*cluster.ConfigError](err); ok {
 		return nil, misuse(flagsOf[wrong.Field] + ": " + wrong.Reason)
 	}
 	if err != nil {
 		return nil, err
 	}
+
 	r.admin = to
 	return to.(dataAdmin).Data(ctx)
 }
@@ -185,6 +211,7 @@ func (r *dataInvocation) whileWaiting(wait func(), format string, args ...any) {
 		defer close(done)
 		wait()
 	}()
+
 	for {
 		select {
 		case <-done:
@@ -199,12 +226,15 @@ func (r *dataInvocation) whileWaiting(wait func(), format string, args ...any) {
 func entriesTable(c cluster.Catalog, kind string) (t files.Table, err error) {
 	k, err := c.Kind(kind)
 	if err == nil {
-		t.Kind, t.Family = k.Name, k.Key != ""
+		t.Kind = k.Name
+		t.Family = k.Key != ""
 		t.Entries, err = c.EntryColumns(k.Name)
 	}
+
 	if err == nil {
 		t.State, err = c.State(k.Name, "")
 	}
+
 	return t, err
 }
 
@@ -232,6 +262,7 @@ func list(ctx context.Context, r *dataInvocation) error {
 	if r.keys.Limit < 1 || r.keys.Limit > 10_000 {
 		return misuse(fmt.Sprintf("--limit %d: give 1 to 10000, or use siloctl export", r.keys.Limit))
 	}
+
 	d, err := r.open(ctx)
 	if err != nil {
 		return err
@@ -239,15 +270,18 @@ func list(ctx context.Context, r *dataInvocation) error {
 	if len(r.words) == 0 {
 		return r.listKinds(d.Kinds())
 	}
+
 	k, err := d.Kind(r.words[0])
 	if err != nil {
 		return err
 	}
+
 	r.keys.Kind = k.Name
 	page, err := d.Keys(ctx, r.keys)
 	if err != nil {
 		return err
 	}
+
 	if r.json {
 		all := keyList{[]cluster.Record{}, page.Next}
 		for _, key := range page.Keys {
@@ -255,14 +289,17 @@ func list(ctx context.Context, r *dataInvocation) error {
 		}
 		return printJSON(r.stdout, all)
 	}
+
 	for _, key := range page.Keys {
 		fmt.Fprintln(r.stdout, printable(key))
 	}
+
 	if len(page.Keys) == 0 {
 		fmt.Fprintf(r.stderr, "siloctl: %s has stored nothing under such a key\n", printable(k.Name))
 	} else if page.Next != "" {
 		fmt.Fprintf(r.stderr, "siloctl: there are more: give --from %q, or a larger --limit\n", page.Next)
 	}
+
 	return nil
 }
 
@@ -270,6 +307,7 @@ func (r *dataInvocation) listKinds(all []cluster.StoredKind) error {
 	if r.json {
 		return printJSON(r.stdout, append([]cluster.StoredKind{}, all...))
 	}
+
 	t := newTable("kind", "is", "key", "fields")
 	for _, k := range all {
 		var states []string
@@ -278,6 +316,7 @@ func (r *dataInvocation) listKinds(all []cluster.StoredKind) error {
 		}
 		t.AppendRow(table.Row{printable(k.Name), printable(k.Is), printable(k.Key), strings.Join(states, "\n")})
 	}
+
 	render(r.stdout, t)
 	return nil
 }
@@ -295,10 +334,12 @@ func get(ctx context.Context, r *dataInvocation) error {
 	if r.query != "" && r.state != "" {
 		return misuse("--state is for a grain, and --query for a set, a map or a view: give one of them")
 	}
+
 	d, err := r.open(ctx)
 	if err != nil {
 		return err
 	}
+
 	k := cluster.StoredKind{Name: r.words[0]}
 	if !d.IsView(k.Name) {
 		k, err = d.Kind(k.Name)
@@ -306,33 +347,42 @@ func get(ctx context.Context, r *dataInvocation) error {
 	if err == nil && len(r.words) == 1 && k.Key != "" {
 		err = misuse(fmt.Sprintf("give a key too: siloctl list %s shows them", k.Name))
 	}
+
 	var only cluster.StoredState
 	if err == nil && r.state != "" {
 		only, err = d.State(k.Name, r.state)
 	}
+
 	if err != nil {
 		return err
 	}
-	key, all := append(r.words, "")[1], []cluster.Record{}
+
+	key := append(r.words, "")[1]
+	all := []cluster.Record{}
 	if r.query != "" {
 		return r.printPage(ctx, d, k.Name, key)
 	}
+
 	for record, err := range d.Get(ctx, k.Name, key) {
 		if err != nil {
 			return err
 		}
+
 		if only.Name == "" || record.State == only.Name && record.Is == only.Is {
 			all = append(all, record)
 		}
 	}
+
 	if r.json {
 		err = printJSON(r.stdout, all)
 	} else {
 		printRecords(r.stdout, all)
 	}
+
 	if err == nil && len(all) == 0 {
 		err = fmt.Errorf("%s has stored nothing under the key %q", k.Name, key)
 	}
+
 	return err
 }
 
@@ -345,6 +395,7 @@ func (r *dataInvocation) printPage(ctx context.Context, d *cluster.Data, kind, k
 	if r.json {
 		return printJSON(r.stdout, page)
 	}
+
 	_, err = fmt.Fprintln(r.stdout, escapedJSON(string(page)))
 	return err
 }
@@ -362,9 +413,12 @@ func printRecords(to io.Writer, all []cluster.Record) {
 		if r.Tag != "" {
 			title += ", tag " + r.Tag
 		}
-		if fmt.Fprintln(to, printable(title)); r.Value != nil {
+
+		fmt.Fprintln(to, printable(title))
+		if r.Value != nil {
 			fmt.Fprintf(to, "  %s\n", escapedJSON(string(r.Value)))
 		}
+
 		if r.Encoded != nil {
 			fmt.Fprintf(to, "  %s. --json has its bytes\n", printable(r.Problem))
 		} else if r.Problem != "" {
@@ -383,11 +437,13 @@ func escapedJSON(json string) string {
 			b.WriteRune(r)
 		}
 	}
+
 	return b.String()
 }
 
 func dropFlag(f *flag.FlagSet, o *dataOptions) {
-	f.BoolVar(&o.rule.DropUnknown, "drop-unknown", false, "replace a value even if it has fields that the silo's schema lacks, or belongs to a variable that the silo cannot read. That data is lost")
+	f.BoolVar(&o.rule.DropUnknown, "drop-unknown", false,
+		"replace a value even if it has fields that the silo's schema lacks, or belongs to a variable that the silo cannot read. That data is lost")
 }
 
 func putFlags(f *flag.FlagSet, o *dataOptions) {
@@ -401,14 +457,17 @@ func put(ctx context.Context, r *dataInvocation) error {
 	if r.tag == "" {
 		return misuse("put needs --if with the tag that siloctl get has shown, or --if " + cluster.Absent + " for a new state")
 	}
+
 	record := cluster.Record{Kind: r.words[0], Value: []byte(r.words[len(r.words)-1]), Tag: r.tag, Version: uint32(r.version)}
 	d, err := r.open(ctx)
 	if err == nil && string(record.Value) == "-" {
 		record.Value, err = readText(r.stdin)
 	}
+
 	if err != nil {
 		return err
 	}
+
 	k, err := d.Kind(record.Kind)
 	switch {
 	case err != nil:
@@ -418,15 +477,20 @@ func put(ctx context.Context, r *dataInvocation) error {
 	case k.Key != "":
 		return misuse(fmt.Sprintf("put takes KIND KEY JSON, because %s has keys", k.Name))
 	}
+
 	state, err := d.State(record.Kind, r.state)
 	if err != nil {
 		return err
 	}
-	if record.State = state.Name; record.Version == 0 && state.Version > 1 {
-		if record.Version, err = storedVersion(ctx, d, record); err != nil {
+
+	record.State = state.Name
+	if record.Version == 0 && state.Version > 1 {
+		record.Version, err = storedVersion(ctx, d, record)
+		if err != nil {
 			return err
 		}
 	}
+
 	result, err := d.Put(ctx, record, r.rule)
 	if err != nil {
 		return err
@@ -434,6 +498,7 @@ func put(ctx context.Context, r *dataInvocation) error {
 	if r.json {
 		return printJSON(r.stdout, result)
 	}
+
 	_, err = fmt.Fprintf(r.stdout, "%s: %s, tag %s\n", printable(cmp.Or(state.Name, k.Name)), result.Outcome, result.Tag)
 	return err
 }
@@ -457,5 +522,6 @@ func storedVersion(ctx context.Context, d *cluster.Data, of cluster.Record) (uin
 			break
 		}
 	}
+
 	return 0, nil
 }

@@ -40,20 +40,25 @@ func siloWith(t *testing.T, config silo.Config) (*silo.Silo, func(code int, args
 	s, err := silo.Start(t.Context(), config)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, s.Stop(context.Background())) })
+
 	return s, func(code int, args ...string) string {
 		t.Helper()
+
 		var out bytes.Buffer
 		p := program{stdin: strings.NewReader("\ufeff12\r\n"), stdout: &out, stderr: &out, getenv: func(string) string { return "" },
 			operate: func(ctx context.Context, c cluster.Config, secret string) (admin, error) {
-				c.Listen, c.Network = "operator:1", config.Network.Messages
+				c.Listen = "operator:1"
+				c.Network = config.Network.Messages
 				return cluster.Operate(ctx, c, secret)
 			},
 			connect: func(ctx context.Context, c cluster.Config) (*cluster.Client, func() error, error) {
-				c.Listen, c.Network = "operator:1", config.Network.Messages
+				c.Listen = "operator:1"
+				c.Network = config.Network.Messages
 				return connect(ctx, c)
 			}}
 		require.Equal(t, code, p.run(t.Context(), append([]string{args[0], "--silos", s.Addr()}, args[1:]...)), out.String())
 		require.NotContains(t, out.String(), "\x1b")
+
 		return out.String()
 	}
 }
@@ -101,7 +106,8 @@ func TestGetTakesAQuery(t *testing.T) {
 			siloctl(exitHealthy, "get", "offers", "--query", `{"where":{"field":"banner","words":"ca"}}`))
 
 		const byValue = `{"order":[{"field":"value"}],"size":1`
-		first := regexp.MustCompile(`(?s)"Cava".*"total": 2.*"next": "(.+)"`).FindStringSubmatch(siloctl(exitHealthy, "get", "ads", "--json", "--query", byValue+"}"))
+		first := regexp.MustCompile(`(?s)"Cava".*"total": 2.*"next": "(.+)"`).FindStringSubmatch(siloctl(exitHealthy,
+			"get", "ads", "--json", "--query", byValue+"}"))
 		require.NotNil(t, first)
 		require.Equal(t, `{"items":[{"key":"a","value":"Rioja"}],"total":2,"next":""}`+"\n",
 			siloctl(exitHealthy, "get", "ads", "--query", byValue+`,"after":"`+first[1]+`"}`))
@@ -120,7 +126,8 @@ func TestVariablesAreCorrectedAndViewsShown(t *testing.T) {
 		tagOf := func(words ...string) string {
 			return regexp.MustCompile(`^variable, tag (\w+)\n`).FindStringSubmatch(siloctl(exitHealthy, append([]string{"get"}, words...)...))[1]
 		}
-		require.Contains(t, siloctl(exitHealthy, "put", "ads", `[{"key":"a","value":"Rioja"},{"key":"b","value":"Cava"}]`, "--if", tagOf("ads")), "ads: created")
+		require.Contains(t,
+			siloctl(exitHealthy, "put", "ads", `[{"key":"a","value":"Rioja"},{"key":"b","value":"Cava"}]`, "--if", tagOf("ads")), "ads: created")
 		siloctl(exitHealthy, "put", "contracts", `[{"ad":"a"},{"ad":"b"}]`, "--if", "none")
 		siloctl(exitHealthy, "put", "ordered", "a", "7", "--if", "none")
 		require.Contains(t, siloctl(exitHealthy, "put", "contracts", `[{"ad":"b","bounded":true}]`, "--if", tagOf("contracts")), "contracts: replaced")
@@ -141,7 +148,8 @@ func TestVariablesAreCorrectedAndViewsShown(t *testing.T) {
 		}
 		require.Contains(t, siloctl(exitUsage, "put", "ordered", "7", "--if", "none"), "has keys")
 
-		lines, sheet := filepath.Join(t.TempDir(), "all.jsonl"), filepath.Join(t.TempDir(), "ordered.csv")
+		lines := filepath.Join(t.TempDir(), "all.jsonl")
+		sheet := filepath.Join(t.TempDir(), "ordered.csv")
 		siloctl(exitHealthy, "export", lines, "--kind", "ads", "--kind", "contracts", "--kind", "ordered")
 		siloctl(exitHealthy, "export", sheet, "--kind", "ordered")
 		for name, pair := range map[string][2]string{lines: {`{"key":"a","value":"Rioja"},`, ""}, sheet: {",7,", ",8,"}} {
@@ -172,16 +180,21 @@ func TestAnImportNamesTheLinesInDoubtAndGoesOn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := silo.NewNetwork()
 		s, siloctl := bankOn(t, network)
-		sheet, text := filepath.Join(t.TempDir(), "accounts.csv"), []byte("key,value\n")
+		sheet := filepath.Join(t.TempDir(), "accounts.csv")
+
+		text := []byte("key,value\n")
 		for i := range importRows {
 			text = fmt.Appendf(text, "a%d,1\n", i)
 		}
+
 		require.NoError(t, os.WriteFile(sheet, append(text, "last,7\n"...), 0o600))
 		var requests atomic.Int32
 		network.Messages.Tamper(func(from, _ string, service actor.Service) (bool, time.Duration) {
 			return from == "operator:1" && service == link.ServiceRecords && requests.Add(1) == 7, 0 // one asks for the schemas, and five check
 		})
-		require.Regexp(t, `(?s)line 2 is in doubt.*line 257 is in doubt.*769 created.*256 lines are in doubt`, siloctl(exitUnhealthy, "import", sheet, "--kind", "Account"))
+		require.Regexp(t, `(?s)line 2 is in doubt.*line 257 is in doubt.*769 created.*256 lines are in doubt`,
+			siloctl(exitUnhealthy, "import", sheet, "--kind", "Account"))
+
 		requireBalance(t, s, "a0", 0)
 		requireBalance(t, s, "last", 7)
 	})
@@ -192,7 +205,9 @@ func TestExportAndImport(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, siloctl := bankWith(t)
 		dir := t.TempDir()
-		sheet, lines, backup := filepath.Join(dir, "accounts.csv"), filepath.Join(dir, "all.jsonl"), filepath.Join(dir, "backup")
+		sheet := filepath.Join(dir, "accounts.csv")
+		lines := filepath.Join(dir, "all.jsonl")
+		backup := filepath.Join(dir, "backup")
 		edit := func(pairs ...string) {
 			b, err := os.ReadFile(sheet)
 			require.NoError(t, err)
@@ -212,11 +227,13 @@ func TestExportAndImport(t *testing.T) {
 		require.Contains(t, siloctl(exitUnhealthy, "export", sheet, "--kind", "Account"), "name a new file")
 		require.NoError(t, os.Remove(sheet))
 		require.Contains(t, siloctl(exitHealthy, "export", sheet, "--kind", "Account"), "exported 3 records")
-		require.Regexp(t, `^\x{feff}key,value,tag\n'=cy,30,t\w+\nada,10,t\w+\nbob,20,t\w+\n`, siloctl(exitHealthy, "export", "-", "--kind", "Account", "--format", "csv"))
+		require.Regexp(t, `^\x{feff}key,value,tag\n'=cy,30,t\w+\nada,10,t\w+\nbob,20,t\w+\n`,
+			siloctl(exitHealthy, "export", "-", "--kind", "Account", "--format", "csv"))
 		_, err := bank.GetAccount(s, "bob").Deposit(t.Context(), 1)
 		require.NoError(t, err)
 		edit(",10,", ",11,", ",20,", ",25,")
-		require.Regexp(t, `(?s)line 4 is kept: the state of "bob".*1 replaced, 1 unchanged, 1 kept`, siloctl(exitUnhealthy, "import", sheet, "--kind", "Account"))
+		require.Regexp(t, `(?s)line 4 is kept: the state of "bob".*1 replaced, 1 unchanged, 1 kept`,
+			siloctl(exitUnhealthy, "import", sheet, "--kind", "Account"))
 		requireBalance(t, s, "ada", 11)
 		requireBalance(t, s, "bob", 21)
 
@@ -249,11 +266,13 @@ func TestAnExportLeavesNoProviderOutUnsaid(t *testing.T) {
 		db := &state.Memory{}
 		_, siloctl := siloWith(t, silo.Config{Grains: sample.Grains(), Network: silo.NewNetwork(), States: db})
 		require.Contains(t, siloctl(exitUnhealthy, "export", "-"), "of bank.Account are missing", "an earlier cluster may have left states there")
+
 		siloctl(exitHealthy, "put", "Account", "ada", `"Ada L."`, "--state", "owner", "--if", "none")
 		siloctl(exitHealthy, "put", "Account", "ada", `{}`, "--state", "book", "--if", "none")
 		require.Regexp(t, `(?s)exported 1 record,.*with --providers`, siloctl(exitUnhealthy, "export", "-"))
 		require.Regexp(t, `(?s)"book".*"Ada L.".*exported 2 records.*read later`, siloctl(exitHealthy, "export", "-", "--providers"))
 		require.Contains(t, siloctl(exitHealthy, "export", "-", "--providers", "--kind", "Account", "--state", "owner", "--format", "csv"), "ada,Ada L.,t")
+
 		siloctl(exitUsage, "export", "-", "--providers", "--backup", t.TempDir())
 	})
 }
@@ -282,8 +301,11 @@ func TestErase(t *testing.T) {
 		require.Contains(t, siloctl(exitUsage, "erase", "Account", "ada"), "add --yes")
 		require.Contains(t, siloctl(exitUsage, "erase", "Account", "ada", "bob", "--yes"), "a kind before each key")
 		require.Contains(t, siloctl(exitUnhealthy, "erase", "Account", "ada", "Acount", "bob", "--yes"), "Nothing was deleted")
+
 		requireBalance(t, s, "ada", 5)
-		require.Regexp(t, `(?s)ada\W+1.*bob\W+0.*Erased from.*Not erased: devices.*soft delete`, siloctl(exitHealthy, "erase", "Account", "ada", "Account", "\x1bbob", "--yes"))
+		require.Regexp(t, `(?s)ada\W+1.*bob\W+0.*Erased from.*Not erased: devices.*soft delete`,
+			siloctl(exitHealthy, "erase", "Account", "ada", "Account", "\x1bbob", "--yes"))
+
 		requireBalance(t, s, "ada", 0)
 		require.Contains(t, siloctl(exitHealthy, "erase", "Account", "ada", "--yes", "--drop-calls", "--json"), `"erased": true`)
 	})

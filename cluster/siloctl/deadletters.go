@@ -68,7 +68,8 @@ type letterOrder struct {
 func (o *letterOptions) flags() *flag.FlagSet {
 	f := newFlags("dead-letters", &o.options, orderTimeout)
 	f.Lookup("timeout").Usage += "; with --all the default is " + lettersTimeout.String()
-	f.StringVar(&o.secretFile, "secret-file", "", "`file` with the cluster's secret, which proves that you are an administrator (default: the value of $"+secretVariable+")")
+	f.StringVar(&o.secretFile, "secret-file", "",
+		"`file` with the cluster's secret, which proves that you are an administrator (default: the value of $"+secretVariable+")")
 	f.StringVar(&o.query.Source, "source", "", "select dead letters from this `source`: event, call or tick")
 	f.StringVar(&o.query.Kind, "kind", "", "select dead letters for grains of this `kind`: billing.Account, or Account")
 	f.StringVar(&o.query.Key, "grain-key", "", "select dead letters for grains with this `key`")
@@ -76,6 +77,7 @@ func (o *letterOptions) flags() *flag.FlagSet {
 	f.IntVar(&o.limit, "limit", 50, "list at most this `number` of dead letters")
 	f.BoolVar(&o.all, "all", false, "retry or drop all selected dead letters")
 	f.BoolVar(&o.yes, "yes", false, "confirm that drop deletes dead letters permanently")
+
 	return f
 }
 
@@ -84,13 +86,18 @@ func (o *letterOptions) parse(f *flag.FlagSet, args []string) error {
 	if err != nil {
 		return err
 	}
+
 	if len(words) > 0 {
-		o.verb, o.ids = words[0], words[1:]
+		o.verb = words[0]
+		o.ids = words[1:]
 	}
+
 	limited := false
-	if f.Visit(func(given *flag.Flag) { limited = limited || given.Name == "timeout" }); o.all && !limited {
+	f.Visit(func(given *flag.Flag) { limited = limited || given.Name == "timeout" })
+	if o.all && !limited {
 		o.timeout = lettersTimeout
 	}
+
 	changes := o.verb == "retry" || o.verb == "drop"
 	switch source := o.query.Source; {
 	case !changes && o.verb != "" && o.verb != "show":
@@ -112,12 +119,15 @@ func (o *letterOptions) parse(f *flag.FlagSet, args []string) error {
 	case o.timeout <= 0:
 		return fmt.Errorf("--timeout %v is no time to wait", o.timeout)
 	}
+
 	// An unset shell variable, as in --kind "$KIND", must not widen what is dropped.
 	f.Visit(func(given *flag.Flag) {
-		if selects := given.Name == "source" || given.Name == "kind" || given.Name == "grain-key" || given.Name == "method"; selects && given.Value.String() == "" {
+		if selects := given.Name == "source" || given.Name == "kind" || given.Name == "grain-key" ||
+			given.Name == "method"; selects && given.Value.String() == "" {
 			err = fmt.Errorf("--%s is empty, and would select any letter: leave it out, or name the letters by their ids", given.Name)
 		}
 	})
+
 	return err
 }
 
@@ -131,21 +141,33 @@ func (p program) deadLetters(ctx context.Context, args []string) int {
 	case err != nil:
 		return p.misused("%v", err)
 	}
+
 	if code := p.resolveSilos(&o.options); code != exitHealthy {
 		return code
 	}
+
 	secret, err := p.secret(o.orderOptions)
 	if err != nil {
 		return p.misused("--secret-file: %v", err)
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, o.timeout)
 	defer cancel()
-	to, err := p.operate(ctx, cluster.Config{Silos: o.silos, Listen: o.listen, TLS: o.tls, TrustNetwork: o.trust, Logger: slog.New(slog.DiscardHandler)}, secret)
+
+	to, err := p.operate(ctx, cluster.Config{
+		Silos:        o.silos,
+		Listen:       o.listen,
+		TLS:          o.tls,
+		TrustNetwork: o.trust,
+		Logger:       slog.New(slog.DiscardHandler),
+	}, secret)
 	if wrong := new(*cluster.ConfigError); errors.As(err, wrong) {
 		return p.misused("%s: %s", flagsOf[(*wrong).Field], (*wrong).Reason)
 	}
+
 	if err == nil {
 		defer to.Close()
+
 		switch o.verb {
 		case "":
 			err = p.listLetters(ctx, to.(deadLetterAdmin), o)
@@ -155,6 +177,7 @@ func (p program) deadLetters(ctx context.Context, args []string) int {
 			err = p.changeLetters(ctx, to.(deadLetterAdmin), o)
 		}
 	}
+
 	switch {
 	case err == nil:
 		return exitHealthy
@@ -162,6 +185,7 @@ func (p program) deadLetters(ctx context.Context, args []string) int {
 		fmt.Fprintln(p.stderr, unreachable(err))
 		return exitUnreachable
 	}
+
 	fmt.Fprintln(p.stderr, "siloctl:", printable(strings.TrimPrefix(err.Error(), "cluster: ")))
 	return exitUnhealthy
 }
@@ -170,9 +194,12 @@ func (p program) deadLetters(ctx context.Context, args []string) int {
 func fetchLetters(ctx context.Context, of deadLetterAdmin, q cluster.DeadLetterQuery, limit int) (cluster.DeadLetterPage, error) {
 	all := cluster.DeadLetterPage{Letters: []cluster.DeadLetter{}}
 	for {
-		q.After, q.Limit = all.Next, limit-len(all.Letters)
+		q.After = all.Next
+		q.Limit = limit - len(all.Letters)
 		page, err := of.DeadLetters(ctx, q)
-		all.Letters, all.Total, all.Next = append(all.Letters, page.Letters...), page.Total, page.Next
+		all.Letters = append(all.Letters, page.Letters...)
+		all.Total = page.Total
+		all.Next = page.Next
 		if err != nil || all.Next == "" || len(all.Letters) >= limit {
 			return all, err
 		}
@@ -185,15 +212,19 @@ func noMatchError(ctx context.Context, of deadLetterAdmin) error {
 	if err != nil || len(page.Letters) == 0 {
 		return err
 	}
+
 	counts := map[string]int{}
 	for _, l := range page.Letters {
 		counts[l.Source+"s of "+l.Kind+"."+l.Method]++
 	}
+
 	var lines []string
 	for _, name := range sorted(counts) {
 		lines = append(lines, fmt.Sprintf("%s: %d", name, counts[name]))
 	}
-	return fmt.Errorf("no dead letter matches, but there are others: %d (%s). Check --source, --kind, --grain-key and --method", len(page.Letters), strings.Join(lines, ", "))
+
+	return fmt.Errorf("no dead letter matches, but there are others: %d (%s). Check --source, --kind, --grain-key and --method",
+		len(page.Letters), strings.Join(lines, ", "))
 }
 
 // selectedIDs returns the ids of the letters that --all selects.
@@ -205,13 +236,18 @@ func selectedIDs(ctx context.Context, of deadLetterAdmin, o letterOptions) (ids 
 	if len(page.Letters) == 0 {
 		return nil, noMatchError(ctx, of)
 	}
+
 	kinds := map[string]bool{}
 	for _, l := range page.Letters {
-		ids, kinds[l.Kind] = append(ids, l.ID), true
+		ids = append(ids, l.ID)
+		kinds[l.Kind] = true
 	}
+
 	if namesKind := o.query.Kind != "" || strings.Contains(o.query.Method, "."); namesKind && len(kinds) > 1 {
-		return nil, fmt.Errorf("several kinds have that name: %s. Give it with its package, or name the letters by their ids", strings.Join(sorted(kinds), ", "))
+		return nil, fmt.Errorf("several kinds have that name: %s. Give it with its package, or name the letters by their ids",
+			strings.Join(sorted(kinds), ", "))
 	}
+
 	return ids, nil
 }
 
@@ -224,6 +260,7 @@ func resolveIDs(ctx context.Context, of deadLetterAdmin, words []string) (ids []
 	if err != nil {
 		return nil, err
 	}
+
 	var problems []string
 	for _, word := range words {
 		var fit []string
@@ -233,6 +270,7 @@ func resolveIDs(ctx context.Context, of deadLetterAdmin, words []string) (ids []
 				fit = append(fit, l.ID)
 			}
 		}
+
 		switch {
 		case len(fit) > 1:
 			problems = append(problems, fmt.Sprintf("%d ids begin with %q: give more of the id", len(fit), word))
@@ -244,9 +282,11 @@ func resolveIDs(ctx context.Context, of deadLetterAdmin, words []string) (ids []
 			ids = append(ids, fit[0])
 		}
 	}
+
 	if len(problems) > 0 {
 		err = errors.New(strings.Join(problems, "; "))
 	}
+
 	return ids, err
 }
 
@@ -259,16 +299,22 @@ func (p program) changeLetters(ctx context.Context, of deadLetterAdmin, o letter
 	} else {
 		ids, err = resolveIDs(ctx, of, o.ids)
 	}
-	change, said := of.DropDeadLetters, "dead letters dropped: %d\n"
+
+	change := of.DropDeadLetters
+	said := "dead letters dropped: %d\n"
 	if o.verb == "retry" {
-		change, said = of.RetryDeadLetters, "retries ordered: %d. Run siloctl dead-letters to see which letters are left\n"
+		change = of.RetryDeadLetters
+		said = "retries ordered: %d. Run siloctl dead-letters to see which letters are left\n"
 	}
+
 	if len(ids) > 0 {
 		// A letter that has gone since the list needs no order.
 		if failed := change(ctx, ids...); failed != nil && !errors.Is(failed, cluster.ErrNoDeadLetter) {
-			ids, err = nil, fmt.Errorf("%w. A part may have been done: run siloctl dead-letters to see what is left", failed)
+			ids = nil
+			err = fmt.Errorf("%w. A part may have been done: run siloctl dead-letters to see what is left", failed)
 		}
 	}
+
 	if o.json {
 		d := letterOrder{Order: o.verb, IDs: append([]string{}, ids...), Done: err == nil}
 		if err != nil {
@@ -276,9 +322,11 @@ func (p program) changeLetters(ctx context.Context, of deadLetterAdmin, o letter
 		}
 		return cmp.Or(err, p.printJSON(d))
 	}
+
 	if err != nil && len(ids) == 0 {
 		return err
 	}
+
 	_, unsaid := fmt.Fprintf(p.stdout, said, len(ids))
 	return cmp.Or(err, unsaid)
 }
@@ -289,17 +337,20 @@ func (p program) listLetters(ctx context.Context, of deadLetterAdmin, o letterOp
 	if err != nil {
 		return err
 	}
+
 	var found error
 	if page.Total > 0 {
 		found = fmt.Errorf("there are dead letters: %d. Fix the cause and retry them, or drop them", page.Total)
 	} else if o.query != (cluster.DeadLetterQuery{}) {
 		found = noMatchError(ctx, of)
 	}
+
 	if o.json {
 		err = p.printJSON(page)
 	} else if page.Total > 0 || found == nil {
 		_, err = fmt.Fprintf(p.stdout, "dead letters: %d of %d shown\n%s", len(page.Letters), page.Total, lettersText(page.Letters))
 	}
+
 	return cmp.Or(err, found)
 }
 
@@ -308,6 +359,7 @@ func (p program) showLetter(ctx context.Context, of deadLetterAdmin, o letterOpt
 	if err != nil {
 		return err
 	}
+
 	page, err := of.DeadLetters(ctx, cluster.DeadLetterQuery{ID: ids[0]})
 	switch {
 	case err != nil:
@@ -317,6 +369,7 @@ func (p program) showLetter(ctx context.Context, of deadLetterAdmin, o letterOpt
 	case o.json:
 		return p.printJSON(page)
 	}
+
 	l := page.Letters[0]
 	_, err = fmt.Fprintf(p.stdout, "%sarguments (%d bytes): %s\nlast error: %s\n", lettersText(page.Letters), l.Size, argumentsText(l.Args), printable(l.Error))
 	return err
@@ -345,10 +398,15 @@ func lettersText(letters []cluster.DeadLetter) string {
 		if l.Retrying {
 			problem = "is being retried\n" + problem
 		}
-		t.AppendRow(table.Row{printable(l.ID), source, printable(l.Kind + "/" + l.Key), printable(l.Method), moment(l.Due), moment(l.GivenUp), l.Tries, problem})
+
+		t.AppendRow(table.Row{
+			printable(l.ID), source, printable(l.Kind + "/" + l.Key), printable(l.Method), moment(l.Due), moment(l.GivenUp), l.Tries, problem,
+		})
 	}
+
 	if len(letters) > 0 {
 		render(&out, t)
 	}
+
 	return out.String()
 }

@@ -42,13 +42,16 @@ func exportOf(t *testing.T, siloctl func(int, ...string) string, name string, fl
 
 func TestALargeVariableIsImportedInEachFormat(t *testing.T) {
 	t.Parallel()
+
 	var ads, journal strings.Builder
 	for i := range 1000 {
 		fmt.Fprintf(&ads, "a%d,%s\n", i, strings.Repeat("x", 200))
 	}
+
 	for i := range 12_000 { // their encodings fit into one write, and their dots do not
 		fmt.Fprintf(&journal, "ada,e%d\n", i)
 	}
+
 	for kind, table := range map[string]string{"ads": "key,value\n" + ads.String(), "bank.journal": "variable,value\n" + journal.String()} {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
@@ -58,11 +61,13 @@ func TestALargeVariableIsImportedInEachFormat(t *testing.T) {
 				want := exportOf(t, source, "all.jsonl", "--kind", kind)
 				require.Contains(t, source(exitHealthy, "get", "--query", `{"size":1}`, kind, map[string]string{"bank.journal": "ada"}[kind]),
 					fmt.Sprintf(`"total":%d,`, strings.Count(table, "\n")-1))
+
 				for _, file := range []string{want, exportOf(t, source, "all.csv", "--kind", kind)} {
 					_, siloctl := adsAndBank(t)
 					require.Contains(t, siloctl(exitHealthy, "import", fileWith(t, "all", file), "--kind", kind, "--variables", "--create"), "1 created")
 					require.Equal(t, want, exportOf(t, siloctl, "all.jsonl", "--kind", kind))
 				}
+
 				emptied := want[:strings.Index(want, `"value":[`)] + `"value":[]}`
 				require.Contains(t, source(exitHealthy, "import", fileWith(t, "none.jsonl", emptied), "--variables"), "1 replaced")
 				require.Contains(t, source(exitHealthy, "get", kind, map[string]string{"bank.journal": "ada"}[kind]), "  []\n")
@@ -78,6 +83,7 @@ func TestTheCheckFindsWhatTheSilosWouldRefuse(t *testing.T) {
 		require.NoError(t, adcounter.Ordered.Delete(t.Context(), s, "gone"))
 		siloctl(exitHealthy, "put", "contracts", `[{"ad":"a"}]`, "--if", "none")
 		before := exportOf(t, siloctl, "all.jsonl")
+
 		long := strings.Repeat("x", 2*smallMessage)
 		for want, line := range map[string]string{
 			"Config.MaxKey":            `{"kind":"Account","key":"` + long[:40_000] + `","value":1}`,
@@ -92,6 +98,7 @@ func TestTheCheckFindsWhatTheSilosWouldRefuse(t *testing.T) {
 				require.NoFileExists(t, file+".progress")
 			}
 		}
+
 		table := fileWith(t, "ads.csv", "key,value\na,Rioja\nz,"+long)
 		require.Regexp(t, `line 3: the entry "z" has .*Nothing was stored`, siloctl(exitUnhealthy, "import", table, "--kind", "ads", "--entries"))
 
@@ -99,6 +106,7 @@ func TestTheCheckFindsWhatTheSilosWouldRefuse(t *testing.T) {
 		require.Regexp(t, `(?s)line 2 is kept.*1 would be created, 0 replaced, 0 unchanged, 1 kept`, siloctl(exitHealthy, "import", valid, "--check"))
 		siloctl(exitHealthy, "import", valid, "--check", "--progress", filepath.Join(t.TempDir(), "missing", "progress"))
 		require.Contains(t, siloctl(exitHealthy, "import", valid, "--check", "--create"), "2 states can be imported")
+
 		siloctl(exitHealthy, "import", fileWith(t, "ads.csv", "key,value\na,Rioja"), "--kind", "ads", "--entries", "--check")
 		require.Equal(t, before, exportOf(t, siloctl, "all.jsonl"))
 	})
@@ -145,7 +153,8 @@ func TestEntriesAreEditedBesideTheApplication(t *testing.T) {
 		require.Contains(t, entries(exitHealthy, "contracts", set), "2 unchanged")
 
 		require.Contains(t, entries(exitUnhealthy, "ads", "key,value\nx,1\n x ,2\n"), `line 3: line 2 has the entry "x" too`)
-		require.Contains(t, entries(exitUnhealthy, "ads", exportOf(t, siloctl, "whole.csv", "--kind", "ads"), "--create"), "is not from an export with --entries")
+		require.Contains(t, entries(exitUnhealthy, "ads", exportOf(t, siloctl, "whole.csv", "--kind", "ads"), "--create"),
+			"is not from an export with --entries")
 		require.Contains(t, siloctl(exitUnhealthy, "import", fileWith(t, "ads.csv", table), "--kind", "ads"), "give --entries")
 		require.Contains(t, entries(exitUnhealthy, "ordered", table), "is no map or set")
 		require.Contains(t, siloctl(exitUnhealthy, "export", "-", "--kind", "Account", "--entries"), "is no map or set")
@@ -165,12 +174,14 @@ func TestAnImportWritesOnlyTheFieldsThatDiffer(t *testing.T) {
 				for id, text := range map[string]string{"a": "milk", "b": "tea", "c": "milk"} {
 					require.NoError(t, items.Set(ctx, id, shopping.Item{Text: text, Author: "ada"}))
 				}
+
 				require.NoError(t, items.Update(ctx, "c", func(item *shopping.Item) { item.HasPhoto = true }))
 				flags = append(flags, "--kind", "items")
 				edited := strings.ReplaceAll(exportOf(t, siloctl, name, flags...), "milk", "")
 				want := map[string]shopping.Item{"a": {Author: "ada", Done: true}, "b": {Text: "tea", Author: "ada"}, "c": {Author: "ada", HasPhoto: true}}
 				if name == "entries.csv" {
-					edited, want["d"] = edited+"d,salt,bob,false,false\n", shopping.Item{Text: "salt", Author: "bob"}
+					edited = edited + "d,salt,bob,false,false\n"
+					want["d"] = shopping.Item{Text: "salt", Author: "bob"}
 				} else {
 					edited = strings.ReplaceAll(edited, `"b"`, `"d"`)
 					want["d"] = want["b"]
@@ -182,6 +193,7 @@ func TestAnImportWritesOnlyTheFieldsThatDiffer(t *testing.T) {
 					item.Done = true
 					siloctl(exitHealthy, append([]string{"import", fileWith(t, name, edited), "--variables"}, flags...)...)
 				}))
+
 				all, err := items.All(ctx)
 				require.NoError(t, err)
 				require.Equal(t, want, maps.Collect(all))

@@ -31,7 +31,8 @@ The exit code is 0 only if all silos have finished. Otherwise the command says w
 
 ` + notErased + "\n"
 
-const notErased = "Not erased: devices that stay offline, the keys and events of streams in the files of NATS, copies in other grains, older backups and exports, files that a bucket's soft delete retains, and directories of removed silos."
+const notErased = "Not erased: devices that stay offline, the keys and events of streams in the files of NATS, copies in other grains, " +
+	"older backups and exports, files that a bucket's soft delete retains, and directories of removed silos."
 
 func eraseFlags(f *flag.FlagSet, o *dataOptions) {
 	f.BoolVar(&o.yes, "yes", false, "confirm that this cannot be undone")
@@ -48,24 +49,35 @@ func erase(ctx context.Context, r *dataInvocation) error {
 	case !r.yes:
 		return misuse("erase cannot be undone: look at the keys with siloctl get, and add --yes")
 	}
+
 	var keys []cluster.EraseKey
 	for pair := range slices.Chunk(r.words, 2) {
 		keys = append(keys, cluster.EraseKey{Kind: pair[0], Key: pair[1]})
 	}
+
 	d, err := r.open(ctx)
 	if err != nil {
 		return err
 	}
-	done, err := d.Erase(ctx, keys, cluster.EraseOptions{DropCalls: r.dropCalls, Wait: max(r.wait, time.Nanosecond), Progress: func(step string) { r.showProgress("%s", printable(step)) }})
+
+	done, err := d.Erase(ctx, keys, cluster.EraseOptions{
+		DropCalls: r.dropCalls,
+		Wait:      max(r.wait, time.Nanosecond),
+		Progress:  func(step string) { r.showProgress("%s", printable(step)) },
+	})
+
 	for _, left := range done.Remains {
 		fmt.Fprintln(r.stderr, "siloctl:", printable(left))
 	}
+
 	if errors.Is(err, cluster.ErrNotErased) {
 		err = cluster.ErrNotErased
 	}
+
 	if r.json {
 		return cmp.Or(err, printJSON(r.stdout, done))
 	}
+
 	if len(done.Deleted) > 0 {
 		t := newTable("kind", "key", "deleted records")
 		for i, n := range done.Deleted {
@@ -73,16 +85,20 @@ func erase(ctx context.Context, r *dataInvocation) error {
 		}
 		render(r.stdout, t)
 	}
+
 	if done.Letters > 0 {
 		fmt.Fprintln(r.stdout, "Dead letters dropped:", done.Letters)
 	}
+
 	if done.Erased {
 		fmt.Fprintf(r.stdout, "Erased from the logs, snapshots and tables of %s.\n%s\n", printable(strings.Join(done.Silos, ", ")), notErased)
 	} else if len(done.Silos) > 0 {
 		fmt.Fprintf(r.stdout, "These silos have replaced the files of their ledgers and variables: %s.\n", printable(strings.Join(done.Silos, ", ")))
 	}
+
 	if done.Regions != nil {
 		printRegionErasure(r.stdout, done.Regions)
 	}
+
 	return err
 }

@@ -43,6 +43,7 @@ func exportFlags(f *flag.FlagSet, o *dataOptions) {
 		o.kinds = append(o.kinds, name)
 		return nil
 	})
+
 	f.StringVar(&o.state, "state", "", "export only the field with this `name`; requires exactly one --kind")
 	f.StringVar(&o.backup, "backup", "", "read the backup in this `directory`, instead of contacting the silos")
 	f.BoolVar(&o.providers, "providers", false, "also export the states stored outside the ledger, which are not part of the snapshot")
@@ -64,6 +65,7 @@ func export(ctx context.Context, r *dataInvocation) error {
 	if r.format == "" && (r.entries || strings.EqualFold(filepath.Ext(name), ".csv")) {
 		r.format = "csv"
 	}
+
 	switch {
 	case slices.Contains([]string{".xlsx", ".xls", ".ods"}, strings.ToLower(filepath.Ext(name))):
 		return misuse("export writes no workbook: name a .csv file, which spreadsheets open")
@@ -79,17 +81,22 @@ func export(ctx context.Context, r *dataInvocation) error {
 		done, err := r.exportTo(ctx, r.stdout, os.TempDir())
 		return r.reportExport(r.stderr, done, err)
 	}
+
 	file, err := os.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
 		return fmt.Errorf("%w: name a new file", err)
 	}
+
 	done, err := r.exportTo(ctx, file, filepath.Dir(name))
 	if err == nil {
 		err = file.Sync()
 	}
-	if err = errors.Join(err, file.Close()); err != nil { // a partial file must not pass for a whole export
+
+	err = errors.Join(err, file.Close())
+	if err != nil { // a partial file must not pass for a whole export
 		err = errors.Join(err, os.Remove(name))
 	}
+
 	return r.reportExport(r.stdout, done, err)
 }
 
@@ -97,21 +104,26 @@ func (r *dataInvocation) reportExport(to io.Writer, done exported, err error) er
 	if err != nil {
 		return err
 	}
+
 	if r.json {
 		err = printJSON(to, done)
 	} else {
 		_, err = fmt.Fprintf(to, "exported %s, as of position %d of the ledger\n", counted(done.Records, "record"), done.Position)
 	}
+
 	if len(done.Later) > 0 {
-		fmt.Fprintf(r.stderr, "siloctl: the saved states and journals of %s were read later, each at its own moment\n", printable(strings.Join(done.Later, ", ")))
+		fmt.Fprintf(r.stderr, "siloctl: the saved states and journals of %s were read later, each at its own moment\n",
+			printable(strings.Join(done.Later, ", ")))
 	}
 	if done.Encoded > 0 {
-		fmt.Fprintf(r.stderr, "siloctl: warning: %d of them have no JSON, or JSON that leaves out stored fields. In JSON Lines, each says why under \"problem\"\n", done.Encoded)
+		fmt.Fprintf(r.stderr,
+			"siloctl: warning: %d of them have no JSON, or JSON that leaves out stored fields. In JSON Lines, each says why under \"problem\"\n", done.Encoded)
 	}
 	if err == nil && len(done.Missing) > 0 {
 		err = fmt.Errorf("the saved states and journals of %s are missing, because Config.States keeps them outside of the ledger. "+
 			"Export from the cluster with --providers, while a silo hosts those states", strings.Join(done.Missing, ", "))
 	}
+
 	return err
 }
 
@@ -119,50 +131,64 @@ func (r *dataInvocation) reportExport(to io.Writer, done exported, err error) er
 func (r *dataInvocation) selection(c cluster.Catalog) (kinds []string, t files.Table, err error) {
 	var k cluster.StoredKind
 	for _, name := range r.kinds {
-		if k, err = c.Kind(name); err != nil {
+		k, err = c.Kind(name)
+		if err != nil {
 			return nil, t, err
 		}
 		kinds = append(kinds, k.Name)
 	}
+
 	if r.entries {
 		t, err = entriesTable(c, k.Name)
 	} else if r.state != "" || r.format == "csv" {
-		if t.Kind = k.Name; r.state != "" || k.Is == "grain" {
+		t.Kind = k.Name
+		if r.state != "" || k.Is == "grain" {
 			t.State, err = c.State(k.Name, r.state)
 		} else {
 			t.State, _ = c.State(k.Name, "") // zero for what cannot be imported
 		}
 	}
+
 	return kinds, t, err
 }
 
 // exportTo writes all selected records. If it has to take a backup, it keeps that in a temporary directory below scratch.
 func (r *dataInvocation) exportTo(ctx context.Context, to io.Writer, scratch string) (done exported, err error) {
-	dir, live := r.backup, &cluster.Data{}
+	dir := r.backup
+	live := &cluster.Data{}
 	if dir == "" {
-		if dir, err = os.MkdirTemp(scratch, "siloctl-export-"); err != nil {
+		dir, err = os.MkdirTemp(scratch, "siloctl-export-")
+		if err != nil {
 			return done, err
 		}
 		defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-		if live, err = r.takeBackup(ctx, dir); err != nil {
+
+		live, err = r.takeBackup(ctx, dir)
+		if err != nil {
 			return done, err
 		}
 	}
+
 	b, err := cluster.OpenBackup(dir)
 	if err != nil {
 		return done, err
 	}
+
 	kinds, t, err := r.selection(b.Catalog)
 	if err != nil {
 		return done, err
 	}
+
 	w := files.NewLinesWriter(to)
 	if r.format == "csv" {
-		if w, err = files.NewTableWriter(to, t); err != nil {
+		w, err = files.NewTableWriter(to, t)
+		if err != nil {
 			return done, err
 		}
 	}
+
 	done.Position = b.Backup.Position
+
 	// Of the kinds with states outside of the ledger, only the selected ones are missing. A txn.State is always in the
 	// ledger.
 	done.Missing = slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(append(b.Elsewhere, live.Elsewhere...)))), func(kind string) bool {
@@ -178,25 +204,34 @@ func (r *dataInvocation) exportTo(ctx context.Context, to io.Writer, scratch str
 	if r.entries {
 		all = entriesOf(b.Catalog, all)
 	}
+
 	for record, err := range all {
 		if err == nil {
 			err = context.Cause(ctx)
 		}
+
 		if err == nil && (t.Kind == "" || t.Has(record)) {
-			if done.Records++; record.Problem != "" {
+			done.Records++
+			if record.Problem != "" {
 				done.Encoded++
 			}
+
 			if len(record.Value) > records.MostJSON {
-				fmt.Fprintf(r.stderr, "siloctl: warning: %s/%.100s has more than %s of JSON, so import will refuse it. Export a map or a set of that size with --entries\n",
+				fmt.Fprintf(r.stderr,
+					"siloctl: warning: %s/%.100s has more than %s of JSON, so import will refuse it. Export a map or a set of that size with --entries\n",
 					printable(record.Kind), printable(record.Key), sizeText(records.MostJSON))
 			}
+
 			err = w.Write(record)
 		}
+
 		if err != nil {
 			return done, err
 		}
+
 		r.showProgress("wrote %s", counted(done.Records, "record"))
 	}
+
 	return done, w.Flush()
 }
 
@@ -208,10 +243,12 @@ func entriesOf(c cluster.Catalog, variables iter.Seq2[cluster.Record, error]) it
 			if err == nil {
 				entries, err = c.Entries(variable)
 			}
+
 			if err != nil {
 				yield(cluster.Record{}, err)
 				return
 			}
+
 			for _, entry := range entries {
 				if !yield(entry, nil) {
 					return
@@ -226,9 +263,14 @@ func (r *dataInvocation) takeBackup(ctx context.Context, dir string) (*cluster.D
 	if err == nil {
 		_, _, err = r.selection(d.Catalog) // a wrong name is found before the long part
 	}
+
 	if err == nil {
-		_, err = r.admin.Backup(ctx, dir, cluster.BackupOptions{WithoutFiles: true, Progress: func(bytes int64) { r.showProgress("%s are fetched", sizeText(bytes)) }})
+		_, err = r.admin.Backup(ctx, dir, cluster.BackupOptions{
+			WithoutFiles: true,
+			Progress:     func(bytes int64) { r.showProgress("%s are fetched", sizeText(bytes)) },
+		})
 	}
+
 	return d, err
 }
 
@@ -246,6 +288,7 @@ func (e *exported) withProviders(ctx context.Context, backedUp iter.Seq2[cluster
 				return
 			}
 		}
+
 		e.Missing = nil
 		for _, kind := range kinds {
 			among := &e.Later
@@ -256,6 +299,7 @@ func (e *exported) withProviders(ctx context.Context, backedUp iter.Seq2[cluster
 					return
 				}
 			}
+
 			*among = append(*among, kind)
 		}
 	}

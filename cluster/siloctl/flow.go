@@ -51,13 +51,16 @@ const flowInterval = time.Second
 // flowFlags adds the flags that only the command flow has.
 func flowFlags(f *flag.FlagSet, interval *time.Duration, svg *string) {
 	f.Func("interval", fmt.Sprintf("`duration` between the two samples (default %v)", flowInterval), func(text string) (err error) {
-		if *interval, err = time.ParseDuration(text); err != nil || *interval <= 0 {
+		*interval, err = time.ParseDuration(text)
+		if err != nil || *interval <= 0 {
 			return errors.New("a positive number with a unit is needed: 500ms, 5s")
 		}
 		return nil
 	})
+
 	f.Func("svg", "also draw the graph into this `file`, which is overwritten if it exists", func(path string) error {
-		if *svg = path; path == "" || path[0] == '-' {
+		*svg = path
+		if path == "" || path[0] == '-' {
 			return errors.New("the name of a file is needed: flow.svg")
 		}
 		return nil
@@ -74,8 +77,10 @@ func printFlow(w io.Writer, r *cluster.Report) {
 			}
 			t.AppendRow(table.Row{printable(n.Label()), orNone(n.Kind), orNone(n.Silo), elements, n.State})
 		}
+
 		render(w, t)
 	}
+
 	if len(r.Flow.Edges) > 0 {
 		t := newTable("from", "to", "on silo", "rate", "lag", "state")
 		for _, e := range r.Flow.Edges {
@@ -83,6 +88,7 @@ func printFlow(w io.Writer, r *cluster.Report) {
 		}
 		render(w, t)
 	}
+
 	for _, note := range flowNotes(r) {
 		fmt.Fprintln(w, printable(note))
 	}
@@ -98,16 +104,19 @@ func flowNotes(r *cluster.Report) (notes []string) {
 			notes = append(notes, fmt.Sprintf("Silo %s is not shown: its build is older.", s.Addr))
 		}
 	}
+
 	empty := "No operator runs"
 	if len(notes) > 0 {
 		empty += " on the other silos"
 	}
+
 	switch {
 	case len(r.Flow.Nodes) > 0 || len(notes) == len(r.Silos):
 		return notes
 	case r.Flow.Declared == 0:
 		return append(notes, empty+": Config.Grains has none.")
 	}
+
 	return append(notes, fmt.Sprintf("%s (%d declared). An operator starts at its first reader.", empty, r.Flow.Declared))
 }
 
@@ -120,6 +129,7 @@ func rateText(e cluster.FlowEdge) string {
 	case *e.Rate < 10:
 		return fmt.Sprintf("%.2g/s", *e.Rate)
 	}
+
 	return fmt.Sprintf("%.0f/s", *e.Rate)
 }
 
@@ -132,5 +142,6 @@ func lagText(e cluster.FlowEdge) string {
 	case e.Lag == 0 || e.Lag >= 0.01:
 		return fmt.Sprintf("%.0f ms", 1000*e.Lag)
 	}
+
 	return fmt.Sprintf("%.2f ms", 1000*e.Lag)
 }

@@ -17,8 +17,11 @@ import (
 // troubled is a graph with bad names, a failure, a silent silo and an older one.
 func troubled() cluster.Report {
 	id := func(name string) cluster.FlowID { return cluster.FlowID{Name: name, Silo: "a:1"} }
-	source, odd, failed := id("stock"), id("</text><b a=\"&\">\x1b[31m\n\xff\u202e"), id("a name that is much longer than a box should ever be")
-	lost, readers := cluster.FlowID{Name: "items", Part: 2, Parts: 4, Silo: "b:1"}, cluster.FlowID{Name: "stock", Copy: true, Silo: "a:1"}
+	source := id("stock")
+	odd := id("</text><b a=\"&\">\x1b[31m\n\xff\u202e")
+	failed := id("a name that is much longer than a box should ever be")
+	lost := cluster.FlowID{Name: "items", Part: 2, Parts: 4, Silo: "b:1"}
+	readers := cluster.FlowID{Name: "stock", Copy: true, Silo: "a:1"}
 	return cluster.Report{
 		Cluster: "7f3a", Problems: []string{"silo b:1 does not answer"},
 		Silos: []cluster.SiloReport{{Addr: "a:1"}, {Addr: "b:1", Silent: "timeout"}, {Addr: "<c\x1b:1", OlderBuild: true}},
@@ -80,6 +83,7 @@ func TestAnEmptyFlowSaysWhy(t *testing.T) {
 
 func TestFlowFlags(t *testing.T) {
 	t.Parallel()
+
 	for want, args := range map[string][]string{
 		"a positive number with a unit": {"flow", "--interval", "0s"},
 		"shorter than --timeout 10s":    {"flow", "--interval", "10s"},
@@ -90,6 +94,7 @@ func TestFlowFlags(t *testing.T) {
 		require.Equal(t, exitUsage, got.code, want)
 		require.Contains(t, got.stderr, want)
 	}
+
 	got := run(t, is(cluster.Report{Flow: &cluster.Flow{}}), "flow", "--silos", "a:1", "--svg", t.TempDir())
 	require.Equal(t, exitUnhealthy, got.code)
 	require.Contains(t, got.stderr, "siloctl: --svg: ")
@@ -105,9 +110,11 @@ func TestLayout(t *testing.T) {
 		for range 12 {
 			boxes = append(boxes, l.add(2*rng.IntN(5), 20+rng.IntN(200), 64))
 		}
+
 		for range 20 {
 			l.connect(boxes[rng.IntN(12)], boxes[rng.IntN(12)], 50, 32)
 		}
+
 		width, height := l.arrange()
 		all := slices.Concat(l.columns...)
 		for i, c := range all {

@@ -79,20 +79,27 @@ func importFlags(f *flag.FlagSet, o *dataOptions) {
 		o.table.Ignore = append(o.table.Ignore, name)
 		return nil
 	})
+
 	f.StringVar(&o.table.Null, "null", "", "read a CSV cell with this `text` as empty, such as NULL")
 	f.BoolVar(&o.table.KeepApostrophes, "keep-apostrophes", false, "keep an apostrophe at the start of a CSV cell; for files that are not exports")
+
 	f.Func("dates", "the `order` of day and month in a date such as 01/02/2026: dmy or mdy", func(order string) error {
-		if o.table.Dates = order; order != "dmy" && order != "mdy" {
+		o.table.Dates = order
+		if order != "dmy" && order != "mdy" {
 			return errors.New("it is neither dmy nor mdy")
 		}
 		return nil
 	})
-	f.Func("decimal", "the decimal `separator` in a number such as 1.500: . or , (default without --entries: a point in comma-separated files, a comma in semicolon-separated ones)", func(sign string) error {
-		if o.table.Decimal = sign; sign != "." && sign != "," {
+
+	f.Func("decimal", "the decimal `separator` in a number such as 1.500: . or , (default without --entries: "+
+		"a point in comma-separated files, a comma in semicolon-separated ones)", func(sign string) error {
+		o.table.Decimal = sign
+		if sign != "." && sign != "," {
 			return errors.New("it is neither a point nor a comma")
 		}
 		return nil
 	})
+
 	o.table.Zone = time.UTC
 	f.Func("zone", "the time `zone` of times without an offset, such as Europe/Berlin (default UTC)", func(name string) (err error) {
 		o.table.Zone, err = time.LoadLocation(name)
@@ -148,13 +155,18 @@ func importFile(ctx context.Context, r *dataInvocation) (err error) {
 	if in.entries && (in.kind == "" || in.state != "") {
 		return misuse("--entries is for a map or a set: name it with --kind, and leave out --state")
 	}
-	if in.file, err = os.Open(r.words[0]); err != nil {
+
+	in.file, err = os.Open(r.words[0])
+	if err != nil {
 		return err
 	}
 	defer in.file.Close()
-	if in.to, err = r.open(ctx); err != nil {
+
+	in.to, err = r.open(ctx)
+	if err != nil {
 		return err
 	}
+
 	if in.kind != "" {
 		k, err := in.to.Kind(in.kind)
 		if err != nil {
@@ -162,28 +174,35 @@ func importFile(ctx context.Context, r *dataInvocation) (err error) {
 		}
 		in.kind = k.Name
 	}
+
 	if err := in.checkAll(ctx); err != nil {
 		return fmt.Errorf("%s: %w. Nothing was stored", r.words[0], err)
 	}
+
 	into, err := r.admin.(dataAdmin).Inspect(ctx, cluster.Inspection{})
 	if err != nil {
 		return fmt.Errorf("%w. Nothing was stored", err)
 	}
+
 	path := cmp.Or(in.progressFile, r.words[0]+".progress")
 	if r.check {
 		return in.checkOnly(ctx, path, into.Cluster)
 	}
-	if in.progress, err = openProgress(path, into.Cluster); err != nil {
+
+	in.progress, err = openProgress(path, into.Cluster)
+	if err != nil {
 		return fmt.Errorf("%w. Name another file with --progress. Nothing was stored", err)
 	}
 	if err := in.dryRun(ctx, path); err != nil {
 		return errors.Join(err, in.progress.close(len(in.progress.earlier) == 0))
 	}
+
 	err = in.storeAll(ctx)
 	needed := in.overtaken || len(in.done.InDoubt) > 0 // the exit code is 1, so somebody may run the command again
 	if err == nil && needed {
 		fmt.Fprintf(in.stderr, "siloctl: %s stays, so that another run stores no line twice. Delete it for a new import\n", path)
 	}
+
 	return errors.Join(in.report(), in.explain(err), in.progress.close(err == nil && !needed))
 }
 
@@ -194,10 +213,12 @@ func (in *importer) checkOnly(ctx context.Context, progressPath, clusterID strin
 	if err != nil {
 		fmt.Fprintf(in.stderr, "siloctl: warning: %v. The import will require another file: name it with --progress\n", err)
 	}
+
 	in.progress = &importProgress{earlier: earlier}
 	if err := in.dryRun(ctx, progressPath); err != nil {
 		return err
 	}
+
 	return in.report()
 }
 
@@ -214,6 +235,7 @@ func (in *importer) report() (err error) {
 		_, err = fmt.Fprintf(in.stdout, "%s: %d created, %d replaced, %d unchanged, %d kept; %s skipped\n",
 			in.counted(d.States), d.Created, d.Replaced, d.Unchanged, d.Kept, counted(d.Skipped, "other record"))
 	}
+
 	return err
 }
 
@@ -239,17 +261,21 @@ func (in *importer) explain(err error) error {
 	case err != nil:
 		return fmt.Errorf("%s: %w. Run the command again to go on, and keep %s until then", in.words[0], err, in.progress.file.Name())
 	case in.mayBePartial:
-		return fmt.Errorf("the import has left %s in doubt, and all others are done. A variable among them may be imported only in part, and repeating this command "+
+		return fmt.Errorf("the import has left %s in doubt, and all others are done. A variable among them may be imported only in part, "+
+			"and repeating this command "+
 			"does not complete it. Copy the lines that are still needed into a new file, and import that with --overwrite", counted(len(d.InDoubt), "line"))
 	case len(d.InDoubt) == 1:
-		return errors.New("an answer was lost, and 1 line is in doubt. All others are done. Look at that state, and import the line from a new file if it is still needed")
+		return errors.New("an answer was lost, and 1 line is in doubt. All others are done. Look at that state, " +
+			"and import the line from a new file if it is still needed")
 	case len(d.InDoubt) > 0:
-		return fmt.Errorf("answers were lost, and %d lines are in doubt. All others are done. Look at those states, and import the lines that are still needed from a new file", len(d.InDoubt))
+		return fmt.Errorf("answers were lost, and %d lines are in doubt. All others are done. Look at those states, "+
+			"and import the lines that are still needed from a new file", len(d.InDoubt))
 	case d.Kept == 1:
 		return fmt.Errorf("%s was kept as it is. Export it again, or give the flag that its line names", in.counted(1))
 	case d.Kept > 0:
 		return fmt.Errorf("%s were kept as they are. Export them again, or give the flag that their lines name", in.counted(d.Kept))
 	}
+
 	return nil
 }
 
@@ -258,6 +284,7 @@ func (in *importer) noteKept(row files.Row, result cluster.PutResult, earlier li
 	if len(in.done.KeptLines) == keptLinesShown {
 		return
 	}
+
 	why := "has another value than the line's tag names; --overwrite replaces it"
 	if earlier == lineDone {
 		why = "has changed since an earlier run has stored the line"
@@ -268,6 +295,7 @@ func (in *importer) noteKept(row files.Row, result cluster.PutResult, earlier li
 	} else if row.Tag == "" {
 		why = "already has another value, and the line has no tag; --overwrite replaces it"
 	}
+
 	in.done.KeptLines = append(in.done.KeptLines, row.Line)
 	fmt.Fprintf(in.stderr, "siloctl: line %d is kept: %s %s\n", row.Line, in.subject(row), why)
 }
@@ -279,6 +307,7 @@ func (in *importer) noteInDoubt(row files.Row) {
 		in.mayBePartial = true
 		what = "was not stored, was stored only in part, or has changed since. To complete it, import the line from a new file with --overwrite"
 	}
+
 	in.done.InDoubt = append(in.done.InDoubt, row.Line)
 	fmt.Fprintf(in.stderr, "siloctl: line %d is in doubt: %s %s\n", row.Line, in.subject(row), what)
 }
@@ -288,6 +317,7 @@ func (in *importer) rows() (iter.Seq2[files.Row, error], error) {
 	if _, err := in.file.Seek(0, io.SeekStart); err != nil {
 		return nil, fmt.Errorf("import reads its file several times, so it cannot take a pipe: %w", err)
 	}
+
 	text, err := decode.Text(in.file, in.encoding)
 	switch {
 	case err != nil:
@@ -305,9 +335,12 @@ func (in *importer) rows() (iter.Seq2[files.Row, error], error) {
 	case in.kind == "":
 		return nil, misuse("the file is no JSON Lines. For CSV give --kind")
 	}
+
 	_, noEntries := in.to.EntryColumns(in.kind)
-	in.hasHeader, in.mayBeEntries = true, noEntries == nil
+	in.hasHeader = true
+	in.mayBeEntries = noEntries == nil
 	state, err := in.to.State(in.kind, in.state)
+
 	return files.ReadTable(text, files.Table{Kind: in.kind, State: state, Fields: in.to.RegisterColumns(in.kind)}, in.table), err
 }
 
@@ -371,20 +404,27 @@ func (in *importer) takesVariable(kind string) bool {
 // move gives a record the kind of --kind. The tags and versions of another kind mean nothing there.
 func (in *importer) move(r *cluster.Record) error {
 	from := r.Kind
-	if r.Kind = cmp.Or(in.kind, from); r.Kind == from || from == "" {
+	r.Kind = cmp.Or(in.kind, from)
+	if r.Kind == from || from == "" {
 		return nil
 	}
+
 	source, err := in.to.Kind(from)
 	if source.Name == in.kind {
 		return nil
 	}
-	if r.Tag = ""; err != nil { // a kind that the cluster does not know counts as an earlier name of this one
+
+	r.Tag = ""
+	if err != nil { // a kind that the cluster does not know counts as an earlier name of this one
 		return nil
 	}
+
 	state, err := in.to.State(from, r.State)
 	if err == nil && r.Version != 0 && r.Version != state.Version {
-		err = fmt.Errorf("the value has version %d of %s, and only its version %d can go to another kind: wait for siloctl migrations, and export again", r.Version, from, state.Version)
+		err = fmt.Errorf("the value has version %d of %s, and only its version %d can go to another kind: wait for siloctl migrations, and export again",
+			r.Version, from, state.Version)
 	}
+
 	r.Version = 0
 	return err
 }
@@ -401,17 +441,23 @@ func (in *importer) checkAll(ctx context.Context) error {
 		} else if err == nil && lines[state] != 0 {
 			err = fmt.Errorf("line %d has the key %.100q too: remove one of them", lines[state], row.Key)
 		}
+
 		if err != nil {
 			return &files.LineError{Line: row.Line, Err: err}
 		}
-		if lines[state] = row.Line; checked.Lacks != "" && !warned {
+
+		lines[state] = row.Line
+		if checked.Lacks != "" && !warned {
 			warned = true
-			fmt.Fprintf(in.stderr, "siloctl: warning: line %d lacks %s. A new state gets zero there, and a stored one is not replaced\n", row.Line, printable(checked.Lacks))
+			fmt.Fprintf(in.stderr, "siloctl: warning: line %d lacks %s. A new state gets zero there, and a stored one is not replaced\n",
+				row.Line, printable(checked.Lacks))
 		}
+
 		in.done.States++
 		in.showProgress("read %s", in.counted(in.done.States))
 		return nil
 	}
+
 	collect := func(err error) error {
 		in.errors.add(err)
 		return nil
@@ -433,6 +479,7 @@ func (in *importer) checkAll(ctx context.Context) error {
 	case !in.hasHeader && !in.allowEmpty: // a failed export or copy leaves the same file as an export without records
 		return errors.New("it has no record. If the export had none, give --allow-empty")
 	}
+
 	fmt.Fprintln(in.stderr, "siloctl: warning: the file has no record")
 	return nil
 }
@@ -443,16 +490,20 @@ func (in *importer) dryRun(ctx context.Context, progressPath string) error {
 	if len(in.progress.earlier) > 0 {
 		fmt.Fprintf(in.stderr, "siloctl: an earlier run has not finished. The lines that %s names are only compared\n", progressPath)
 	}
+
 	before := in.done
 	in.inDryRun = true
 	err := in.summarize(in.storeAll(ctx))
 	in.inDryRun = false
+
 	if !in.check || err != nil {
 		in.done = before
 	}
+
 	if err != nil {
 		return fmt.Errorf("%s: %w. Nothing was stored", in.words[0], err)
 	}
+
 	return nil
 }
 
@@ -510,30 +561,38 @@ func (in *importer) checkBatch(ctx context.Context, rows []files.Row) error {
 // them. It syncs the progress file before and after. For each row it returns the result, and the stage that earlier imports
 // had reached. During the dry run it stores and notes nothing.
 func (in *importer) send(ctx context.Context, rows []files.Row) (results []cluster.PutResult, earlier []lineStage, err error) {
-	all, lines := make([]cluster.Record, len(rows)), make([]lineID, len(rows))
+	all := make([]cluster.Record, len(rows))
+	lines := make([]lineID, len(rows))
 	earlier = make([]lineStage, len(rows))
 	for i, row := range rows {
 		all[i] = row.Record
-		if lines[i], err = in.lineOf(row.Record); err != nil {
+		lines[i], err = in.lineOf(row.Record)
+		if err != nil {
 			return nil, nil, &files.LineError{Line: row.Line, Err: err}
 		}
-		if earlier[i] = in.progress.earlier[lines[i]]; earlier[i] != lineOpen {
+
+		earlier[i] = in.progress.earlier[lines[i]]
+		if earlier[i] != lineOpen {
 			all[i].Tag = cluster.Doubted
 		} else if !in.inDryRun {
 			in.progress.note(lines[i], lineSent)
 		}
 	}
+
 	if in.inDryRun {
 		results, err = in.to.CheckImport(ctx, all, in.rule)
 		return results, earlier, err
 	}
+
 	if err := in.progress.sync(); err != nil {
 		return nil, nil, err
 	}
+
 	// After an interrupt, wait importGrace for the answers, so that fewer lines end in doubt.
 	sending, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(importGrace, cancel) })()
+
 	results, err = in.to.Import(sending, all, in.rule)
 	for i, result := range results {
 		switch result.Outcome {
@@ -544,6 +603,7 @@ func (in *importer) send(ctx context.Context, rows []files.Row) (results []clust
 			in.progress.note(lines[i], lineDone)
 		}
 	}
+
 	return results, earlier, cmp.Or(in.progress.sync(), err)
 }
 
@@ -552,12 +612,16 @@ func (in *importer) lineOf(r cluster.Record) (lineID, error) {
 	if in.entries { // the table has given it those
 		return lineOf(r), nil
 	}
+
 	k, err := in.to.Kind(r.Kind)
 	if err != nil {
 		return lineID{}, err
 	}
+
 	state, err := in.to.State(k.Name, r.State)
-	r.Kind, r.State = k.Name, state.Name
+	r.Kind = k.Name
+	r.State = state.Name
+
 	return lineOf(r), err
 }
 
@@ -566,46 +630,57 @@ func (in *importer) store(ctx context.Context, rows []files.Row) (err error) {
 	if len(rows) == 0 {
 		return nil
 	}
+
 	var results []cluster.PutResult
 	var earlier []lineStage
 	verb := "storing"
 	if in.inDryRun {
 		verb = "checking"
 	}
+
 	in.whileWaiting(func() { results, earlier, err = in.send(ctx, rows) }, "the silos are %s %s from line %d on", verb, in.counted(len(rows)), rows[0].Line)
 	if in.inDryRun && errors.As(err, new(*cluster.RecordError)) && !errors.Is(err, grains.ErrUnknown) { // checkBatch may send these rows again
 		results = nil
 	}
+
 	d, whole := &in.done, true // whole: each row so far has an outcome
 	counts := map[cluster.PutOutcome]*int{cluster.Created: &d.Created, cluster.Replaced: &d.Replaced, cluster.Unchanged: &d.Unchanged, cluster.Kept: &d.Kept}
 	for i, result := range results {
 		if result.Outcome == cluster.InDoubt && earlier[i] == lineDone {
 			result.Outcome = cluster.Kept
 		}
+
 		count := counts[result.Outcome]
-		if whole = whole && result.Outcome != ""; whole {
+		whole = whole && result.Outcome != ""
+		if whole {
 			d.FromLine = rows[i].Line + 1
 		}
 		if count != nil {
 			*count++
 		}
+
 		if in.inDryRun && !in.check { // the third pass names these lines
 			continue
 		}
+
 		if result.Outcome == cluster.Kept {
 			in.overtaken = in.overtaken || earlier[i] == lineDone
 			in.noteKept(rows[i], result, earlier[i])
 		}
+
 		if result.Outcome == cluster.InDoubt {
 			in.noteInDoubt(rows[i])
 		}
 	}
+
 	if whole && errors.Is(err, grains.ErrUnknown) { // to stop here would have the administrator repeat lines that are stored
 		err = nil
 	}
+
 	if wrong, ok := errors.AsType[*cluster.RecordError](err); ok {
 		return &files.LineError{Line: rows[wrong.Index].Line, Err: wrong.Err}
 	}
+
 	in.showProgress("%s: done with %d of %s", verb, d.Created+d.Replaced+d.Unchanged+d.Kept, in.counted(d.States))
 	return err
 }

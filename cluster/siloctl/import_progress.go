@@ -51,10 +51,12 @@ func openProgress(path, clusterID string) (*importProgress, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	p := &importProgress{file: file, earlier: map[lineID]lineStage{}}
 	if err := cmp.Or(p.read(clusterID), osfile.SyncDir(filepath.Dir(path))); err != nil {
 		return nil, errors.Join(err, file.Close())
 	}
+
 	return p, nil
 }
 
@@ -66,6 +68,7 @@ func readProgress(path, clusterID string) (map[lineID]lineStage, error) {
 	} else if err != nil {
 		return nil, err
 	}
+
 	p := &importProgress{file: file, earlier: map[lineID]lineStage{}}
 	return p.earlier, errors.Join(p.read(clusterID), file.Close())
 }
@@ -73,28 +76,34 @@ func readProgress(path, clusterID string) (map[lineID]lineStage, error) {
 // read fills p.earlier, and leaves the file's offset after the last whole entry. An entry that a crash has torn is ignored,
 // because nothing was sent after it.
 func (p *importProgress) read(clusterID string) error {
-	from, heading := bufio.NewReader(p.file), make([]byte, len(progressHeading))
+	from := bufio.NewReader(p.file)
+	heading := make([]byte, len(progressHeading))
 	if _, err := io.ReadFull(from, heading); err == io.EOF {
 		p.noted = []byte(progressHeading + clusterID + "\n")
 		return nil
 	}
+
 	if string(heading) != progressHeading {
 		return fmt.Errorf("%s is not the progress of an import", p.file.Name())
 	}
+
 	if of, err := from.ReadString('\n'); err != nil {
 		return fmt.Errorf("%s names no cluster: %w", p.file.Name(), err)
 	} else if of != clusterID+"\n" {
 		return fmt.Errorf("%s is the progress of an import into another cluster", p.file.Name())
 	}
+
 	for entry := make([]byte, 1+len(lineID{})); ; {
 		n, err := io.ReadFull(from, entry)
 		if err == io.EOF || err == io.ErrUnexpectedEOF {
 			_, err = p.file.Seek(-int64(n), io.SeekEnd)
 			return err
 		}
+
 		if err != nil {
 			return err
 		}
+
 		p.earlier[lineID(entry[1:])] = lineStage(entry[0])
 	}
 }

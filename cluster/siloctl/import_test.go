@@ -30,7 +30,8 @@ func TestAnImportThatHasStoppedStoresNoLineTwice(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := silo.NewNetwork()
 		s, siloctl := bankOn(t, network)
-		sheet, rest := filepath.Join(t.TempDir(), "accounts.csv"), ""
+		sheet := filepath.Join(t.TempDir(), "accounts.csv")
+		rest := ""
 		for i := range 300 { // more than one request
 			rest += fmt.Sprintf("a%d,1\n", i)
 		}
@@ -72,6 +73,7 @@ func TestAnImportThatWasKilledStoresNoLineTwice(t *testing.T) {
 		s, siloctl := bankOn(t, network)
 		sheet := filepath.Join(t.TempDir(), "accounts.csv")
 		require.NoError(t, os.WriteFile(sheet, []byte("key,value\nada,1\nbob,2\n"), 0o600))
+
 		var left atomic.Value // what a kill during the last request leaves
 		network.Messages.Tamper(func(from, _ string, service actor.Service) (bool, time.Duration) {
 			if from == "operator:1" && service == link.ServiceRecords {
@@ -80,11 +82,13 @@ func TestAnImportThatWasKilledStoresNoLineTwice(t *testing.T) {
 			}
 			return false, 0
 		})
+
 		command := []string{"import", sheet, "--kind", "Account", "--overwrite"}
 		siloctl(exitHealthy, command...)
 		require.NoError(t, os.WriteFile(sheet+".progress", append(left.Load().([]byte), "torn"...), 0o600))
 		_, err := bank.GetAccount(s, "ada").Deposit(t.Context(), 5)
 		require.NoError(t, err)
+
 		for range 2 {
 			require.Regexp(t, `(?s)line 2 is in doubt.*0 replaced, 1 unchanged`, siloctl(exitUnhealthy, command...))
 			requireBalance(t, s, "ada", 6)
@@ -98,6 +102,7 @@ func TestAnEmptyFileIsImportedOnlyOnRequest(t *testing.T) {
 		_, siloctl := bankWith(t)
 		lines := fileWith(t, "all.jsonl", exportOf(t, siloctl, "all.jsonl"))
 		require.Contains(t, siloctl(exitUnhealthy, "import", lines), "give --allow-empty")
+
 		siloctl(exitUnhealthy, "import", lines, "--check")
 		siloctl(exitUnhealthy, "import", fileWith(t, "cut.csv", "\ufeff"), "--kind", "Account")
 		siloctl(exitHealthy, "import", lines, "--allow-empty")
@@ -111,6 +116,7 @@ func TestACheckRecordsNoSlot(t *testing.T) {
 		kinds := sample.Grains()
 		accounts := kinds[slices.IndexFunc(kinds, func(k grains.Kind) bool { return k.Name() == "bank.Account" })].Grain()
 		accounts.WithLedger, accounts.PreferLocal = false, true
+
 		_, siloctl := siloWith(t, silo.Config{Grains: kinds, Network: silo.NewNetwork()})
 		slots := func() (n int) {
 			dir := filepath.Join(t.TempDir(), "backup")
@@ -120,17 +126,21 @@ func TestACheckRecordsNoSlot(t *testing.T) {
 			ledger, err := chain.File(backup.Ledger)
 			require.NoError(t, err)
 			defer ledger.Close()
+
 			require.NoError(t, commit.SnapshotStates(bufio.NewReader(ledger), func(w commit.Write) bool {
 				if w.Key.Grain.Kind() == "bank.Account" && w.Key.State == wire.PlaceState {
 					n++
 				}
 				return true
 			}))
+
 			return n
 		}
+
 		command := []string{"import", fileWith(t, "owners.csv", "key,value\nada,Ada\n"), "--kind", "Account", "--state", "owner"}
 		require.Contains(t, siloctl(exitHealthy, append(command, "--check")...), "1 would be created")
 		require.Zero(t, slots())
+
 		siloctl(exitHealthy, command...)
 		require.Equal(t, 1, slots())
 		require.Contains(t, siloctl(exitHealthy, append(command, "--check")...), "1 unchanged")
@@ -149,6 +159,7 @@ func TestAnImportOfVariablesSaysHowToCompleteWhatIsInDoubt(t *testing.T) {
 			progress, _ := os.ReadFile(file + ".progress") // it is written just before the first put
 			return from == "operator:1" && service == link.ServiceRecords && len(progress) > 0 && !lost.Swap(true), 0
 		})
+
 		require.Regexp(t, `(?s)stored only in part.*has left 1 line in doubt.*import that with --overwrite`, siloctl(exitUnhealthy, "import", file))
 		siloctl(exitHealthy, "put", "bank.journal", "ada", `["a"]`, "--if", "none")
 		require.Contains(t, siloctl(exitUnhealthy, "import", file, "--overwrite"), "from a new file with --overwrite")

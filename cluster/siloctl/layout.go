@@ -32,6 +32,7 @@ func (l *layout) add(column, width, height int) *cell {
 	for len(l.columns) <= column {
 		l.columns = append(l.columns, nil)
 	}
+
 	c := &cell{column: column, width: width, height: height}
 	l.columns[column] = append(l.columns[column], c)
 	return c
@@ -43,10 +44,12 @@ func (l *layout) connect(from, to *cell, width, height int) []*cell {
 	for column := from.column + 2; column < to.column; column++ {
 		path = append(path, l.add(column, 0, 0))
 	}
+
 	path = append(path, to)
 	for i, c := range path[1:] {
 		path[i].right, c.left = append(path[i].right, c), append(c.left, path[i])
 	}
+
 	return path
 }
 
@@ -56,24 +59,32 @@ func (l *layout) arrange() (width, height int) {
 		for _, column := range slices.Backward(l.columns) {
 			align(column, func(c *cell) []*cell { return c.right })
 		}
+
 		for _, column := range l.columns {
 			align(column, func(c *cell) []*cell { return c.left })
 		}
 	}
+
 	top, x := math.MaxInt, 0
 	for _, c := range slices.Concat(l.columns...) {
 		top = min(top, c.y-c.height/2)
 	}
+
 	for _, column := range l.columns {
 		for _, c := range column {
 			width = max(width, x+c.width)
 		}
+
 		for _, c := range column {
-			c.x, c.y, c.width = x, c.y-top, width-x
+			c.x = x
+			c.y = c.y - top
+			c.width = width - x
 			height = max(height, c.y+c.height/2)
 		}
+
 		x = width + columnGap
 	}
+
 	return width, height
 }
 
@@ -88,7 +99,9 @@ func align(column []*cell, neighbours func(*cell) []*cell) {
 			c.y = sum / len(all)
 		}
 	}
+
 	slices.SortStableFunc(column, func(a, b *cell) int { return cmp.Compare(a.y, b.y) })
+
 	// The cells are stacked tightly. Those that would overlap form a block, which shifts by the mean of what they want.
 	type block struct{ cells, shifts int }
 	var blocks []block
@@ -96,12 +109,17 @@ func align(column []*cell, neighbours func(*cell) []*cell) {
 	for _, c := range column {
 		y := stacked + c.height/2
 		b := block{1, c.y - y}
-		c.y, stacked = y, stacked+c.height+rowGap
+		c.y = y
+		stacked = stacked + c.height + rowGap
+
 		for n := len(blocks) - 1; n >= 0 && blocks[n].shifts/blocks[n].cells > b.shifts/b.cells; n-- {
-			b, blocks = block{b.cells + blocks[n].cells, b.shifts + blocks[n].shifts}, blocks[:n]
+			b = block{b.cells + blocks[n].cells, b.shifts + blocks[n].shifts}
+			blocks = blocks[:n]
 		}
+
 		blocks = append(blocks, b)
 	}
+
 	for _, b := range blocks {
 		for _, c := range column[:b.cells] {
 			c.y += b.shifts / b.cells

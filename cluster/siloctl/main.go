@@ -35,6 +35,7 @@ const (
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
+
 	p := program{
 		stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr, getenv: os.Getenv, inspect: cluster.Inspect, connect: connect,
 		interactive: term.IsTerminal(int(os.Stdin.Fd())) && term.IsTerminal(int(os.Stderr.Fd())),
@@ -42,6 +43,7 @@ func main() {
 			return cluster.Operate(ctx, c, secret)
 		},
 	}
+
 	os.Exit(p.run(ctx, os.Args[1:]))
 }
 
@@ -70,7 +72,12 @@ type command struct {
 var commands = []command{
 	{"status", "show whether the cluster is healthy, with the cause and the next step for each problem", cluster.Inspection{Schema: true}, printStatus},
 	{"members", "list the silos, with their states and their roles in the Raft logs", cluster.Inspection{}, printMembers},
-	{"grains", "count active grains, variables and operators per kind and silo, and list the longest-running calls", cluster.Inspection{Grains: true}, printGrains},
+	{
+		"grains",
+		"count active grains, variables and operators per kind and silo, and list the longest-running calls",
+		cluster.Inspection{Grains: true},
+		printGrains,
+	},
 	{"slots", "show how many slots each silo holds, and which slots are moving", cluster.Inspection{}, printSlots},
 	{"flow", "show the running dataflow graph, with the rate and lag of each edge; --svg draws it", cluster.Inspection{Flow: flowInterval}, printFlow},
 	{"schema", "list the kinds, whether the running builds agree on them, and any undeclared data", cluster.Inspection{Schema: true}, printSchema},
@@ -91,6 +98,7 @@ func (p program) run(ctx context.Context, args []string) int {
 		fmt.Fprintf(p.stderr, "siloctl: no command\n\n%s", usage())
 		return exitUsage
 	}
+
 	switch args[0] {
 	case "help", "-h", "-help", "--help":
 		fmt.Fprint(p.stdout, usage())
@@ -104,26 +112,31 @@ func (p program) run(ctx context.Context, args []string) int {
 	case "recover":
 		return p.recoverCluster(ctx, args[1:])
 	}
+
 	for _, c := range commands {
 		if c.name == args[0] {
 			return p.command(ctx, c, args[1:])
 		}
 	}
+
 	for _, c := range orders {
 		if c.name == args[0] {
 			return p.order(ctx, c, args[1:])
 		}
 	}
+
 	for _, c := range dataCommands {
 		if c.name == args[0] {
 			return p.data(ctx, c, args[1:])
 		}
 	}
+
 	for _, c := range localCommands {
 		if c.name == args[0] {
 			return p.local(c, args[1:])
 		}
 	}
+
 	return p.misused("there is no command %.50q: it is one of %s", args[0], strings.Join(commandNames(), ", "))
 }
 
@@ -131,15 +144,19 @@ func commandNames() (names []string) {
 	for _, c := range commands {
 		names = append(names, c.name)
 	}
+
 	for _, c := range orders {
 		names = append(names, c.name)
 	}
+
 	for _, c := range dataCommands {
 		names = append(names, c.name)
 	}
+
 	for _, c := range localCommands {
 		names = append(names, c.name)
 	}
+
 	return append(names, "recover", "sagas", "dead-letters", "migrations")
 }
 
@@ -151,10 +168,12 @@ func (p program) command(ctx context.Context, c command, args []string) int {
 		help = flowHelp
 		flowFlags(f, &c.what.Flow, &svg)
 	}
+
 	if c.name == "status" {
 		help = statusHelp
 		f.BoolVar(&o.strict, "strict", false, "also exit with 1 if the cluster is only degraded")
 	}
+
 	switch err := f.Parse(args); {
 	case errors.Is(err, flag.ErrHelp):
 		fmt.Fprintf(p.stdout, "siloctl %s: %s.\n\n%s%s%s", c.name, c.about, help, flagUsage(f), exitCodesHelp)
@@ -168,19 +187,24 @@ func (p program) command(ctx context.Context, c command, args []string) int {
 	case c.what.Flow >= o.timeout:
 		return p.misused("--interval %v must be shorter than --timeout %v", c.what.Flow, o.timeout)
 	}
+
 	if code := p.resolveSilos(&o); code != exitHealthy {
 		return code
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, o.timeout)
 	defer cancel()
+
 	r, err := p.inspect(ctx, cluster.Config{Silos: o.silos, Listen: o.listen, TLS: o.tls, TrustNetwork: o.trust, Logger: slog.New(slog.DiscardHandler)}, c.what)
 	if wrong := new(*cluster.ConfigError); errors.As(err, wrong) {
 		return p.misused("%s: %s", flagsOf[(*wrong).Field], (*wrong).Reason)
 	}
+
 	if err != nil {
 		fmt.Fprintln(p.stderr, unreachable(err))
 		return exitUnreachable
 	}
+
 	code := p.printReport(c, o, r)
 	if svg != "" {
 		if err := os.WriteFile(svg, drawFlow(r), 0o644); err != nil {
@@ -188,6 +212,7 @@ func (p program) command(ctx context.Context, c command, args []string) int {
 			return exitUnhealthy
 		}
 	}
+
 	return code
 }
 
@@ -200,14 +225,21 @@ degraded. Warnings leave the exit code at 0, so that they do not block an upgrad
 // resolveSilos fills --silos and the flags for TLS from the environment, where they were not given. If no silos are named
 // then, it prints that and returns exitUsage.
 func (p program) resolveSilos(o *options) int {
-	for name, value := range map[string]*string{silosVariable: &o.silos, "MARTINELLI_CA": &o.tls.CA, "MARTINELLI_CERT": &o.tls.Cert, "MARTINELLI_KEY": &o.tls.Key} {
+	for name, value := range map[string]*string{
+		silosVariable:     &o.silos,
+		"MARTINELLI_CA":   &o.tls.CA,
+		"MARTINELLI_CERT": &o.tls.Cert,
+		"MARTINELLI_KEY":  &o.tls.Key,
+	} {
 		if *value == "" {
 			*value = p.getenv(name)
 		}
 	}
+
 	if o.silos == "" {
 		return p.misused("which silos? Give --silos, or set %s, to the address of one or to where they are found", silosVariable)
 	}
+
 	return exitHealthy
 }
 
@@ -227,19 +259,24 @@ func (p program) printReport(c command, o options, r *cluster.Report) int {
 	} else {
 		c.print(&out, r)
 	}
+
 	if _, err := p.stdout.Write(out.Bytes()); err != nil {
 		fmt.Fprintln(p.stderr, "siloctl: standard output:", err)
 		return exitUnreachable
 	}
+
 	for _, problem := range r.Problems {
 		fmt.Fprintln(p.stderr, "siloctl:", printable(problem))
 	}
+
 	for _, warning := range r.Warnings {
 		fmt.Fprintln(p.stderr, "siloctl: warning:", printable(warning))
 	}
+
 	if r.Healthy() && !(o.strict && r.Degraded()) {
 		return exitHealthy
 	}
+
 	return exitUnhealthy
 }
 
@@ -255,11 +292,13 @@ func unreachable(err error) string {
 	if !errors.As(err, none) {
 		return "siloctl: " + printable(err.Error())
 	}
+
 	var b strings.Builder
 	b.WriteString("siloctl: no silo answered")
 	if errors.Is((*none).Cause, context.DeadlineExceeded) {
 		b.WriteString(" in time")
 	}
+
 	b.WriteString(":")
 	var wait, silent []string // silos that wait for their cluster to be founded, and all others
 	for _, addr := range sorted((*none).Reasons) {
@@ -271,13 +310,16 @@ func unreachable(err error) string {
 			silent = append(silent, printable(addr))
 		}
 	}
+
 	if len(wait) > 0 && len(silent) > 0 {
 		fmt.Fprintf(&b, "\nA cluster is founded once all silos of its list run. Start the others: %s", strings.Join(silent, ", "))
 		return b.String()
 	}
+
 	b.WriteString("\nCheck that a silo runs there, and that --silos has the address that it advertises." +
 		"\nIf the silos use certificates, give --ca, --cert and --key." +
 		"\nSilos connect back to this command. If this machine has several addresses, give --listen one that they reach.")
+
 	return b.String()
 }
 
@@ -287,20 +329,25 @@ const readTimeout = 10 * time.Second
 func newFlags(name string, o *options, timeout time.Duration) *flag.FlagSet {
 	f := flag.NewFlagSet(name, flag.ContinueOnError)
 	f.SetOutput(io.Discard) // the caller of Parse prints errors and help
-	f.StringVar(&o.silos, "silos", "", "`where` to find silos (one reachable silo is enough): host:port,host:port or dns:name:port,\ndns+srv:_service._tcp.name, file:/path, nats://host:port/name (default $"+silosVariable+")")
-	f.StringVar(&o.listen, "listen", "", "`host:port` of this machine at which silos connect back to this command (default: the local\naddress on the route to them, and any free port)")
+	f.StringVar(&o.silos, "silos", "", "`where` to find silos (one reachable silo is enough): "+
+		"host:port,host:port or dns:name:port,\ndns+srv:_service._tcp.name, file:/path, nats://host:port/name (default $"+silosVariable+")")
+	f.StringVar(&o.listen, "listen", "",
+		"`host:port` of this machine at which silos connect back to this command (default: the local\naddress on the route to them, and any free port)")
 	f.StringVar(&o.tls.Cert, "cert", "", "`file` with your certificate, in PEM (default $MARTINELLI_CERT)")
 	f.StringVar(&o.tls.Key, "key", "", "`file` with the private key of --cert, in PEM (default $MARTINELLI_KEY)")
 	f.StringVar(&o.tls.CA, "ca", "", "`file` with the certificate of the CA that all nodes trust, in PEM (default $MARTINELLI_CA)")
 	f.StringVar(&o.tls.SiloName, "silo-name", "", "the DNS `name` in the certificates of silos (default "+actor.DefaultSiloName+")")
 	f.BoolVar(&o.trust, "trust-network", false, "allow connections without TLS to silos on other machines")
+
 	o.timeout = timeout
 	f.Func("timeout", fmt.Sprintf("maximum `duration` of the command, such as 5s or 2m (default %v)", timeout), func(text string) (err error) {
-		if o.timeout, err = time.ParseDuration(text); err != nil {
+		o.timeout, err = time.ParseDuration(text)
+		if err != nil {
 			return fmt.Errorf("a number with a unit is needed: 5s, 2m")
 		}
 		return nil
 	})
+
 	f.BoolVar(&o.json, "json", false, "print one JSON document instead of text")
 	return f
 }
@@ -323,25 +370,33 @@ Exit codes:
 
 func usage() string {
 	var b strings.Builder
-	b.WriteString("siloctl shows the state of a cluster and its data, changes its membership, and takes backups.\n\n  siloctl COMMAND --silos WHERE [flags]\n\nRead-only commands:\n")
+	b.WriteString("siloctl shows the state of a cluster and its data, changes its membership, " +
+		"and takes backups.\n\n  siloctl COMMAND --silos WHERE [flags]\n\nRead-only commands:\n")
+
 	for _, c := range commands {
 		fmt.Fprintf(&b, "  %-20s %s\n", c.name, c.about)
 	}
+
 	fmt.Fprintf(&b, "  %-20s %s\n", "migrations", migrationsAbout)
 	b.WriteString("\nCommands for administrators (siloctl COMMAND --help describes each):\n")
+
 	for _, c := range orders {
 		fmt.Fprintf(&b, "  %-20s %s\n", c.name+" "+c.argument, c.about)
 	}
+
 	fmt.Fprintf(&b, "  %-20s %s\n", "sagas [SAGA]", sagasAbout)
 	fmt.Fprintf(&b, "  %-20s %s\n", "dead-letters", lettersAbout)
 	b.WriteString("\nCommands for stored values, also for administrators:\n")
+
 	for _, c := range dataCommands {
 		fmt.Fprintf(&b, "  %-20s %s\n", c.name+" "+c.argument, c.about)
 	}
+
 	b.WriteString("\nCommands that need no running cluster:\n")
 	for _, c := range localCommands {
 		fmt.Fprintf(&b, "  %-20s %s\n", c.name+" "+c.argument, c.about)
 	}
+
 	fmt.Fprintf(&b, "  %-20s %s\n", "recover "+recoverArguments, recoverAbout)
 	return b.String() + "\n" + flagUsage(newFlags("siloctl", new(options), readTimeout)) + exitCodesHelp
 }

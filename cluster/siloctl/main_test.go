@@ -32,20 +32,56 @@ var began = time.Date(2026, 3, 11, 10, 11, 12, 0, time.UTC)
 var healthy = cluster.Report{
 	Cluster: "7f3a", View: 12, Leader: "10.0.0.2:7000", Term: 4, LedgerLeader: "10.0.0.1:7000", Slots: 4096, Problems: []string{},
 	Silos: []cluster.SiloReport{
-		{ID: "s1", Addr: "10.0.0.1:7000", Incarnation: 1763771000000000001, State: "active", Since: 3, Log: "voter", Labels: map[string]string{"zone": "a", "rack": "7"}, Slots: 1366, Version: "v0.1.0", View: 12, Term: 4, Applied: 90, LeadsLedger: true, LedgerTerm: 6, Grains: map[string]int{"wine.User": 10, "wine.Cellar": 3},
-			ClockAhead: new(0.003), Disk: &cluster.Disk{Free: 40 << 30, Used: 60 << 30}, Turns: []cluster.LongTurn{{Kind: "wine.User", Key: "alice", Method: "Purchase", Began: began, Seconds: 12.25}}},
-		{ID: "s2", Addr: "10.0.0.2:7000", Incarnation: 1763771000000000002, State: "active", Since: 4, Log: "voter", Slots: 1365, Version: "v0.1.0", View: 12, Leads: true, Term: 4, Applied: 91, Grains: map[string]int{"wine.User": 12},
+		{ID: "s1", Addr: "10.0.0.1:7000", Incarnation: 1763771000000000001, State: "active", Since: 3, Log: "voter", Labels: map[string]string{"zone": "a",
+			"rack": "7"}, Slots: 1366, Version: "v0.1.0", View: 12, Term: 4, Applied: 90,
+			LeadsLedger: true, LedgerTerm: 6, Grains: map[string]int{"wine.User": 10, "wine.Cellar": 3},
+			ClockAhead: new(0.003), Disk: &cluster.Disk{Free: 40 << 30, Used: 60 << 30}, Turns: []cluster.LongTurn{{
+				Kind:    "wine.User",
+				Key:     "alice",
+				Method:  "Purchase",
+				Began:   began,
+				Seconds: 12.25,
+			}}},
+		{ID: "s2", Addr: "10.0.0.2:7000", Incarnation: 1763771000000000002, State: "active", Since: 4, Log: "voter",
+			Slots: 1365, Version: "v0.1.0", View: 12, Leads: true, Term: 4, Applied: 91, Grains: map[string]int{"wine.User": 12},
 			Turns: []cluster.LongTurn{{Kind: "wine.User", KeyHidden: true, Method: "Visit", Began: began, Seconds: 90}}},
-		{ID: "s3", Addr: "10.0.0.3:7000", Incarnation: 1763771000000000003, State: "active", Since: 5, Log: "non-voter", Slots: 1365, Moving: 12, Version: "v0.1.0", View: 12, Term: 4, Applied: 91},
+		{
+			ID:          "s3",
+			Addr:        "10.0.0.3:7000",
+			Incarnation: 1763771000000000003,
+			State:       "active",
+			Since:       5,
+			Log:         "non-voter",
+			Slots:       1365,
+			Moving:      12,
+			Version:     "v0.1.0",
+			View:        12,
+			Term:        4,
+			Applied:     91,
+		},
 	},
 }
 
 var broken = cluster.Report{
-	Cluster: "7f3a", View: 12, Slots: 4096, Problems: []string{"silo 10.0.0.2:7000 does not answer: \x1b[31mtimeout", "the membership log has no leader: nothing is decided until it has one"},
+	Cluster: "7f3a", View: 12, Slots: 4096, Problems: []string{
+		"silo 10.0.0.2:7000 does not answer: \x1b[31mtimeout",
+		"the membership log has no leader: nothing is decided until it has one",
+	},
 	Silos: []cluster.SiloReport{
-		{ID: "s1", Addr: "10.0.0.1:7000", Incarnation: 1, State: "active", Since: 3, Log: "voter", Labels: map[string]string{"z\x1bone": "\n"}, Slots: 1366, Moving: 1366, Version: "v0.1.0", View: 12, Term: 4, Applied: 90, Grains: map[string]int{"wine.User": 10, "wine.\x1bCellar": 3},
+		{ID: "s1", Addr: "10.0.0.1:7000", Incarnation: 1, State: "active", Since: 3, Log: "voter", Labels: map[string]string{"z\x1bone": "\n"},
+			Slots: 1366, Moving: 1366, Version: "v0.1.0", View: 12, Term: 4, Applied: 90, Grains: map[string]int{"wine.User": 10, "wine.\x1bCellar": 3},
 			Turns: []cluster.LongTurn{{Kind: "wine.User", Key: "\x1b[31m", Method: "Visit", Began: began, Seconds: 90}}},
-		{ID: "s2", Addr: "10.0.0.2:7000", Incarnation: 2, State: "active", Since: 4, Log: "voter", Slots: 1365, Silent: "timeout", Suspect: &cluster.Suspicion{Votes: 2, Silent: 1.84, Condemned: true}},
+		{
+			ID:          "s2",
+			Addr:        "10.0.0.2:7000",
+			Incarnation: 2,
+			State:       "active",
+			Since:       4,
+			Log:         "voter",
+			Slots:       1365,
+			Silent:      "timeout",
+			Suspect:     &cluster.Suspicion{Votes: 2, Silent: 1.84, Condemned: true},
+		},
 		{ID: "s3", Addr: "10.0.0.3:7000", State: "dead", Since: 11, Log: "voter", Silent: "refused"},
 		{ID: "s4", Addr: "10.0.0.4:7000", State: "absent", Log: "non-voter", Silent: "refused"},
 	},
@@ -72,6 +108,7 @@ func is(r cluster.Report) func(context.Context, cluster.Config, cluster.Inspecti
 // What is printed is what testdata holds; go test -rewrite writes that anew.
 func TestOutput(t *testing.T) {
 	t.Parallel()
+
 	for name, r := range map[string]cluster.Report{"healthy": healthy, "broken": broken} {
 		code := map[bool]int{true: exitHealthy, false: exitUnhealthy}[r.Healthy()]
 		for _, args := range [][]string{{"status"}, {"members"}, {"grains"}, {"slots"}, {"status", "--json"}} {
@@ -82,6 +119,7 @@ func TestOutput(t *testing.T) {
 			golden(t, name+"-"+strings.ReplaceAll(strings.Join(args, ""), "--", "-"), text)
 		}
 	}
+
 	golden(t, "help", run(t, nil, "--help").stdout)
 	golden(t, "help-status", run(t, nil, "status", "--help").stdout)
 }
@@ -98,10 +136,12 @@ func TestStatusNamesLeadersThatDoNotAnswer(t *testing.T) {
 
 func golden(t *testing.T, name, got string) {
 	t.Helper()
+
 	path := filepath.Join("testdata", name+".txt")
 	if *rewrite {
 		require.NoError(t, os.WriteFile(path, []byte(got), 0o644))
 	}
+
 	want, err := os.ReadFile(path)
 	require.NoError(t, err)
 	require.Equal(t, string(want), got, name)
@@ -124,20 +164,24 @@ func TestJSON(t *testing.T) {
 
 func TestExitCodes(t *testing.T) {
 	t.Parallel()
+
 	var asked cluster.Config
 	var what cluster.Inspection
 	fails := func(err error) func(context.Context, cluster.Config, cluster.Inspection) (*cluster.Report, error) {
 		return func(_ context.Context, c cluster.Config, w cluster.Inspection) (*cluster.Report, error) {
-			asked, what = c, w
+			asked = c
+			what = w
 			return nil, err
 		}
 	}
+
 	for _, help := range [][]string{{"help"}, {"-h"}, {"--help"}, {"grains", "-h"}} {
 		got := run(t, nil, help...)
 		require.Equal(t, exitHealthy, got.code)
 		require.Contains(t, got.stdout, "Exit codes:")
 		require.Empty(t, got.stderr)
 	}
+
 	for want, args := range map[string][]string{
 		"no command":                {},
 		`no command "nope"`:         {"nope"},
@@ -151,14 +195,19 @@ func TestExitCodes(t *testing.T) {
 		require.Contains(t, got.stderr, want)
 		require.Empty(t, got.stdout)
 	}
+
 	got := run(t, fails(&cluster.ConfigError{Field: "Silos", Reason: "makes no sense"}), "status", "--silos", "?")
 	require.Equal(t, exitUsage, got.code)
 	require.Contains(t, got.stderr, "--silos: makes no sense")
 
-	got = run(t, fails(&cluster.NoSilo{Reasons: map[string]string{"a:1": "no handler: " + actor.Waits, "b:1": "refused"}, Cause: errors.New("each was asked once")}),
+	got = run(t, fails(&cluster.NoSilo{
+		Reasons: map[string]string{"a:1": "no handler: " + actor.Waits, "b:1": "refused"},
+		Cause:   errors.New("each was asked once"),
+	}),
 		"status", "--silos", "a:1,b:1")
 	require.Equal(t, exitUnreachable, got.code)
 	require.Contains(t, got.stderr, "A cluster is founded once all silos of its list run. Start the others: b:1\n")
+
 	got = run(t, fails(&cluster.NoSilo{Reasons: map[string]string{"b:1": "refused", "a:1": "\x1btimeout"}, Cause: errors.New("each was asked once")}),
 		"grains", "--silos", "a:1,b:1", "--listen", "me:1")
 	require.Equal(t, exitUnreachable, got.code)
@@ -204,21 +253,28 @@ func TestRealSilo(t *testing.T) {
 // A cluster of three, one of which dies.
 func TestThreeSilos(t *testing.T) {
 	t.Parallel()
+
 	c := graintest.Start(t, 3, bank.Grains())
 	inspect := func(ctx context.Context, _ cluster.Config, what cluster.Inspection) (*cluster.Report, error) {
 		return c.Inspect(ctx, what)
 	}
 	var got ran
-	require.Eventually(t, func() bool { got = run(t, inspect, "status", "--silos", "a:1"); return got.code == exitHealthy }, 30*time.Second, 20*time.Millisecond)
+	require.Eventually(t, func() bool {
+		got = run(t, inspect, "status", "--silos", "a:1")
+		return got.code == exitHealthy
+	}, 30*time.Second, 20*time.Millisecond)
+
 	for i := range 3 {
 		require.Contains(t, got.stdout, c.Silo(i).Addr())
 	}
+
 	gone := c.Silo(1).Addr()
 	c.Kill(1)
 	require.Eventually(t, func() bool {
 		got = run(t, inspect, "status", "--silos", "a:1")
 		return strings.Contains(got.stderr, fmt.Sprintf("silo %s is dead", gone))
 	}, 30*time.Second, 50*time.Millisecond)
+
 	require.Equal(t, exitUnhealthy, got.code)
 	require.Contains(t, got.stdout, "not healthy")
 }
@@ -226,8 +282,10 @@ func TestThreeSilos(t *testing.T) {
 // Troubles are shown, and fail only a script that asks for that.
 func TestStatusOfADegradedCluster(t *testing.T) {
 	t.Parallel()
+
 	r := healthy
-	r.Troubles, r.Warnings = []cluster.Trouble{{Area: "view", Name: "shares"}}, []string{"view shares: the operator has failed"}
+	r.Troubles = []cluster.Trouble{{Area: "view", Name: "shares"}}
+	r.Warnings = []string{"view shares: the operator has failed"}
 	got := run(t, is(r), "status", "--silos", "a:1")
 	require.Equal(t, exitHealthy, got.code)
 	require.Contains(t, got.stdout, "\nhealth      degraded, 1 trouble\n")

@@ -48,7 +48,9 @@ func (p program) migrations(ctx context.Context, args []string) int {
 	var o orderOptions
 	f := newFlags("migrations", &o.options, readTimeout)
 	wait := f.Bool("wait", false, "wait until all are done, at most one day or --timeout, and print progress on standard error")
-	f.StringVar(&o.secretFile, "secret-file", "", "`file` with the cluster's secret, which proves that you are an administrator (default: the value of $"+secretVariable+")")
+	f.StringVar(&o.secretFile, "secret-file", "",
+		"`file` with the cluster's secret, which proves that you are an administrator (default: the value of $"+secretVariable+")")
+
 	switch err := f.Parse(args); {
 	case errors.Is(err, flag.ErrHelp):
 		fmt.Fprintf(p.stdout, "siloctl migrations: %s.\n\n%s\n%s%s", migrationsAbout, migrationsHelp, flagUsage(f), exitCodesHelp)
@@ -60,32 +62,47 @@ func (p program) migrations(ctx context.Context, args []string) int {
 	case o.timeout <= 0:
 		return p.misused("--timeout %v is no time to wait", o.timeout)
 	}
+
 	if code := p.resolveSilos(&o.options); code != exitHealthy {
 		return code
 	}
+
 	secret, err := p.secret(o)
 	if err != nil {
 		return p.misused("--secret-file: %v", err)
 	}
+
 	limited := false
-	if f.Visit(func(given *flag.Flag) { limited = limited || given.Name == "timeout" }); *wait && !limited {
+	f.Visit(func(given *flag.Flag) { limited = limited || given.Name == "timeout" })
+	if *wait && !limited {
 		o.timeout = migrationsWait
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, o.timeout)
 	defer cancel()
-	to, err := p.operate(ctx, cluster.Config{Silos: o.silos, Listen: o.listen, TLS: o.tls, TrustNetwork: o.trust, Logger: slog.New(slog.DiscardHandler)}, secret)
+
+	to, err := p.operate(ctx, cluster.Config{
+		Silos:        o.silos,
+		Listen:       o.listen,
+		TLS:          o.tls,
+		TrustNetwork: o.trust,
+		Logger:       slog.New(slog.DiscardHandler),
+	}, secret)
 	if wrong := new(*cluster.ConfigError); errors.As(err, wrong) {
 		return p.misused("%s: %s", flagsOf[(*wrong).Field], (*wrong).Reason)
 	}
+
 	var m cluster.Migrations
 	if err == nil {
 		defer to.Close()
 		m, err = p.followMigrations(ctx, to.(migrationAdmin), *wait)
 	}
+
 	if err != nil {
 		fmt.Fprintln(p.stderr, unreachable(err))
 		return exitUnreachable
 	}
+
 	return p.reportMigrations(m, o.json, *wait)
 }
 
@@ -96,23 +113,28 @@ func (p program) followMigrations(ctx context.Context, of migrationAdmin, wait b
 		defer cancel()
 		return of.Migrations(ctx)
 	}
+
 	m, err := ask()
 	said := map[string]string{}
 	for err == nil && wait && !settled(m) {
 		for _, one := range m.All {
-			name, line := migrationName(one), fmt.Sprintf("%s, %d%%, %d converted, %d failed. %s", one.Phase, one.Percent, one.Converted, one.Failed, one.Detail)
+			name := migrationName(one)
+			line := fmt.Sprintf("%s, %d%%, %d converted, %d failed. %s", one.Phase, one.Percent, one.Converted, one.Failed, one.Detail)
 			if said[name] != line {
 				said[name] = line
 				fmt.Fprintf(p.stderr, "%s: %s\n", printable(name), printable(strings.TrimSuffix(line, ". ")))
 			}
 		}
+
 		if !backoff.Sleep(ctx, migrationsEvery) {
 			return m, nil
 		}
+
 		if next, err := ask(); err == nil && ctx.Err() == nil {
 			m = next
 		}
 	}
+
 	return m, err
 }
 
@@ -132,6 +154,7 @@ func migrationChange(m cluster.Migration) string {
 	if m.Version == 0 {
 		return "to the new provider"
 	}
+
 	return fmt.Sprintf("%s to version %d", m.Part, m.Version)
 }
 
@@ -146,9 +169,11 @@ func (p program) reportMigrations(m cluster.Migrations, asJSON, waited bool) int
 	} else {
 		printMigrations(p.stdout, m.All)
 	}
+
 	for _, silo := range m.Silent {
 		fmt.Fprintln(p.stderr, "siloctl: warning: a silo did not tell its migrations, and may run an earlier release:", printable(silo))
 	}
+
 	switch {
 	case slices.ContainsFunc(m.All, func(one cluster.Migration) bool { return one.Phase == cluster.MigrationFailing }):
 		fmt.Fprintln(p.stderr, "siloctl: a migration or a move is failing. Keep it until it is done")
@@ -157,6 +182,7 @@ func (p program) reportMigrations(m cluster.Migrations, asJSON, waited bool) int
 	default:
 		return exitHealthy
 	}
+
 	return exitUnhealthy
 }
 
@@ -165,19 +191,23 @@ func printMigrations(w io.Writer, all []cluster.Migration) {
 		fmt.Fprintln(w, "The silos have no migration, and no state.Move. For the move of a variable, call dataflow.Unmoved.")
 		return
 	}
+
 	t := newTable("kind", "change", "phase", "progress", "converted", "failed")
 	for _, m := range all {
 		t.AppendRow(table.Row{printable(m.Kind), printable(migrationChange(m)), printable(string(m.Phase)), fmt.Sprint(m.Percent, "%"), m.Converted, m.Failed})
 	}
+
 	render(w, t)
 	for _, m := range all {
 		if m.Detail == "" {
 			continue
 		}
+
 		fmt.Fprintf(w, "\n%s: %s.\n", printable(migrationName(m)), printable(m.Detail))
 		for _, f := range m.Failures {
 			fmt.Fprintf(w, "  %q: %s\n", f.Key, printable(f.Error))
 		}
+
 		if m.Failed > 0 && len(m.Failures) == 0 {
 			fmt.Fprintln(w, "  Only administrators are shown the keys: give --secret-file.")
 		}

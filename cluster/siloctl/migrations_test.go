@@ -36,8 +36,10 @@ func askMigrations(t *testing.T, answers []cluster.Migrations, args ...string) (
 				return &migrating{answers: answers}, nil
 			},
 		}
+
 		code, stdout, stderr = p.run(t.Context(), append([]string{"migrations"}, args...)), out.String(), errs.String()
 	})
+
 	return code, stdout, stderr
 }
 
@@ -49,7 +51,8 @@ func TestMigrations(t *testing.T) {
 			Failed: len(failures), Failures: failures,
 		}}}
 	}
-	running, done := at(cluster.MigrationRunning, 40, ""), at(cluster.MigrationDone, 100, "The migration may be removed")
+	running := at(cluster.MigrationRunning, 40, "")
+	done := at(cluster.MigrationDone, 100, "The migration may be removed")
 	failing := at(cluster.MigrationFailing, 99, "Mend it", link.MigrationFailure{Key: "ada\x1b", Error: "it panicked"})
 
 	code, out, _ := askMigrations(t, []cluster.Migrations{running})

@@ -42,7 +42,8 @@ var orders = []order{
 	{"drain", "ADDR|ID", "move a silo's work to the other silos, then shut it down gracefully", drainHelp, drain},
 	{"remove", "ADDR|ID", "remove a silo's store (its data directory) from the cluster permanently", removeHelp,
 		func(ctx context.Context, to admin, o orderOptions, tell func(cluster.Progress)) (orderResult, error) {
-			return orderResult{message: "store " + o.argument + " is removed from the cluster: its directory can never come back"}, to.Remove(ctx, o.argument, o.force, tell)
+			return orderResult{message: "store " + o.argument + " is removed from the cluster: its directory can never come back"}, to.Remove(ctx,
+				o.argument, o.force, tell)
 		}},
 	{"return-rights", "ID", "reclaim the rights to bounded counters that a removed store held", rightsHelp,
 		func(ctx context.Context, to admin, o orderOptions, _ func(cluster.Progress)) (orderResult, error) {
@@ -149,18 +150,22 @@ func newOrderFlags(name string, o *orderOptions) *flag.FlagSet {
 	if name == "backup" {
 		timeout = backupTimeout
 	}
+
 	f := newFlags(name, &o.options, timeout)
 	if name == "backup" {
 		f.StringVar(&o.base, "base", "", "store only what has changed since the backup in this `directory`")
 		f.BoolVar(&o.partial, "partial", false, "back up even if silos are down, without the writes that only they have")
 	}
-	f.StringVar(&o.secretFile, "secret-file", "", "`file` with the cluster's secret, which proves that you are an administrator. If the silos\nuse certificates, it is accepted only with a silo's certificate (default: the value of $"+secretVariable+")")
+
+	f.StringVar(&o.secretFile, "secret-file", "", "`file` with the cluster's secret, which proves that you are an administrator. "+
+		"If the silos\nuse certificates, it is accepted only with a silo's certificate (default: the value of $"+secretVariable+")")
 	if _, asks := confirmations[name]; asks {
 		f.BoolVar(&o.yes, "yes", false, "do not ask for confirmation")
 	}
 	if name == "remove" {
 		f.BoolVar(&o.force, "force", false, "remove the silo even if it is still running")
 	}
+
 	return f
 }
 
@@ -173,14 +178,19 @@ func (o *orderOptions) parse(f *flag.FlagSet, args []string) (extra string, err 
 		if err := f.Parse(args); err != nil {
 			return "", err
 		}
-		if args = f.Args(); len(args) == 0 {
+
+		args = f.Args()
+		if len(args) == 0 {
 			break
 		}
 		if o.argument != "" {
 			return args[0], nil
 		}
-		o.argument, args = args[0], args[1:]
+
+		o.argument = args[0]
+		args = args[1:]
 	}
+
 	return "", nil
 }
 
@@ -200,39 +210,54 @@ func (p program) order(ctx context.Context, c order, args []string) int {
 	case o.timeout <= 0:
 		return p.misused("--timeout %v is no time to wait", o.timeout)
 	}
+
 	if c.name == "init" {
 		o.silos = o.argument
 	}
+
 	if code := p.resolveSilos(&o.options); code != exitHealthy {
 		return code
 	}
+
 	secret, err := p.secret(o)
 	if err != nil {
 		return p.misused("--secret-file: %v", err)
 	}
+
 	if ask, asks := confirmations[c.name]; asks && !o.yes {
 		if !p.interactive {
 			return p.misused("%s %s, and there is no terminal to ask at: give --yes", c.name, ask.why)
 		}
+
 		if !p.confirmed(fmt.Sprintf(ask.question, printable(o.argument))) {
 			fmt.Fprintln(p.stderr, "siloctl: nothing was done")
 			return exitUnhealthy
 		}
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, o.timeout)
 	defer cancel()
-	to, err := p.operate(ctx, cluster.Config{Silos: o.silos, Listen: o.listen, TLS: o.tls, TrustNetwork: o.trust, Logger: slog.New(slog.DiscardHandler)}, secret)
+
+	to, err := p.operate(ctx, cluster.Config{
+		Silos:        o.silos,
+		Listen:       o.listen,
+		TLS:          o.tls,
+		TrustNetwork: o.trust,
+		Logger:       slog.New(slog.DiscardHandler),
+	}, secret)
 	if wrong := new(*cluster.ConfigError); errors.As(err, wrong) {
 		return p.misused("%s: %s", flagsOf[(*wrong).Field], (*wrong).Reason)
 	}
 	if err != nil {
 		return p.reportOrder(c, o, orderResult{}, nil, err)
 	}
+
 	defer func() {
 		if err := to.Close(); err != nil {
 			fmt.Fprintln(p.stderr, "siloctl:", printable(err.Error()))
 		}
 	}()
+
 	var last *cluster.Progress
 	result, err := c.execute(ctx, to, o, func(now cluster.Progress) {
 		if last == nil || *last != now {
@@ -240,9 +265,11 @@ func (p program) order(ctx context.Context, c order, args []string) int {
 			p.progress(o.argument, now)
 		}
 	})
+
 	if p.interactive && last != nil {
 		fmt.Fprint(p.stderr, clearLine)
 	}
+
 	return p.reportOrder(c, o, result, last, err)
 }
 
@@ -251,10 +278,12 @@ func (p program) secret(o orderOptions) (string, error) {
 	if o.secretFile == "" {
 		return p.getenv(secretVariable), nil
 	}
+
 	b, err := os.ReadFile(o.secretFile)
 	if err == nil && len(bytes.TrimRight(b, "\r\n")) == 0 {
 		err = errors.New("it is empty")
 	}
+
 	return string(bytes.TrimRight(b, "\r\n")), err
 }
 
@@ -274,6 +303,7 @@ func (p program) progress(name string, now cluster.Progress) {
 	if now.Bytes == 0 {
 		text = statusLine(name, now)
 	}
+
 	if p.interactive {
 		fmt.Fprint(p.stderr, clearLine, text)
 	} else {
@@ -292,23 +322,29 @@ func statusLine(name string, now cluster.Progress) string {
 // reportOrder prints the result or the error of an order, and returns the exit code.
 func (p program) reportOrder(c order, o orderOptions, result orderResult, last *cluster.Progress, err error) int {
 	var out bytes.Buffer
-	code, text := exitHealthy, ""
+	code := exitHealthy
+	text := ""
 	if err != nil {
 		var lines []string // joined errors have one each
 		for line := range strings.SplitSeq(err.Error(), "\n") {
 			lines = append(lines, "siloctl: "+printable(strings.TrimPrefix(line, "cluster: ")))
 		}
-		code, text = exitUnhealthy, strings.Join(lines, "\n")
+
+		code = exitUnhealthy
+		text = strings.Join(lines, "\n")
 		if errors.As(err, new(*cluster.NoSilo)) {
-			code, text = exitUnreachable, unreachable(err)
+			code = exitUnreachable
+			text = unreachable(err)
 		}
 	}
+
 	switch {
 	case o.json:
 		d := orderDocument{Order: c.name, Silo: o.argument, Done: err == nil, Cluster: result.cluster, Last: last}
 		if err != nil {
 			d.Problem = err.Error()
 		}
+
 		e := json.NewEncoder(&out)
 		e.SetIndent("", "  ")
 		if err := e.Encode(d); err != nil {
@@ -318,12 +354,15 @@ func (p program) reportOrder(c order, o orderOptions, result orderResult, last *
 	case err == nil:
 		fmt.Fprintln(&out, printable(result.message))
 	}
+
 	if _, err := p.stdout.Write(out.Bytes()); err != nil {
 		fmt.Fprintln(p.stderr, "siloctl: standard output:", err)
 		return exitUnreachable
 	}
+
 	if text != "" {
 		fmt.Fprintln(p.stderr, text)
 	}
+
 	return code
 }

@@ -79,11 +79,18 @@ func give(t *testing.T, to *scripted, terminal bool, answer string, args ...stri
 			return to, nil
 		},
 	}
+
 	code := p.run(t.Context(), args)
 	return ran{code, out.String(), errs.String()}, shown
 }
 
-var draining = []cluster.Progress{{State: "active", Held: 1365, Log: "voter"}, {State: "leaving", Held: 700, Log: "voter"}, {State: "leaving", Held: 700, Log: "voter"}, {State: "dead", Log: "voter"}, {Log: "none"}}
+var draining = []cluster.Progress{
+	{State: "active", Held: 1365, Log: "voter"},
+	{State: "leaving", Held: 700, Log: "voter"},
+	{State: "leaving", Held: 700, Log: "voter"},
+	{State: "dead", Log: "voter"},
+	{Log: "none"},
+}
 
 func TestDrainingADeadSiloWarnsOfItsWrites(t *testing.T) {
 	t.Parallel()
@@ -97,6 +104,7 @@ func TestDrainingADeadSiloWarnsOfItsWrites(t *testing.T) {
 
 func TestOrders(t *testing.T) {
 	t.Parallel()
+
 	refused := &cluster.Refused{Order: "drain", Silo: "b:1", Cause: cluster.ErrOnlySilo, Detail: "start \x1bone"}
 	unfinished := &cluster.Unfinished{Order: "remove", Silo: "b:1", Waiting: "it is voter in the log", Cause: context.DeadlineExceeded}
 	for name, c := range map[string]struct {
@@ -104,29 +112,40 @@ func TestOrders(t *testing.T) {
 		args []string
 		code int
 	}{
-		"order-drain":       {&scripted{steps: draining}, []string{"drain", "b:1"}, exitHealthy},
-		"order-drain-json":  {&scripted{steps: draining[:4]}, []string{"drain", "--json", "b:1"}, exitHealthy},
-		"order-refused":     {&scripted{err: refused}, []string{"drain", "b:1"}, exitUnhealthy},
-		"order-unfinished":  {&scripted{steps: draining[:1], err: unfinished}, []string{"remove", "b:1", "--yes", "--json"}, exitUnhealthy},
-		"order-remove":      {&scripted{steps: draining[3:]}, []string{"remove", "--yes", "b:1", "--force"}, exitHealthy},
-		"order-init":        {&scripted{}, []string{"init", "a:1, b:1,c:1"}, exitHealthy},
-		"order-init-json":   {&scripted{}, []string{"init", "a:1,b:1", "--json"}, exitHealthy},
-		"order-nobody":      {&scripted{err: &cluster.NoSilo{Reasons: map[string]string{"a:1": "refused"}, Cause: errors.New("each was asked once")}}, []string{"drain", "b:1"}, exitUnreachable},
-		"order-nobody-json": {&scripted{err: &cluster.NoSilo{Reasons: map[string]string{"a:1": "refused"}, Cause: errors.New("each was asked once")}}, []string{"drain", "b:1", "--json"}, exitUnreachable},
+		"order-drain":      {&scripted{steps: draining}, []string{"drain", "b:1"}, exitHealthy},
+		"order-drain-json": {&scripted{steps: draining[:4]}, []string{"drain", "--json", "b:1"}, exitHealthy},
+		"order-refused":    {&scripted{err: refused}, []string{"drain", "b:1"}, exitUnhealthy},
+		"order-unfinished": {&scripted{steps: draining[:1], err: unfinished}, []string{"remove", "b:1", "--yes", "--json"}, exitUnhealthy},
+		"order-remove":     {&scripted{steps: draining[3:]}, []string{"remove", "--yes", "b:1", "--force"}, exitHealthy},
+		"order-init":       {&scripted{}, []string{"init", "a:1, b:1,c:1"}, exitHealthy},
+		"order-init-json":  {&scripted{}, []string{"init", "a:1,b:1", "--json"}, exitHealthy},
+		"order-nobody": {
+			&scripted{err: &cluster.NoSilo{Reasons: map[string]string{"a:1": "refused"}, Cause: errors.New("each was asked once")}},
+			[]string{"drain", "b:1"},
+			exitUnreachable,
+		},
+		"order-nobody-json": {
+			&scripted{err: &cluster.NoSilo{Reasons: map[string]string{"a:1": "refused"}, Cause: errors.New("each was asked once")}},
+			[]string{"drain", "b:1", "--json"},
+			exitUnreachable,
+		},
 	} {
 		got, _ := give(t, c.to, false, "", c.args...)
 		require.Equal(t, c.code, got.code, name)
 		text := got.stdout + "--- standard error\n" + got.stderr
 		require.NotContains(t, text, "\x1b")
+
 		golden(t, name, text)
 		require.True(t, c.to.closed)
 		require.Equal(t, name == "order-remove", c.to.forced)
+
 		if strings.HasSuffix(name, "-json") {
 			var d orderDocument
 			require.NoError(t, json.Unmarshal([]byte(got.stdout), &d))
 			require.Equal(t, c.code == exitHealthy, d.Done)
 		}
 	}
+
 	for _, c := range orders {
 		golden(t, "help-"+c.name, run(t, nil, c.name, "--help").stdout)
 	}
@@ -135,6 +154,7 @@ func TestOrders(t *testing.T) {
 // What is for good is asked about at a terminal, and needs --yes elsewhere.
 func TestRemoveIsAskedAbout(t *testing.T) {
 	t.Parallel()
+
 	for _, c := range []struct {
 		terminal bool
 		answer   string
@@ -154,6 +174,7 @@ func TestRemoveIsAskedAbout(t *testing.T) {
 		require.Equal(t, c.code, got.code, "%+v", c)
 		require.Equal(t, c.given, to.given.Load(), "%+v", c)
 	}
+
 	got, _ := give(t, &scripted{steps: draining}, true, "yes\n", "remove", "b:1")
 	require.Contains(t, got.stderr, "Its directory can never come back. Type yes")
 	require.Contains(t, got.stderr, clearLine+"siloctl: b:1 is leaving, holds 700 slots")
@@ -161,8 +182,10 @@ func TestRemoveIsAskedAbout(t *testing.T) {
 
 func TestOrdersThatMakeNoSense(t *testing.T) {
 	t.Parallel()
+
 	empty := filepath.Join(t.TempDir(), "secret")
 	require.NoError(t, os.WriteFile(empty, []byte("\n"), 0o600))
+
 	for want, args := range map[string][]string{
 		"drain what? It takes ADDR|ID":    {"drain"},
 		"init what?":                      {"init", "--timeout", "1s"},
@@ -182,10 +205,12 @@ func TestOrdersThatMakeNoSense(t *testing.T) {
 
 func TestSecrets(t *testing.T) {
 	t.Parallel()
+
 	file := filepath.Join(t.TempDir(), "secret")
 	require.NoError(t, os.WriteFile(file, []byte("by file\r\n"), 0o600))
 	_, shown := give(t, &scripted{}, false, "", "drain", "b:1", "--secret-file", file)
 	require.Equal(t, "a:1 by file", shown)
+
 	_, shown = give(t, &scripted{}, false, "", "drain", "b:1")
 	require.Equal(t, "a:1 by variable", shown)
 	_, shown = give(t, &scripted{}, false, "", "init", "b:1,c:1")
@@ -195,6 +220,7 @@ func TestSecrets(t *testing.T) {
 // Several silos may refuse an order, each with a line of its own.
 func TestEachRefusalHasItsLine(t *testing.T) {
 	t.Parallel()
+
 	var out, errs bytes.Buffer
 	p := program{stdout: &out, stderr: &errs}
 	err := errors.Join(errors.New("cluster: backup a:1: denied"), errors.New("cluster: backup b:1: den\x1bied"))
@@ -206,13 +232,16 @@ func TestEachRefusalHasItsLine(t *testing.T) {
 func TestOperatorsByCertificate(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
+
 	ours, err := certtest.New(t.TempDir())
 	require.NoError(t, err)
+
 	files := func(name string, dns ...string) actor.TLS {
 		cert, key, err := ours.Issue(name, dns...)
 		require.NoError(t, err)
 		return actor.TLS{Cert: cert, Key: key, CA: ours.File}
 	}
+
 	s, err := silo.Start(ctx, silo.Config{
 		Grains: bank.Grains(), Listen: porttest.Addr(t), DataDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler),
 		TLS: files("silo-1", actor.DefaultSiloName), Secret: "s", Operators: []string{"ops"},
@@ -220,8 +249,10 @@ func TestOperatorsByCertificate(t *testing.T) {
 	require.NoError(t, err)
 	secret := filepath.Join(t.TempDir(), "secret")
 	require.NoError(t, os.WriteFile(secret, []byte("s\n"), 0o600))
+
 	wrong := filepath.Join(t.TempDir(), "secret")
 	require.NoError(t, os.WriteFile(wrong, []byte("t\n"), 0o600))
+
 	for name, c := range map[string]struct {
 		tls    actor.TLS
 		secret []string
@@ -239,10 +270,12 @@ func TestOperatorsByCertificate(t *testing.T) {
 			operate: func(ctx context.Context, c cluster.Config, secret string) (admin, error) {
 				return cluster.Operate(ctx, c, secret)
 			}}
+
 		args := append([]string{"drain", s.Addr(), "--silos", s.Addr(), "--cert", c.tls.Cert, "--key", c.tls.Key, "--ca", c.tls.CA}, c.secret...)
 		require.NotZero(t, p.run(ctx, args), name)
 		require.Contains(t, errs.String(), c.want, name)
 	}
+
 	require.NoError(t, s.Stop(ctx))
 }
 

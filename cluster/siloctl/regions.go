@@ -63,12 +63,22 @@ func printRegion(w io.Writer, r *cluster.RegionReport) {
 			erasure = "due"
 		}
 
-		row := table.Row{printable(l.Region), printable(l.State), time.Duration(l.Lag * float64(time.Second)).Round(time.Millisecond), l.Behind, l.Ahead, erasure}
+		row := table.Row{
+			printable(l.Region),
+			printable(l.State),
+			time.Duration(l.Lag * float64(time.Second)).Round(time.Millisecond),
+			l.Behind,
+			l.Ahead,
+			erasure,
+		}
+
 		if l.State == "removed" || l.State == "unknown" {
 			row = table.Row{printable(l.Region), l.State, none, none, none, erasure}
 		}
+
 		t.AppendRow(row)
 	}
+
 	render(w, t)
 }
 
@@ -78,11 +88,13 @@ func printRegionErasure(w io.Writer, r *cluster.RegionErasure) {
 			fmt.Fprintf(w, "%s: %s.\n", text, printable(strings.Join(names, ", ")))
 		}
 	}
+
 	if r.Global {
 		list("The global variables are also erased in these regions",
 			slices.DeleteFunc(slices.Clone(r.Linked), func(name string) bool { return slices.Contains(r.Unconfirmed, name) }))
 		list("These regions have not confirmed, and siloctl status shows when they have", r.Unconfirmed)
 	}
+
 	list("Grains and variables that are not global were NOT touched in other regions. Erase those in each", r.Linked)
 	list("Removed regions were not reached. Destroy their directories and backups", r.Removed)
 }

@@ -58,6 +58,7 @@ func TestStatusShowsTheLinks(t *testing.T) {
 		{Region: "asia", State: "removed"}, {Region: "u\x1bs", State: "silent", Lag: 90.5, Behind: 2, Ahead: 7, ErasureDue: true},
 		{Region: "za", State: "connecting", ErasureDue: true, ErasureUnknown: true},
 	}}
+
 	table := run(t, is(r), "status", "--silos", "127.0.0.1:1").stdout
 	require.Contains(t, table, "region eu keeps 2.0 of at most 1000.0 MB")
 	require.Regexp(t, `u\?s +│ silent +│ 1m30.5s │ 2 +│ 7 +│ due`, table)
@@ -68,6 +69,7 @@ func TestStatusShowsTheLinks(t *testing.T) {
 func TestAnErasureSaysWhatItHasLeftInOtherRegions(t *testing.T) {
 	var out bytes.Buffer
 	printRegionErasure(&out, &cluster.RegionErasure{Global: true, Linked: []string{"asia", "us"}, Unconfirmed: []string{"asia"}, Removed: []string{"old"}})
+
 	require.Equal(t, `The global variables are also erased in these regions: us.
 These regions have not confirmed, and siloctl status shows when they have: asia.
 Grains and variables that are not global were NOT touched in other regions. Erase those in each: asia, us.

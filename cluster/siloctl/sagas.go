@@ -88,6 +88,7 @@ func (o *sagaOptions) flags() *flag.FlagSet {
 	f.IntVar(&o.limit, "limit", 50, "list at most this `number` of runs of each saga")
 	f.BoolVar(&o.yes, "yes", false, "confirm abandon")
 	o.repairFlags(f)
+
 	return f
 }
 
@@ -97,17 +98,23 @@ func parseWords(f *flag.FlagSet, args []string) (words []string, err error) {
 		if err := f.Parse(args); err != nil {
 			return nil, err
 		}
-		if args = f.Args(); len(args) > 0 {
-			words, args = append(words, args[0]), args[1:]
+
+		args = f.Args()
+		if len(args) > 0 {
+			words = append(words, args[0])
+			args = args[1:]
 		}
 	}
+
 	return words, nil
 }
 
 func (o *sagaOptions) parse(f *flag.FlagSet, args []string) (err error) {
-	if o.words, err = parseWords(f, args); err != nil {
+	o.words, err = parseWords(f, args)
+	if err != nil {
 		return err
 	}
+
 	switch {
 	case len(o.words) > 1 && (len(o.words) != 3 || sagaVerbs[o.words[0]] == nil):
 		return errors.New("sagas takes the name of a saga, or one of show, resume, repair, cancel and abandon with SAGA ID")
@@ -122,6 +129,7 @@ func (o *sagaOptions) parse(f *flag.FlagSet, args []string) (err error) {
 	case o.timeout <= 0:
 		return fmt.Errorf("--timeout %v is no time to wait", o.timeout)
 	}
+
 	return nil
 }
 
@@ -135,27 +143,40 @@ func (p program) sagas(ctx context.Context, args []string) int {
 	case err != nil:
 		return p.misused("%v", err)
 	}
+
 	if code := p.resolveSilos(&o.options); code != exitHealthy {
 		return code
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, o.timeout)
 	defer cancel()
+
 	if err := p.encodeCorrections(ctx, &o); err != nil {
 		return p.exitCodeOf(err)
 	}
-	c, disconnect, err := p.connect(ctx, cluster.Config{Silos: o.silos, Listen: o.listen, TLS: o.tls, TrustNetwork: o.trust, Logger: slog.New(slog.DiscardHandler)})
+
+	c, disconnect, err := p.connect(ctx, cluster.Config{
+		Silos:        o.silos,
+		Listen:       o.listen,
+		TLS:          o.tls,
+		TrustNetwork: o.trust,
+		Logger:       slog.New(slog.DiscardHandler),
+	})
 	if wrong := new(*cluster.ConfigError); errors.As(err, wrong) {
 		return p.misused("%s: %s", flagsOf[(*wrong).Field], (*wrong).Reason)
 	}
+
 	if err != nil {
 		fmt.Fprintln(p.stderr, unreachable(err))
 		return exitUnreachable
 	}
 	defer disconnect()
+
 	lists, err := o.ask(ctx, c)
 	if err == nil {
 		err = p.printSagas(o, lists)
 	}
+
 	if err != nil {
 		fmt.Fprintln(p.stderr, "siloctl:", printable(err.Error()))
 		if ctx.Err() != nil || errors.Is(err, grains.ErrNoLease) {
@@ -163,16 +184,20 @@ func (p program) sagas(ctx context.Context, args []string) int {
 		}
 		return exitUnhealthy
 	}
+
 	code := exitHealthy
 	for _, l := range lists {
 		if l.Stuck > 0 && len(o.words) < 3 {
-			fmt.Fprintf(p.stderr, "siloctl: saga %s has stuck runs: %d. Fix the cause and resume them, or cancel them. Those that have reached their pivot can only be resumed or abandoned\n", printable(l.Saga), l.Stuck)
+			fmt.Fprintf(p.stderr, "siloctl: saga %s has stuck runs: %d. Fix the cause and resume them, or cancel them. "+
+				"Those that have reached their pivot can only be resumed or abandoned\n", printable(l.Saga), l.Stuck)
 			code = exitUnhealthy
 		}
+
 		if slices.ContainsFunc(l.Runs, func(s runStatus) bool { return s.Paused }) && !o.json {
 			fmt.Fprintf(p.stderr, repairAdvice, printable(l.Saga))
 		}
 	}
+
 	return code
 }
 
@@ -187,6 +212,7 @@ func hostedSagas(c *cluster.Client) (names []string, err error) {
 	if view == nil {
 		return nil, errors.New("--silos is a URL: name the silos' own addresses")
 	}
+
 	for _, m := range view.Members {
 		for _, kind := range m.Kinds {
 			if name, ok := strings.CutPrefix(kind, txn.SagaPrefix); ok && m.Alive() {
@@ -194,6 +220,7 @@ func hostedSagas(c *cluster.Client) (names []string, err error) {
 			}
 		}
 	}
+
 	slices.Sort(names)
 	return slices.Compact(names), nil
 }
@@ -204,6 +231,7 @@ func (o sagaOptions) ask(ctx context.Context, c *cluster.Client) ([]sagaList, er
 	if err != nil {
 		return nil, err
 	}
+
 	if len(o.words) > 0 {
 		name := o.words[len(o.words)/2] // SAGA is the only word, or the second of three
 		if !slices.Contains(names, name) {
@@ -211,22 +239,28 @@ func (o sagaOptions) ask(ctx context.Context, c *cluster.Client) ([]sagaList, er
 		}
 		names = []string{name}
 	}
+
 	if len(o.words) == 3 {
 		if err := repair(ctx, c, names[0], o.words[2], o.corrections); err != nil {
 			return nil, err
 		}
+
 		run := txn.Saga[struct{}](names[0]).At(c, o.words[2])
 		if err := sagaVerbs[o.words[0]](run, ctx); err != nil {
 			return nil, err
 		}
+
 		s, err := run.Status(ctx)
 		l := sagaList{Saga: names[0], Total: 1}
 		l.add(s)
+
 		if s.Stuck {
 			l.Stuck = 1
 		}
+
 		return []sagaList{l}, err
 	}
+
 	lists := []sagaList{}
 	for _, name := range names {
 		l, err := o.list(ctx, c, name)
@@ -235,27 +269,32 @@ func (o sagaOptions) ask(ctx context.Context, c *cluster.Client) ([]sagaList, er
 		}
 		lists = append(lists, l)
 	}
+
 	return lists, nil
 }
 
 // list counts the stuck runs of a saga, and fetches up to o.limit of the selected runs.
 func (o sagaOptions) list(ctx context.Context, c *cluster.Client, name string) (sagaList, error) {
-	saga, which := txn.Saga[struct{}](name), txn.Unfinished
+	saga := txn.Saga[struct{}](name)
+	which := txn.Unfinished
 	if o.stuck {
 		which = txn.Stuck
 	} else if o.finished {
 		which = txn.Finished
 	}
+
 	page, err := saga.List(ctx, c, txn.Stuck, "", 1)
 	l := sagaList{Saga: name, Stuck: page.Total, Runs: []runStatus{}}
 	for after := ""; err == nil && len(l.Runs) < o.limit; {
 		page, err = saga.List(ctx, c, which, after, min(o.limit-len(l.Runs), 500))
 		l.Total = page.Total
 		l.add(page.Runs...)
-		if after = page.Next; after == "" {
+		after = page.Next
+		if after == "" {
 			break
 		}
 	}
+
 	return l, err
 }
 
@@ -263,10 +302,12 @@ func (p program) printSagas(o sagaOptions, lists []sagaList) error {
 	if o.json {
 		return p.printJSON(lists)
 	}
+
 	var out strings.Builder
 	if len(lists) == 0 {
 		out.WriteString("the silos have no saga\n")
 	}
+
 	for _, l := range lists {
 		fmt.Fprintf(&out, "saga %s: %d of %d shown, %d stuck\n", printable(l.Saga), len(l.Runs), l.Total, l.Stuck)
 		t := newTable("run", "version", "phase", "step", "waits for", "tries", "started (UTC)", "wakes (UTC)", "remarks")
@@ -278,12 +319,17 @@ func (p program) printSagas(o sagaOptions, lists []sagaList) error {
 			if s.Round > 0 {
 				step += fmt.Sprint(", round ", s.Round)
 			}
-			t.AppendRow(table.Row{printable(s.ID), s.Version, phase, step, cmp.Or(s.Waits, none), s.Tries, moment(s.Started), moment(s.Wakes), runRemarks(s.Status)})
+
+			t.AppendRow(table.Row{
+				printable(s.ID), s.Version, phase, step, cmp.Or(s.Waits, none), s.Tries, moment(s.Started), moment(s.Wakes), runRemarks(s.Status),
+			})
 		}
+
 		if len(l.Runs) > 0 {
 			render(&out, t)
 		}
 	}
+
 	_, err := fmt.Fprint(p.stdout, out.String())
 	return err
 }
@@ -303,10 +349,12 @@ func runRemarks(s txn.Status) string {
 	if s.ReachedPivot {
 		lines = append(lines, "has reached its pivot: it cannot be cancelled")
 	}
+
 	for _, r := range [][2]string{{"failed at ", s.Cause}, {"problem: ", s.Problem}, {"not compensated: ", strings.Join(s.Uncompensated, ", ")}} {
 		if r[1] != "" {
 			lines = append(lines, r[0]+printable(r[1]))
 		}
 	}
+
 	return strings.Join(lines, "\n")
 }

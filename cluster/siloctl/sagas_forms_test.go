@@ -36,6 +36,7 @@ func cardSagas(sagas ...txn.SagaOf[card]) (kinds []grains.Kind) {
 		}})
 		kinds = append(kinds, txn.SagaKinds(s, wire.StringCodec[card](), nil, cardSignal.Codec(wire.IntCodec[int64]()))...)
 	}
+
 	return wire.WithSchema(schema, kinds)
 }
 
@@ -53,7 +54,8 @@ func TestAPausedRunIsShownAndRepaired(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		rent := txn.Saga("rent", txn.Await(cardSignal, charge, nil).PauseOnFailure().BackTo("amount", func(*card) bool { return true }))
 		s, siloctl := siloWith(t, silo.Config{Grains: cardSagas(rent), Network: silo.NewNetwork()})
-		run, ctx := rent.At(s, "a"), t.Context()
+		run := rent.At(s, "a")
+		ctx := t.Context()
 		require.NoError(t, run.Start(ctx, "expired"))
 		require.Contains(t, siloctl(exitUnhealthy, "sagas", "repair", "rent", "a", "--data", `{"number":"new"}`), "is not paused")
 		require.NoError(t, cardSignal.InRound(1).Send(ctx, run, -5))
@@ -126,13 +128,17 @@ func TestAChildIsNotErasedBeforeItsParentHasItsResult(t *testing.T) {
 func TestLimitersAreNotRuns(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		mail, network, ctx := txn.Saga("mail", txn.Call(swipe, nil).RateLimit(1, time.Hour)), silo.NewNetwork(), t.Context()
+		mail := txn.Saga("mail", txn.Call(swipe, nil).RateLimit(1, time.Hour))
+		network := silo.NewNetwork()
+		ctx := t.Context()
 		s, siloctl := siloWith(t, silo.Config{Grains: cardSagas(mail), Network: network})
 		operator, err := cluster.Operate(ctx, cluster.Config{Silos: s.Addr(), Listen: "feeder:1", Network: network.Messages}, "")
 		require.NoError(t, err)
 		defer operator.Close()
+
 		feed, err := operator.Feed(ctx, cluster.FeedOptions{})
 		require.NoError(t, err)
+
 		for _, id := range []string{"a", "z"} { // The feed copies the first, and follows the second.
 			require.NoError(t, mail.At(s, id).Start(ctx, ""))
 			time.Sleep(time.Second)
@@ -144,12 +150,14 @@ func TestLimitersAreNotRuns(t *testing.T) {
 					keys[c.Key] = true
 				}
 			}
+
 			require.Equal(t, map[string]bool{id: true}, keys)
 		}
 
 		require.Regexp(t, `(?s)1 of 1 shown.* z .* limit `, siloctl(exitHealthy, "sagas"))
 		require.Contains(t, siloctl(exitHealthy, "get", "mail", "z"), `"queued":true`)
 		require.Equal(t, "a\nz\n", siloctl(exitHealthy, "list", "mail", "--limit", "2"))
+
 		file := filepath.Join(t.TempDir(), "all.jsonl")
 		siloctl(exitHealthy, "export", file)
 		exported, err := os.ReadFile(file)
@@ -159,6 +167,7 @@ func TestLimitersAreNotRuns(t *testing.T) {
 		const limiter = "martinelli.limit/swipe/e3b0c44298fc1c149afbf4c8996fb924" // with the hash of the empty key
 		require.Contains(t, siloctl(exitUnhealthy, "get", "mail", limiter), "has stored nothing")
 		require.Contains(t, siloctl(exitUnhealthy, "erase", "mail", limiter, "--yes"), "the queue of a limit")
+
 		siloctl(exitHealthy, "erase", "mail", "a", "--yes")
 		_, err = mail.At(s, "z").Wait(ctx)
 		require.NoError(t, err)

@@ -43,9 +43,11 @@ func (o *sagaOptions) repairFlags(f *flag.FlagSet) {
 		o.corrections = append(o.corrections, c)
 		return nil
 	}
+
 	f.Func("data", "for repair: the complete new data of the run as `JSON`, or - for standard input", func(json string) error {
 		return add(correction{json: []byte(json)})
 	})
+
 	f.Func("signal", "for repair: the new value of a signal, as `NAME=JSON`; can be repeated", func(text string) error {
 		name, json, found := strings.Cut(text, "=")
 		if !found || name == "" {
@@ -53,7 +55,9 @@ func (o *sagaOptions) repairFlags(f *flag.FlagSet) {
 		}
 		return add(correction{signal: name, json: []byte(json)})
 	})
-	f.StringVar(&o.secretFile, "secret-file", "", "for repair: `file` with the cluster's secret, which proves that you are an administrator (default: the value of $"+secretVariable+")")
+
+	f.StringVar(&o.secretFile, "secret-file", "",
+		"for repair: `file` with the cluster's secret, which proves that you are an administrator (default: the value of $"+secretVariable+")")
 }
 
 // encodeCorrections closes its connection before it returns, because the client needs the same --listen address.
@@ -61,14 +65,17 @@ func (p program) encodeCorrections(ctx context.Context, o *sagaOptions) error {
 	if len(o.corrections) == 0 {
 		return nil
 	}
+
 	r := &dataInvocation{program: p, dataOptions: dataOptions{orderOptions: o.orderOptions}}
 	d, err := r.open(ctx)
 	if r.admin != nil {
 		defer r.admin.Close()
 	}
+
 	if err != nil {
 		return err
 	}
+
 	for i := range o.corrections {
 		c := &o.corrections[i]
 		if c.signal == "" && string(c.json) == "-" {
@@ -77,10 +84,12 @@ func (p program) encodeCorrections(ctx context.Context, o *sagaOptions) error {
 		if err == nil {
 			c.encoded, err = d.EncodeRepair(ctx, o.words[1], o.words[2], c.signal, c.json)
 		}
+
 		if err != nil {
 			return fmt.Errorf("%s: %w", c.flag(), err)
 		}
 	}
+
 	return nil
 }
 
@@ -93,17 +102,20 @@ func repair(ctx context.Context, c grains.Caller, saga, id string, all []correct
 		} else {
 			err = txn.Signal[wire.Encoded](one.signal).Repair(ctx, run, one.encoded)
 		}
+
 		if err != nil {
 			return fmt.Errorf("%s: %w", one.flag(), err)
 		}
 	}
+
 	return nil
 }
 
 // withEncodedSaga returns a caller that knows a saga with one signal, and passes its values on as they are. Package txn takes the
 // codecs from the caller's declaration, and siloctl has none. Only the silos run steps.
 func withEncodedSaga(c grains.Caller, saga, signalName string) grains.Caller {
-	codec, signal := wire.EncodedCodec(nil), txn.Signal[wire.Encoded](cmp.Or(signalName, "unused"))
+	codec := wire.EncodedCodec(nil)
+	signal := txn.Signal[wire.Encoded](cmp.Or(signalName, "unused"))
 	step := txn.Await(signal, func(context.Context, grains.Caller, *wire.Encoded, wire.Encoded) error { return nil }, nil)
 	return wire.NewCaller(sagaEngine{wire.Of(c), txn.SagaKinds(txn.Saga(saga, step), codec, nil, signal.Codec(codec))[0]})
 }

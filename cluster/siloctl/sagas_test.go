@@ -27,6 +27,7 @@ func refund(context.Context, grains.Caller, *string) error { return errors.New("
 func sagasOn(t *testing.T, c *graintest.Cluster) func(code int, args string) string {
 	return func(code int, args string) string {
 		t.Helper()
+
 		time.Sleep(100 * time.Millisecond) // lists follow a moment later
 		var out bytes.Buffer
 		p := program{stdout: &out, stderr: &out, getenv: func(string) string { return "a:1" },
@@ -35,6 +36,7 @@ func sagasOn(t *testing.T, c *graintest.Cluster) func(code int, args string) str
 			}}
 		require.Equal(t, code, p.run(t.Context(), strings.Fields("sagas "+args)), out.String())
 		require.NotContains(t, out.String(), "\x1b")
+
 		return out.String()
 	}
 }
@@ -91,6 +93,7 @@ func TestSagasWithoutAMajorityPointsToStatus(t *testing.T) {
 		c.Kill(1)
 		c.Kill(2)
 		time.Sleep(10 * time.Second)
+
 		for _, args := range []string{"", "show buy a"} {
 			require.Contains(t, sagasOn(t, c)(exitUnhealthy, args), "run siloctl status")
 		}

@@ -24,13 +24,16 @@ func printSchema(w io.Writer, r *cluster.Report) {
 		}
 		render(w, t)
 	}
+
 	if len(r.Undeclared) == 0 {
 		return
 	}
+
 	t := newTable("undeclared", "variables", "states", "reminders")
 	for _, u := range r.Undeclared {
 		t.AppendRow(table.Row{printable(u.Kind), u.Variables, u.States, u.Reminders})
 	}
+
 	render(w, t)
 	fmt.Fprintln(w, "Undeclared data is kept and backed up. A build that declares its kind finds it again.")
 }
@@ -42,6 +45,7 @@ func declaredBy(k cluster.KindReport) string {
 	case len(k.Lacking) == 0:
 		return "all silos"
 	}
+
 	return "all but " + printable(strings.Join(k.Lacking, ", "))
 }
 
@@ -55,10 +59,12 @@ func agreement(k cluster.KindReport) string {
 	case len(k.Running) == 1:
 		return "agree"
 	}
+
 	lines := []string{"differ"}
 	for _, s := range k.Running {
 		lines = append(lines, printable(fmt.Sprintf("%.9s: %s", cmp.Or(s.ID, "no schema"), strings.Join(s.Silos, ", "))))
 	}
+
 	return strings.Join(lines, "\n")
 }
 
@@ -68,8 +74,10 @@ func undeclaredLine(r *cluster.Report) string {
 	for _, u := range r.Undeclared {
 		kinds = append(kinds, printable(u.Kind))
 	}
+
 	if len(kinds) == 0 {
 		return ""
 	}
+
 	return fmt.Sprintf("undeclared  data of %s is kept; see siloctl schema\n", strings.Join(kinds, ", "))
 }

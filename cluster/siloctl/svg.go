@@ -38,10 +38,12 @@ func drawFlow(r *cluster.Report) []byte {
 		lines := nodeLines(n)
 		boxes[n.FlowID] = l.add(2*n.Layer, widthOf(lines)+2*padding, len(lines)*lineHeight+2*padding) // labels have the odd columns
 	}
+
 	var paths [][]*cell
 	for _, e := range r.Flow.Edges {
 		paths = append(paths, l.connect(boxes[e.From], boxes[e.To], widthOf(edgeLines(e)), 2*lineHeight))
 	}
+
 	width, height := l.arrange()
 	notes := append(flowNotes(r), fmt.Sprintf("Dataflow of cluster %s. Above an edge: elements per second. Below it: lag.", r.Cluster))
 
@@ -50,12 +52,15 @@ func drawFlow(r *cluster.Report) []byte {
 <rect width="%[1]d" height="%[2]d" fill="white"/>
 <g transform="translate(%[4]d %[4]d)">
 `, max(width, widthOf(notes))+2*margin, height+(len(notes)+1)*lineHeight+2*margin, fontSize, margin)
+
 	for i, e := range r.Flow.Edges {
 		p.edge(e, paths[i])
 	}
+
 	for _, n := range r.Flow.Nodes {
 		p.node(n, boxes[n.FlowID])
 	}
+
 	p.lines(0, height+lineHeight, grey, "normal", notes)
 	p.WriteString("</g>\n</svg>\n")
 	return p.Bytes()
@@ -66,16 +71,20 @@ func nodeLines(n cluster.FlowNode) []string {
 	if name := []rune(n.Name); len(name) > nameShown {
 		n.Name = string(name[:nameShown-1]) + "…"
 	}
+
 	kind := orNone(n.Kind)
 	if n.Elements != nil {
-		if kind += fmt.Sprintf(", %d element", *n.Elements); *n.Elements != 1 {
+		kind += fmt.Sprintf(", %d element", *n.Elements)
+		if *n.Elements != 1 {
 			kind += "s"
 		}
 	}
+
 	lines := []string{n.Label(), kind, orNone(n.Silo)}
 	if n.State != cluster.FlowRunning {
 		lines = append(lines, string(n.State))
 	}
+
 	return lines
 }
 
@@ -86,19 +95,23 @@ func edgeLines(e cluster.FlowEdge) []string {
 	case cluster.FlowClosed:
 		return []string{string(e.State)}
 	}
+
 	return []string{rateText(e) + ", " + string(e.State), lagText(e)}
 }
 
 func (p *picture) node(n cluster.FlowNode, c *cell) {
-	fill, corner := "#f5f7fa", 4
+	fill := "#f5f7fa"
+	corner := 4
 	switch {
 	case n.State == cluster.FlowFailed:
 		fill = "#fde8e8"
 	case n.Copy:
-		fill, corner = "#e6f6ec", 14
+		fill = "#e6f6ec"
+		corner = 14
 	case n.Kind == "source":
 		fill = "#e3f0fc"
 	}
+
 	top, lines := c.y-c.height/2, nodeLines(n)
 	fmt.Fprintf(p, `<g><title>%s</title><rect x="%d" y="%d" width="%d" height="%d" rx="%d" fill="%s" stroke="%s"/>`+"\n",
 		escaped(n.Label()), c.x, top, c.width, c.height, corner, fill, colourOf(n.State))
@@ -113,17 +126,26 @@ func (p *picture) edge(e cluster.FlowEdge, path []*cell) {
 	if e.State != cluster.FlowRunning {
 		dashes = "5 3"
 	}
-	x, y, label, end := path[0].x+path[0].width, path[0].y, path[1], path[len(path)-1]
+
+	x := path[0].x + path[0].width
+	y := path[0].y
+	label := path[1]
+	end := path[len(path)-1]
 	fmt.Fprintf(p, `<path fill="none" stroke="%s" stroke-dasharray="%s" d="M%d %d`, colour, dashes, x, y)
+
 	for _, c := range path[1:] {
 		enter, leave := c.x, c.x+c.width
 		if c == end {
-			enter, leave = c.x-tip, c.x-tip
+			enter = c.x - tip
+			leave = c.x - tip
 		}
+
 		middle := (x + enter) / 2
 		fmt.Fprintf(p, " C%d %d %d %d %d %d H%d", middle, y, middle, c.y, enter, c.y, leave)
-		x, y = leave, c.y
+		x = leave
+		y = c.y
 	}
+
 	fmt.Fprintf(p, `"/><path fill="%s" d="M%d %d l%d -4 v8 z"/>`+"\n", colour, end.x, end.y, -tip)
 	p.lines(label.x, label.y-lineHeight, colour, "normal", edgeLines(e))
 }
@@ -141,6 +163,7 @@ func colourOf(s cluster.FlowState) string {
 	case cluster.FlowFailed, cluster.FlowCutOff, cluster.FlowClosed:
 		return red
 	}
+
 	return amber
 }
 

@@ -27,13 +27,16 @@ func printStatus(w io.Writer, r *cluster.Report) {
 	case r.Degraded():
 		health = "degraded"
 	}
+
 	if r.Degraded() {
 		health += ", " + counted(len(r.Troubles), "trouble")
 	}
+
 	leader := "nobody"
 	if r.Leader != "" {
 		leader = fmt.Sprintf("%s, term %d", printable(r.Leader), r.Term)
 	}
+
 	ledger := "nobody"
 	if r.LedgerLeader != "" {
 		ledger = printable(r.LedgerLeader)
@@ -44,18 +47,23 @@ func printStatus(w io.Writer, r *cluster.Report) {
 	if r.UnreachedLedgerLeader != "" {
 		ledger = printable(r.UnreachedLedgerLeader) + ", which does not answer"
 	}
-	fmt.Fprintf(w, "cluster     %s\nhealth      %s\nmembership  %d\nleader      %s\nledger      %s\n%s\n", printable(r.Cluster), health, r.View, leader, ledger, undeclaredLine(r))
+
+	fmt.Fprintf(w, "cluster     %s\nhealth      %s\nmembership  %d\nleader      %s\nledger      %s\n%s\n",
+		printable(r.Cluster), health, r.View, leader, ledger, undeclaredLine(r))
 	zoned := slices.ContainsFunc(r.Silos, func(s cluster.SiloReport) bool { return s.Zone != "" })
 	counts := slices.ContainsFunc(r.Silos, func(s cluster.SiloReport) bool { return s.CallRate > 0 })
 	withOptional := func(row table.Row, zone string, rate any) table.Row {
 		if counts {
 			row = append(row, rate)
 		}
+
 		if zoned {
 			return slices.Insert(row, 1, any(zone))
 		}
+
 		return row
 	}
+
 	t := newTable(withOptional(table.Row{"silo", "state", "answers", "membership", "applied", "slots", "disk", "version"}, "zone", "calls/s")...)
 	for _, s := range r.Silos {
 		row := table.Row{printable(s.Addr), printable(s.State), "yes", s.View, s.Applied, s.Slots, full(s.Disk), printable(s.Version)}
@@ -64,6 +72,7 @@ func printStatus(w io.Writer, r *cluster.Report) {
 		}
 		t.AppendRow(withOptional(row, printable(cmp.Or(s.Zone, none)), s.CallRate))
 	}
+
 	render(w, t)
 	if len(r.Ledgers) > 0 {
 		printLedgers(w, r.Ledgers)
@@ -109,10 +118,13 @@ func printLedgers(w io.Writer, all []cluster.LedgerReport) {
 			case !m.Current && l.Leader != "":
 				name += " (behind)"
 			}
+
 			replicas = append(replicas, name)
 		}
+
 		t.AppendRow(table.Row{l.Number, printable(cmp.Or(l.Leader, "unknown")), l.Term, l.Applied, l.Prepares, cmp.Or(strings.Join(replicas, ", "), none)})
 	}
+
 	render(w, t)
 }
 
@@ -134,6 +146,7 @@ func printMembers(w io.Writer, r *cluster.Report) {
 		if s.LeadsLedger {
 			log += ", leads the ledger"
 		}
+
 		incarnation, since := none, none
 		if s.Since != 0 {
 			since = fmt.Sprintf("membership %d", s.Since)
@@ -141,8 +154,10 @@ func printMembers(w io.Writer, r *cluster.Report) {
 		if s.Incarnation != 0 {
 			incarnation = strconv.FormatUint(s.Incarnation, 10)
 		}
+
 		t.AppendRow(table.Row{printable(s.Addr), printable(s.State), since, printable(log), incarnation, labels(s), remarks(s), printable(string(s.ID))})
 	}
+
 	render(w, t)
 }
 
@@ -166,9 +181,11 @@ func remarks(s cluster.SiloReport) string {
 			all = append(all, "given no lease")
 		}
 	}
+
 	if s.Moving > 0 {
 		all = append(all, fmt.Sprintf("%d slots are moving away", s.Moving))
 	}
+
 	return strings.Join(all, ", ")
 }
 
@@ -183,6 +200,7 @@ func printGrains(w io.Writer, r *cluster.Report) {
 			render(w, t)
 		}
 	}
+
 	printTurns(w, r)
 }
 
@@ -196,11 +214,15 @@ func countsTable(r *cluster.Report, title string, of func(cluster.SiloReport) (c
 		if s.Silent != "" || !told {
 			continue
 		}
-		head, columns = append(head, printable(s.Addr)), append(columns, counts)
+
+		head = append(head, printable(s.Addr))
+		columns = append(columns, counts)
+
 		for kind, n := range counts {
 			kinds[kind] += n
 		}
 	}
+
 	t := newTable(append(head, "all")...)
 	for _, kind := range sorted(kinds) {
 		row := table.Row{printable(kind)}
@@ -209,6 +231,7 @@ func countsTable(r *cluster.Report, title string, of func(cluster.SiloReport) (c
 		}
 		t.AppendRow(append(row, kinds[kind]))
 	}
+
 	return t
 }
 
@@ -221,9 +244,11 @@ func printSlots(w io.Writer, r *cluster.Report) {
 		moving += s.Moving
 		t.AppendRow(table.Row{printable(s.Addr), printable(s.State), s.Slots, share(s.Slots), s.Moving})
 	}
+
 	if left := r.Slots - held; left != 0 {
 		t.AppendRow(table.Row{"nobody", none, left, share(left), none})
 	}
+
 	t.AppendFooter(table.Row{"all", "", r.Slots, "", moving})
 	render(w, t)
 }
@@ -240,10 +265,12 @@ func newTable(columns ...any) table.Writer {
 	for _, name := range numericColumns {
 		configs = append(configs, table.ColumnConfig{Name: name, Align: text.AlignRight, AlignHeader: text.AlignLeft, AlignFooter: text.AlignRight})
 	}
+
 	t.SetColumnConfigs(configs)
 	t.SetStyle(table.StyleLight)
 	t.Style().Format = table.FormatOptions{} // addresses and kinds as they are
 	t.AppendHeader(columns)
+
 	return t
 }
 

@@ -21,6 +21,7 @@ func printTurns(w io.Writer, r *cluster.Report) {
 		cluster.LongTurn
 		silo string
 	}
+
 	var all []turn
 	hidden := false
 	for _, s := range r.Silos {
@@ -29,9 +30,11 @@ func printTurns(w io.Writer, r *cluster.Report) {
 			hidden = hidden || t.KeyHidden
 		}
 	}
+
 	if len(all) == 0 {
 		return
 	}
+
 	slices.SortStableFunc(all, func(a, b turn) int { return cmp.Compare(b.Seconds, a.Seconds) })
 	t := newTable("longest turns", "method", "silo", "runs for", "since")
 	for _, one := range all[:min(len(all), turnsShown)] {
@@ -39,8 +42,16 @@ func printTurns(w io.Writer, r *cluster.Report) {
 		if one.KeyHidden {
 			grain = one.Kind + "/…"
 		}
-		t.AppendRow(table.Row{printable(grain), printable(one.Method), printable(one.silo), fmt.Sprintf("%.1f s", one.Seconds), one.Began.UTC().Format(time.DateTime + "Z")})
+
+		t.AppendRow(table.Row{
+			printable(grain),
+			printable(one.Method),
+			printable(one.silo),
+			fmt.Sprintf("%.1f s", one.Seconds),
+			one.Began.UTC().Format(time.DateTime + "Z"),
+		})
 	}
+
 	render(w, t)
 	if hidden {
 		fmt.Fprintln(w, "Keys of grains are shown to administrators (Config.Operators).")

@@ -74,6 +74,7 @@ func (f *feeder) run(ctx context.Context) error {
 		case ctx.Err() == nil:
 			f.log.Warn("an update has failed, and is tried again", "error", err)
 		}
+
 		if !backoff.Sleep(ctx, retryPause) {
 			return nil
 		}
@@ -103,27 +104,35 @@ type session struct {
 // connect runs one session: it repeats updates until one fails or ctx ends, or only one with --once.
 func (f *feeder) connect(ctx context.Context) (err error) {
 	s := &session{feeder: f}
-	if s.operator, err = cluster.Operate(ctx, f.cluster, f.secret); err != nil {
+	s.operator, err = cluster.Operate(ctx, f.cluster, f.secret)
+	if err != nil {
 		return err
 	}
 	defer s.operator.Close()
+
 	conn, err := pgx.ConnectConfig(ctx, f.database)
 	if err != nil {
 		return err
 	}
 	defer conn.Close(ctx)
-	if s.tables, err = openTables(ctx, conn, f.schema); err != nil {
+
+	s.tables, err = openTables(ctx, conn, f.schema)
+	if err != nil {
 		return err
 	}
+
 	for {
 		if err := s.tables.transact(ctx, func() error { return s.update(ctx) }); err != nil {
 			return err
 		}
+
 		f.fresh = false
 		if err := s.tables.updateViews(ctx, s.feed.Kinds()); err != nil {
 			return err
 		}
-		if s.logProgress(); f.once || !backoff.Sleep(ctx, f.every) {
+
+		s.logProgress()
+		if f.once || !backoff.Sleep(ctx, f.every) {
 			return nil
 		}
 	}
@@ -135,38 +144,51 @@ func (s *session) update(ctx context.Context) error {
 	switch {
 	case err != nil:
 	case s.fresh || position == "":
-		position, err = "", s.tables.clear(ctx)
+		position = ""
+		err = s.tables.clear(ctx)
 	case !slices.Equal(kinds, s.kinds):
-		err = finalError{fmt.Errorf("schema %s was filled with %s. Give the same, or --fresh to replace its rows, or another --schema", s.schema, kindFlag(kinds))}
+		err = finalError{fmt.Errorf("schema %s was filled with %s. Give the same, or --fresh to replace its rows, or another --schema",
+			s.schema, kindFlag(kinds))}
 	}
+
 	if err == nil && (s.feed == nil || s.position != position) {
 		s.feed, err = s.operator.Feed(ctx, cluster.FeedOptions{Kinds: s.kinds, After: position})
 	}
+
 	if err != nil {
 		return err
 	}
+
 	copies := map[string]int{}
 	for told, patience := time.Now(), time.Duration(0); ; patience = copyPatience {
 		b, err := s.next(ctx, patience)
 		if err != nil {
 			return err
 		}
+
 		for _, kind := range b.Drop {
-			if copies[kind]++; copies[kind] > mostCopies {
-				return fmt.Errorf("the copy of %s was outdated %d times before it ended: %s. If the feeder is slower than the cluster, give it fewer kinds with --kind", kind, mostCopies, b.Why)
+			copies[kind]++
+			if copies[kind] > mostCopies {
+				return fmt.Errorf("the copy of %s was outdated %d times before it ended: %s. If the feeder is slower than the cluster, "+
+					"give it fewer kinds with --kind", kind, mostCopies, b.Why)
 			}
 		}
+
 		if len(b.Drop) > 0 {
 			s.log.Info("copying", "kinds", b.Drop, "why", b.Why)
 			s.told = time.Time{}
 		}
+
 		if err := s.tables.apply(ctx, b); err != nil {
 			return err
 		}
-		if s.changes += len(b.Changes); b.Position != "" {
+
+		s.changes += len(b.Changes)
+		if b.Position != "" {
 			s.position = b.Position
 			return s.tables.savePosition(ctx, b, s.kinds)
 		}
+
 		if time.Since(told) > logCopyEvery {
 			s.log.Info("still copying", "changes", s.changes)
 			told = time.Now()
@@ -197,13 +219,18 @@ func (s *session) logProgress() {
 	if len(kinds) > 0 && !slices.Equal(kinds, s.elsewhere) {
 		s.log.Warn("another provider keeps the grains.State and journals of these kinds, so the tables do not follow those", "kinds", kinds)
 	}
+
 	if s.tables.refused > 0 {
-		s.log.Warn("an index or a constraint of yours has refused values, so their rows have none. records.problem says why. Change it, and run once with --fresh",
+		s.log.Warn("an index or a constraint of yours has refused values, so their rows have none. records.problem says why. Change it, "+
+			"and run once with --fresh",
 			"schema", s.schema, "rows", s.tables.refused)
 		s.tables.refused = 0
 	}
-	if s.elsewhere = kinds; time.Since(s.told) > logCurrentEvery {
+
+	s.elsewhere = kinds
+	if time.Since(s.told) > logCurrentEvery {
 		s.log.Info("the tables are up to date", "schema", s.schema, "changes", s.changes)
-		s.changes, s.told = 0, time.Now()
+		s.changes = 0
+		s.told = time.Now()
 	}
 }

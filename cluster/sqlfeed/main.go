@@ -45,20 +45,24 @@ func run(ctx context.Context, args []string, getenv func(string) string, stdout,
 	if errors.Is(err, flag.ErrHelp) {
 		return 0
 	}
+
 	if err != nil {
 		fmt.Fprintf(stderr, "sqlfeed: %v\n(sqlfeed --help says more)\n", err)
 		return exitUsage
 	}
+
 	err = f.run(ctx)
 	if wrong, ok := errors.AsType[*cluster.ConfigError](err); ok {
 		flags := map[string]string{"Silos": "--silos", "Listen": "--listen", "TLS": "--cert, --key, --ca (or --trust-network)"}
 		fmt.Fprintf(stderr, "sqlfeed: %s: %s\n", flags[wrong.Field], wrong.Reason)
 		return exitUsage
 	}
+
 	if err != nil {
 		fmt.Fprintln(stderr, "sqlfeed:", err)
 		return exitFailed
 	}
+
 	return 0
 }
 
@@ -70,6 +74,7 @@ func parse(args []string, getenv func(string) string, stdout io.Writer) (_ *feed
 		flags.StringVar(value, name, "", usage+" (default $"+variable+")")
 		*value = getenv(variable)
 	}
+
 	inherit(&database, "postgres", "MARTINELLI_POSTGRES", "`URL` of the database. A password may be in $PGPASSWORD or ~/.pgpass")
 	inherit(&c.Silos, "silos", "MARTINELLI_SILOS", "`where` to find silos, as for siloctl. List several, for failover")
 	inherit(&c.TLS.Cert, "cert", "MARTINELLI_CERT", "`file` with an administrator's certificate, in PEM")
@@ -78,17 +83,22 @@ func parse(args []string, getenv func(string) string, stdout io.Writer) (_ *feed
 	flags.StringVar(&c.TLS.SiloName, "silo-name", "", "the DNS `name` in the certificates of silos (default "+actor.DefaultSiloName+")")
 	flags.StringVar(&c.Listen, "listen", "", "`host:port` at which silos connect back to this command (default: the local address on the route to them)")
 	flags.BoolVar(&c.TrustNetwork, "trust-network", false, "allow connections without TLS to silos on other machines")
+
 	flags.Func("secret-file", "`file` with the cluster's secret (default: the value of $MARTINELLI_SECRET)", func(name string) error {
 		b, err := os.ReadFile(name)
-		if f.secret = string(bytes.TrimRight(b, "\r\n")); err == nil && f.secret == "" {
+		f.secret = string(bytes.TrimRight(b, "\r\n"))
+		if err == nil && f.secret == "" {
 			return errors.New("it is empty")
 		}
+
 		return err
 	})
+
 	flags.Func("kind", "copy only these `kinds`, separated by commas (default: all grains and sagas)", func(names string) error {
 		f.kinds = slices.Compact(slices.Sorted(slices.Values(append(f.kinds, strings.Split(names, ",")...))))
 		return nil
 	})
+
 	flags.StringVar(&f.schema, "schema", "martinelli", "`name` of the PostgreSQL schema for the tables")
 	flags.DurationVar(&f.every, "every", time.Second, "the interval between updates")
 	flags.BoolVar(&f.once, "once", false, "bring the tables up to date, and exit")
@@ -98,6 +108,7 @@ func parse(args []string, getenv func(string) string, stdout io.Writer) (_ *feed
 	var help strings.Builder
 	flags.SetOutput(&help)
 	flags.Usage = flags.PrintDefaults
+
 	switch err := flags.Parse(args); {
 	case errors.Is(err, flag.ErrHelp):
 		fmt.Fprint(stdout, strings.ReplaceAll(about+help.String(), "\n  -", "\n  --"))
@@ -113,16 +124,22 @@ func parse(args []string, getenv func(string) string, stdout io.Writer) (_ *feed
 	case f.every <= 0 || f.every > 10*time.Minute:
 		return nil, errors.New("--every must be above 0 and at most 10m, because silos keep changes for 15 minutes. Use --once for rarer copies")
 	}
-	if f.database, err = pgx.ParseConfig(database); err != nil {
+
+	f.database, err = pgx.ParseConfig(database)
+	if err != nil {
 		return nil, fmt.Errorf("--postgres: %w", err)
 	}
+
 	f.database.ConnectTimeout = cmp.Or(f.database.ConnectTimeout, 10*time.Second)
 	f.database.RuntimeParams["client_encoding"] = "UTF8"
 	if f.database.DefaultQueryExecMode == pgx.QueryExecModeCacheStatement { // behind PgBouncer, no prepared statement outlasts its transaction
 		f.database.DefaultQueryExecMode = pgx.QueryExecModeCacheDescribe
 	}
-	if f.log = slog.New(slog.NewTextHandler(stdout, nil)); *asJSON {
+
+	f.log = slog.New(slog.NewTextHandler(stdout, nil))
+	if *asJSON {
 		f.log = slog.New(slog.NewJSONHandler(stdout, nil))
 	}
+
 	return f, nil
 }

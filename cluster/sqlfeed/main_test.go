@@ -43,6 +43,7 @@ func startSilo(t *testing.T, ledgers int) *silo.Silo {
 		Lease: 10 * time.Second, Logger: slog.New(slog.DiscardHandler),
 	}))
 	t.Cleanup(func() { assert.NoError(t, s.Stop(context.Background())) })
+
 	return s
 }
 
@@ -60,7 +61,8 @@ func (r reporter) once(s *silo.Silo, want int, args ...string) string {
 }
 
 func testCommand(t *testing.T, r reporter) {
-	s, ctx := startSilo(t, 0), t.Context()
+	s := startSilo(t, 0)
+	ctx := t.Context()
 	move := func(key, city string) { must(saved.GetProfile(s, key).Move(ctx, saved.Address{City: city})) }
 	const cities = `SELECT key, city FROM martinelli."saved.Profile.address" ORDER BY key`
 	move("ada", "Ghent")
@@ -90,7 +92,8 @@ func testCommand(t *testing.T, r reporter) {
 	require.Equal(t, fmt.Sprint(len(texts)), r.ask(`SELECT count(DISTINCT key) FROM martinelli.records WHERE coalesce(long_key, key) = value ->> 'city'`))
 	require.Subset(t, strings.Split(r.ask(cities), "\n"), []string{"|", "007|007", `\u0000|\u0000`, mark + "ff|" + mark + "ff", mark + "|" + mark})
 
-	before, other := r.ask(cities), startSilo(t, 0)
+	before := r.ask(cities)
+	other := startSilo(t, 0)
 	require.Contains(t, r.once(s, exitFailed, "--kind", "Purse"), "was filled with no --kind")
 	require.Contains(t, r.once(s, exitFailed, "--kind", "Nothing", "--fresh"), "siloctl list")
 	require.Contains(t, r.once(other, exitFailed), "Give --fresh")
@@ -108,35 +111,43 @@ func testTwoFeeders(t *testing.T, r reporter) {
 	s := startSilo(t, 2)
 	var feeders sync.WaitGroup
 	defer feeders.Wait()
+
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
+
 	require.NoError(t, purse.GetPurse(s, 0).Change(ctx, 100))
 	for range 2 {
 		feeders.Go(func() {
-			code, printed := sqlfeed(ctx, "--silos", s.Addr(), "--postgres", r.url+" application_name=pair", "--schema", "pair", "--every", "5ms", "--kind", "Purse")
+			code, printed := sqlfeed(ctx, "--silos", s.Addr(), "--postgres",
+				r.url+" application_name=pair", "--schema", "pair", "--every", "5ms", "--kind", "Purse")
 			assert.Zero(t, code, printed)
 		})
 	}
+
 	const money = `pair."purse.Purse.money"`
 	await(t, func() bool { return r.ask("SELECT to_regclass('"+money+"')") != "" })
 	r.ask(`CREATE TABLE pair.written (key text, value jsonb);
 		CREATE FUNCTION pair.note() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO pair.written VALUES (NEW.key, NEW.value); RETURN NEW; END';
 		CREATE TRIGGER note AFTER INSERT ON pair.records FOR EACH ROW EXECUTE FUNCTION pair.note()`)
+
 	for i := range int64(12) {
 		require.NoError(t, purse.GetPurse(s, 0).Pay(ctx, 1+i%6, 1))
 		if i == 6 {
 			r.ask("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = 'pair'")
 		}
+
 		await(t, func() bool {
 			require.Equal(t, "100", r.ask("SELECT sum(value) FROM "+money))
 			return r.ask("SELECT value FROM "+money+" WHERE key = '0'") == fmt.Sprint(99-i)
 		})
 	}
+
 	require.Equal(t, "24|24", r.ask("SELECT count(*), count(DISTINCT (key, value)) FROM pair.written"))
 }
 
 func testBuilds(t *testing.T, r reporter) {
-	ctx, long := t.Context(), strings.Repeat("ü", 40)
+	ctx := t.Context()
+	long := strings.Repeat("ü", 40)
 	tables := must(openTables(ctx, r.conn, `it's "100%"`))
 	r.ask(`SET search_path = "it's ""100%"""`)
 	build := func(version uint32, columns ...string) {
@@ -160,7 +171,8 @@ func testBuilds(t *testing.T, r reporter) {
 	}
 	build(1, "key integer", "at.first time", "at.last time", "weight number", `o'"\k boolean`, long+"a json", long+"b text")
 	put(1, 1, `{"key":"dropped"}`)
-	put(2, 1, `{"key":"18446744073709551615","at":{"first":"0001-01-01T00:00:00Z","last":"+010000-01-01T00:00:00Z"},"weight":"NaN","o'\"\\k":true,"`+long+`a":[1],"`+long+`b":"b"}`)
+	put(2, 1, `{"key":"18446744073709551615","at":{"first":"0001-01-01T00:00:00Z","last":"+010000-01-01T00:00:00Z"},"weight":"NaN","o'\"\\k":true,"`+
+		long+`a":[1],"`+long+`b":"b"}`)
 	require.Equal(t, "k|1|18446744073709551615|0001-01-01 00:00:00+00||NaN|t|[1]|b", r.ask(`TABLE "a.B.card"`))
 
 	r.ask(`CREATE VIEW mine AS SELECT "value.key", weight FROM "a.B.card"`)
@@ -210,6 +222,7 @@ func testPooler(t *testing.T, r reporter) {
 	f := must(parse([]string{"--silos", "a:1", "--postgres", r.url}, func(string) string { return "" }, nil))
 	r.conn = must(pgx.ConnectConfig(ctx, f.database))
 	defer r.conn.Close(ctx)
+
 	s := &session{feeder: f, tables: must(openTables(ctx, r.conn, "pooled")), feed: &overtaken{copies: 1}}
 	s.log = slog.New(slog.DiscardHandler)
 	require.NoError(t, s.tables.transact(ctx, func() error { return s.update(ctx) }))
@@ -221,17 +234,20 @@ func testPooler(t *testing.T, r reporter) {
 func testNilPointers(t *testing.T, r reporter) {
 	ctx := t.Context()
 	tables := must(openTables(ctx, r.conn, "pointers"))
-	require.NoError(t, store(ctx, tables, valueOf("nil", `null`), valueOf("unset", `{"to":null}`), valueOf("text", `{"to":"null"}`), valueOf("no", `{"to":false}`)))
+	require.NoError(t, store(ctx, tables, valueOf("nil", `null`), valueOf("unset", `{"to":null}`),
+		valueOf("text", `{"to":"null"}`), valueOf("no", `{"to":false}`)))
 	state := cluster.StoredState{Name: "n", Number: 1, Version: 1, Columns: []cluster.Column{{Type: "json"}, {Path: []string{"to"}, Type: "json"}}}
 	require.NoError(t, tables.updateViews(ctx, []cluster.StoredKind{{Name: "a.B", States: []cluster.StoredState{state}}}))
 	require.Equal(t, "nil|t|t\nno|f|f\ntext|f|f\nunset|f|t", r.ask(`SELECT key, value IS NULL, "to" IS NULL FROM pointers."a.B.n" ORDER BY key`))
 }
 
 func testIndexes(t *testing.T, r reporter) {
-	ctx, long := t.Context(), ""
+	ctx := t.Context()
+	long := ""
 	for len(long) < 4000 {
 		long += rand.Text()
 	}
+
 	var printed strings.Builder
 	s := &session{feeder: &feeder{log: slog.New(slog.NewTextHandler(&printed, nil))}, tables: must(openTables(ctx, r.conn, "indexed")), feed: &overtaken{}}
 	r.ask(`CREATE UNIQUE INDEX names ON indexed.records ((value ->> 'name')); CREATE INDEX ON indexed.records (((value ->> 'age')::int));
@@ -239,7 +255,9 @@ func testIndexes(t *testing.T, r reporter) {
 	require.NoError(t, store(ctx, s.tables, valueOf("a", `{"name":"Ada"}`), valueOf("b", `{"name":"`+long+`"}`), valueOf("c", `{"note":"`+long+`"}`),
 		valueOf("d", `{"age":"old"}`), valueOf("e", `{"name":"Ada"}`), valueOf("f", `{"age":7}`)))
 	require.Equal(t, "a c f", r.ask("SELECT string_agg(key, ' ' ORDER BY key) FROM indexed.records WHERE value IS NOT NULL AND problem IS NULL"))
-	require.Regexp(t, `^b\|PostgreSQL refuses the value: index row .*"names"\nd\|.*"old"\ne\|.*unique.*"names"$`, r.ask("SELECT key, problem FROM indexed.records WHERE value IS NULL ORDER BY key"))
+	require.Regexp(t, `^b\|PostgreSQL refuses the value: index row .*"names"\nd\|.*"old"\ne\|.*unique.*"names"$`,
+		r.ask("SELECT key, problem FROM indexed.records WHERE value IS NULL ORDER BY key"))
+
 	s.logProgress()
 	require.Regexp(t, "WARN.*has refused values.*rows=3", printed.String())
 
@@ -268,7 +286,8 @@ type overtaken struct {
 }
 
 func (o *overtaken) Next(context.Context) (cluster.FeedBatch, error) {
-	if o.copies--; o.copies < 0 {
+	o.copies--
+	if o.copies < 0 {
 		return cluster.FeedBatch{Position: "end"}, nil
 	}
 	return cluster.FeedBatch{Drop: []string{"a.B"}, Changes: []cluster.Change{textOf("a.B", fmt.Sprint(o.copies))}}, nil
@@ -284,6 +303,7 @@ func testSlowFeeder(t *testing.T, r reporter) {
 		return s.tables.transact(ctx, func() error { return s.update(ctx) })
 	}
 	require.NoError(t, update(2))
+
 	err := update(10)
 	require.ErrorContains(t, err, "fewer kinds")
 	require.False(t, isFinal(err))
@@ -294,6 +314,7 @@ func TestTheCommandLine(t *testing.T) {
 	code, printed := sqlfeed(t.Context(), "--help")
 	require.Zero(t, code)
 	require.Contains(t, printed, "\n  --postgres URL")
+
 	for args, want := range map[string]string{
 		"--silos=": "give --silos", "--every 1h": "--once", "--schema=": "1 to 63 bytes", "more": "only flags", "--postgres port=x": "--postgres: ",
 	} {

@@ -23,21 +23,30 @@ func startServer(t *testing.T) (url string) {
 	if _, err := exec.LookPath("initdb"); err != nil {
 		t.Skip("there is no PostgreSQL: make test-sqlfeed installs it where that can be done")
 	}
+
 	dir := must(os.MkdirTemp("", "pg")) // a socket's path must be short
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
+
 	command := func(name string, args ...string) *exec.Cmd {
 		c := exec.Command(name, append(args, "-D", "data")...)
-		if c.Dir = dir; os.Getuid() == 0 {
+		c.Dir = dir
+		if os.Getuid() == 0 {
 			require.NoError(t, os.Chown(dir, nobody, nobody))
 			c.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: nobody, Gid: nobody}}
 		}
+
 		return c
 	}
+
 	out, err := command("initdb", "-A", "trust", "-U", "postgres", "-E", "UTF8", "--locale=C", "-N").CombinedOutput()
 	require.NoError(t, err, "%s", out)
 	server := command("postgres", "-F", "-k", dir, "-c", "listen_addresses=", "-c", "timezone=UTC")
 	require.NoError(t, server.Start())
-	t.Cleanup(func() { _ = server.Process.Signal(syscall.SIGINT); _ = server.Wait() })
+	t.Cleanup(func() {
+		_ = server.Process.Signal(syscall.SIGINT)
+		_ = server.Wait()
+	})
+
 	return fmt.Sprintf("host=%s user=postgres dbname=postgres", dir)
 }
 
@@ -50,8 +59,12 @@ type reporter struct {
 
 func connect(t *testing.T, url string) reporter {
 	r := reporter{t: t, url: url}
-	await(t, func() bool { r.conn, _ = pgx.Connect(t.Context(), url); return r.conn != nil })
+	await(t, func() bool {
+		r.conn, _ = pgx.Connect(t.Context(), url)
+		return r.conn != nil
+	})
 	t.Cleanup(func() { _ = r.conn.Close(context.Background()) })
+
 	return r
 }
 
@@ -60,10 +73,12 @@ func (r reporter) ask(sql string) string {
 	r.t.Helper()
 	results, err := r.conn.PgConn().Exec(r.t.Context(), sql).ReadAll()
 	require.NoError(r.t, err)
+
 	var lines []string
 	for _, row := range results[len(results)-1].Rows {
 		lines = append(lines, string(bytes.Join(row, []byte("|"))))
 	}
+
 	return strings.Join(lines, "\n")
 }
 

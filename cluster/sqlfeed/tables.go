@@ -52,6 +52,7 @@ func openTables(ctx context.Context, conn *pgx.Conn, schema string) (*tables, er
 	if encoding := conn.PgConn().ParameterStatus("server_encoding"); encoding != "UTF8" {
 		return nil, finalError{fmt.Errorf("the database has the encoding %s, which cannot hold all texts. Make one with ENCODING 'UTF8'", encoding)}
 	}
+
 	t := &tables{conn: conn, schema: schema}
 	return t, t.transactDDL(ctx, func() error {
 		var hasSchema, hasTables bool
@@ -63,9 +64,11 @@ func openTables(ctx context.Context, conn *pgx.Conn, schema string) (*tables, er
 		if err == nil && !hasTables {
 			err = t.exec(ctx, fmt.Sprintf(layout, t.name("feed"), t.name("records")))
 		}
+
 		if err != nil {
 			return fmt.Errorf("making the tables: %w. Give a --schema that is new or empty, and a role that may create it or owns it", err)
 		}
+
 		return nil
 	})
 }
@@ -99,7 +102,8 @@ func (t *tables) transactDDL(ctx context.Context, do func() error) error {
 // lock locks the row of the table feed, so it waits for the update of another feeder. It returns the stored position, and
 // the --kind with which the tables were filled.
 func (t *tables) lock(ctx context.Context) (position string, kinds []string, err error) {
-	if err = t.exec(ctx, "INSERT INTO "+t.name("feed")+" (position) VALUES ('') ON CONFLICT DO NOTHING"); err == nil {
+	err = t.exec(ctx, "INSERT INTO "+t.name("feed")+" (position) VALUES ('') ON CONFLICT DO NOTHING")
+	if err == nil {
 		err = t.conn.QueryRow(ctx, "SELECT position, kinds FROM "+t.name("feed")+" FOR UPDATE").Scan(&position, &kinds)
 	}
 	return position, kinds, err
@@ -127,10 +131,12 @@ func (t *tables) apply(ctx context.Context, b cluster.FeedBatch) error {
 			return err
 		}
 	}
+
 	type place struct {
 		kind, key string
 		number    uint32
 	}
+
 	var kinds, keys []string
 	var places []int64
 	var rows [][]any
@@ -140,14 +146,18 @@ func (t *tables) apply(ctx context.Context, b cluster.FeedBatch) error {
 		if seen[p] {
 			continue
 		}
+
 		seen[p], kinds, keys, places = true, append(kinds, p.kind), append(keys, p.key), append(places, int64(p.number))
-		field, long := c.Place, storable(c.Key)
+		field := c.Place
+		long := storable(c.Key)
+
 		if journal, ok := wire.JournalOf(c.Place); ok {
 			field = journal
 		}
 		if len(long) <= longestKey {
 			long = ""
 		}
+
 		for item, r := range c.Records {
 			rows = append(rows, []any{
 				p.kind, p.key, r.Is, orNull(storable(r.State)), orNull(r.Event), orNull(r.Version), orNull(storableJSON(r.Value)),
@@ -155,12 +165,14 @@ func (t *tables) apply(ctx context.Context, b cluster.FeedBatch) error {
 			})
 		}
 	}
+
 	if len(places) == 0 {
 		return nil
 	}
 	if err := t.exec(ctx, fmt.Sprintf(removal, t.name("records")), kinds, keys, places); err != nil {
 		return err
 	}
+
 	slices.Reverse(rows) // a copy then fills the index in order
 	return t.insert(ctx, rows)
 }
@@ -174,10 +186,12 @@ func (t *tables) insert(ctx context.Context, rows [][]any) error {
 	if err := t.exec(ctx, "SAVEPOINT batch"); err != nil {
 		return err
 	}
+
 	_, err := t.conn.CopyFrom(ctx, pgx.Identifier{t.schema, "records"}, recordColumns, pgx.CopyFromRows(rows))
 	if err == nil {
 		return t.exec(ctx, "RELEASE batch")
 	}
+
 	why := ofClass(err, "22", "23", "54") // a cast, a unique index, or the size of an entry
 	if why == nil {
 		return err
@@ -185,16 +199,20 @@ func (t *tables) insert(ctx context.Context, rows [][]any) error {
 	if err := t.exec(ctx, "ROLLBACK TO batch; RELEASE batch"); err != nil {
 		return err
 	}
+
 	if half := len(rows) / 2; half > 0 {
 		if err := t.insert(ctx, rows[:half]); err != nil {
 			return err
 		}
 		return t.insert(ctx, rows[half:])
 	}
-	value, problem := slices.Index(recordColumns, "value"), slices.Index(recordColumns, "problem")
+
+	value := slices.Index(recordColumns, "value")
+	problem := slices.Index(recordColumns, "problem")
 	if rows[0][value] == nil {
 		return fmt.Errorf("%s refuses a row of %s, also without its value: %w. Drop or change your index or constraint", t.name("records"), rows[0][0], err)
 	}
+
 	rows[0][value], rows[0][problem] = nil, fmt.Sprintf("PostgreSQL refuses the value: %.300s", why.Message)
 	t.refused++
 	return t.insert(ctx, rows)

@@ -30,16 +30,20 @@ func storable(text string) string {
 	if !strings.ContainsAny(text, "\x00"+mark) { // the mark also matches bytes that are not UTF-8
 		return text
 	}
+
 	var b []byte
 	for len(text) > 0 {
 		r, size := utf8.DecodeRuneInString(text)
 		if r == 0 || r == utf8.RuneError && (size == 1 || looksEscaped.MatchString(text[size:])) {
-			b, size = fmt.Appendf(b, mark+"%02x", text[0]), 1
+			b = fmt.Appendf(b, mark+"%02x", text[0])
+			size = 1
 		} else {
 			b = append(b, text[:size]...)
 		}
+
 		text = text[size:]
 	}
+
 	return string(b)
 }
 
@@ -48,6 +52,7 @@ func storableJSON(value []byte) string {
 	if !bytes.Contains(value, []byte(`\u`)) && !bytes.Contains(value, []byte(mark)) {
 		return string(value)
 	}
+
 	return string(jsonString.ReplaceAllFunc(value, func(literal []byte) []byte {
 		text, _ := transcode.Text(literal) // it is valid
 		return transcode.AppendText(nil, storable(text))
@@ -59,7 +64,8 @@ const longestName, longestKey = 63, 1000
 
 // shortKey returns a text for an index. One that was cut is longer than any that was not.
 func shortKey(text string) string {
-	if text = storable(text); len(text) <= longestKey {
+	text = storable(text)
+	if len(text) <= longestKey {
 		return text
 	}
 	return fmt.Sprintf("%s~%x", strings.ToValidUTF8(text[:longestKey], ""), sha256.Sum256([]byte(text)))
@@ -67,7 +73,8 @@ func shortKey(text string) string {
 
 // shortName returns a name for a view or a column.
 func shortName(name string) string {
-	if name = storable(name); len(name) <= longestName {
+	name = storable(name)
+	if len(name) <= longestName {
 		return name
 	}
 	return fmt.Sprintf("%s~%.6x", strings.ToValidUTF8(name[:longestName-13], ""), sha256.Sum256([]byte(name)))

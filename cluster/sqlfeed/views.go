@@ -37,7 +37,8 @@ var sqlTypes = map[string]string{"text": "text", "integer": "numeric", "number":
 func viewsOf(kinds []cluster.StoredKind) map[string]sqlView {
 	all := map[string]sqlView{}
 	for _, k := range kinds {
-		ofKind, first := "kind = "+literal(shortKey(k.Name)), []column{{"key", "text", "key"}, {"version", "int8", "version"}}
+		ofKind := "kind = " + literal(shortKey(k.Name))
+		first := []column{{"key", "text", "key"}, {"version", "int8", "version"}}
 		if k.Is == "saga" {
 			v := sqlView{ofKind, first}
 			for _, c := range [][2]string{{"phase", "text"}, {"step", "text"}, {"started", "time"}, {"ended", "time"}, {"data", "json"}} {
@@ -45,17 +46,21 @@ func viewsOf(kinds []cluster.StoredKind) map[string]sqlView {
 			}
 			all[shortName(k.Name)] = v
 		}
+
 		for _, s := range slices.SortedFunc(slices.Values(k.States), func(a, b cluster.StoredState) int { return cmp.Compare(a.Number, b.Number) }) {
 			v := sqlView{fmt.Sprint(ofKind, " AND field = ", s.Number), slices.Clone(first)}
 			if s.Is == "grains.Journal" {
 				v.columns = append(v.columns, column{"event", "int8", "event"})
 			}
+
 			for _, c := range s.Columns {
 				v.add(c, fmt.Sprint("version = ", s.Version)) // a field may have meant something else before
 			}
+
 			all[shortName(k.Name+"."+s.Name)] = v
 		}
 	}
+
 	return all
 }
 
@@ -65,21 +70,28 @@ func indexOf(columns []column, name string) int {
 
 // add adds a column that is null unless a condition holds.
 func (v *sqlView) add(c cluster.Column, when string) {
-	name, typ, part := cmp.Or(strings.Join(c.Path, "."), "value"), cmp.Or(sqlTypes[c.Type], "jsonb"), "value"
+	name := cmp.Or(strings.Join(c.Path, "."), "value")
+	typ := cmp.Or(sqlTypes[c.Type], "jsonb")
+	part := "value"
+
 	for indexOf(v.columns, shortName(name)) >= 0 {
 		name = "value." + name
 	}
+
 	for _, member := range c.Path {
 		part += " -> " + literal(storable(member))
 	}
+
 	if typ == "jsonb" {
 		part = "nullif(" + part + ", 'null')" // IS NULL finds a nil pointer
 	} else {
 		part += " #>> '{}'"
 	}
+
 	if c.Type == "time" {
 		when += " AND (" + part + ") ~ '^(?!0000)[0-9]{4}-'"
 	}
+
 	v.columns = append(v.columns, column{shortName(name), typ, fmt.Sprintf("CASE WHEN %s THEN (%s)::%s END", when, part, typ)})
 }
 
@@ -93,16 +105,19 @@ func (v sqlView) selection(had []column) string {
 			c.name = shortName(c.name + ":" + c.typ)
 			at = indexOf(had, c.name)
 		}
+
 		if at >= 0 {
 			had[at] = c
 		} else if len(had) < mostColumns {
 			had = append(had, c)
 		}
 	}
+
 	var all []string
 	for _, c := range had {
 		all = append(all, cmp.Or(c.expression, "NULL::"+quoted(c.typ))+" AS "+quoted(c.name))
 	}
+
 	return strings.Join(all, ", ")
 }
 
@@ -111,14 +126,17 @@ func (t *tables) updateViews(ctx context.Context, kinds []cluster.StoredKind) (f
 	if reflect.DeepEqual(kinds, t.described) {
 		return nil
 	}
+
 	for name, v := range viewsOf(kinds) {
 		if err := t.transactDDL(ctx, func() error { return t.replace(ctx, t.name(name), v) }); err != nil {
 			failed = errors.Join(failed, fmt.Errorf("the rows are up to date, but the columns of view %s are not: %w", t.name(name), err))
 		}
 	}
+
 	if failed == nil {
 		t.described = kinds
 	}
+
 	return failed
 }
 
@@ -130,12 +148,17 @@ func (t *tables) replace(ctx context.Context, name string, v sqlView) error {
 	var comment string
 	rows, _ := t.conn.Query(ctx, `SELECT attname::text, typname::text, coalesce(obj_description(attrelid, 'pg_class'), '')
 		FROM pg_attribute JOIN pg_type ON pg_type.oid = atttypid WHERE attrelid = to_regclass($1) AND attnum > 0 ORDER BY attnum`, name)
-	_, err := pgx.ForEachRow(rows, []any{&c.name, &c.typ, &comment}, func() error { had = append(had, c); return nil })
+	_, err := pgx.ForEachRow(rows, []any{&c.name, &c.typ, &comment}, func() error {
+		had = append(had, c)
+		return nil
+	})
+
 	// Without the barrier, a condition of a report could see the rows of other views.
 	query := fmt.Sprintf("WITH (security_barrier) AS SELECT %s FROM %s WHERE %s", v.selection(had), t.name("records"), v.where)
 	stamp := fmt.Sprintf("kept by sqlfeed (%.8x)", sha256.Sum256([]byte(query)))
 	if err != nil || comment == stamp {
 		return err
 	}
+
 	return t.exec(ctx, fmt.Sprintf("SET LOCAL lock_timeout = '1s'; CREATE OR REPLACE VIEW %[1]s %[2]s; COMMENT ON VIEW %[1]s IS '%[3]s'", name, query, stamp))
 }

@@ -16,6 +16,7 @@ func BenchmarkBegin(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
+
 	b.ReportAllocs()
 	for b.Loop() {
 		if s.Begin(k.now, g) != nil {
@@ -30,8 +31,10 @@ func BenchmarkOwner(b *testing.B) {
 	for n := range 8 {
 		l.join(n, 1)
 	}
+
 	id := wire.NewID("k", "alice")
 	b.ReportAllocs()
+
 	for b.Loop() {
 		if _, ok := l.Table().Owner(id); !ok {
 			b.Fatal("nobody")
@@ -48,6 +51,7 @@ func BenchmarkJoin(b *testing.B) {
 		for n := range 8 {
 			l.join(n, 1)
 		}
+
 		l.settle()
 		l.put(Join{member(8, 1)})
 		b.StartTimer()
@@ -62,6 +66,7 @@ func BenchmarkRenew(b *testing.B) {
 	for n := range 64 {
 		renew.Renewals = append(renew.Renewals, Renewal{Run: l.join(n, 1)})
 	}
+
 	b.ReportAllocs()
 	mark := uint64(time.Second)
 	for b.Loop() {
@@ -69,6 +74,7 @@ func BenchmarkRenew(b *testing.B) {
 		for i := range renew.Renewals {
 			renew.Renewals[i].Mark = mark
 		}
+
 		if _, err := l.Apply(EncodeCommands(renew)); err != nil {
 			b.Fatal(err)
 		}
@@ -81,8 +87,10 @@ func BenchmarkReplicas(b *testing.B) {
 	for n := range 8 {
 		l.join(n, 1)
 	}
+
 	id := wire.NewID("k", "alice")
 	b.ReportAllocs()
+
 	for b.Loop() {
 		if len(l.Table().Replicas(id, 3)) != 3 {
 			b.Fatal("others")

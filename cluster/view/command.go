@@ -53,7 +53,8 @@ type (
 	Release struct {
 		Run  Run    `pb:"inline"`
 		Pool uint64 `pb:"3"`
-		Held []Held `pb:"4,type=bytes,put=appendHeld,add=addHeld"` // by slot; encoded as two varints each: the step from the slot before, or from -1, and the token
+		// by slot; encoded as two varints each: the step from the slot before, or from -1, and the token
+		Held []Held `pb:"4,type=bytes,put=appendHeld,add=addHeld"`
 
 		// targets has the target that each of Held must still have. Without it, the slots go to any target.
 		targets []seat `pb:"5,limit=Slots"`
@@ -118,10 +119,13 @@ const (
 )
 
 func (o Outcome) String() string {
-	names := [...]string{"", "done", "already so", "no such member", "outdated", "occupied by an earlier run", "still holding slots", "renewed meanwhile", "full"}
+	names := [...]string{
+		"", "done", "already so", "no such member", "outdated", "occupied by an earlier run", "still holding slots", "renewed meanwhile", "full",
+	}
 	if int(o) < len(names) && o > 0 {
 		return names[o]
 	}
+
 	return fmt.Sprintf("Outcome(%d)", uint8(o))
 }
 
@@ -143,6 +147,7 @@ func DecodeResult(b []byte) ([]Outcome, error) {
 		}
 		outcomes[i] = Outcome(o)
 	}
+
 	return outcomes, nil
 }
 
@@ -177,6 +182,7 @@ func EncodeCommands(commands ...Command) []byte {
 		b = protowire.AppendTag(b, c.tag(), protowire.BytesType)
 		b = protowire.AppendBytes(b, c.append(nil))
 	}
+
 	return b
 }
 
@@ -191,19 +197,23 @@ func decodeCommands(b []byte) ([]Command, error) {
 	if len(b) == 0 || b[0] != formatV1 {
 		return nil, fmt.Errorf("membership: entry: %w: not of a format that this version knows", ErrMalformed)
 	}
+
 	var commands []Command
 	err := wire.EachField(b[1:], func(f wire.Field) error {
 		if len(commands) == maxCommands {
 			return f.Errorf("more than %d commands", maxCommands)
 		}
+
 		body, err := f.Bytes()
 		if err != nil {
 			return err
 		}
+
 		c, err := decodeCommand(f, body)
 		if err == nil {
 			commands = append(commands, c)
 		}
+
 		return err
 	})
 	if err != nil {
@@ -212,6 +222,7 @@ func decodeCommands(b []byte) ([]Command, error) {
 	if !bytes.Equal(EncodeCommands(commands...), b) {
 		return nil, fmt.Errorf("membership: entry: %w: not in its canonical form", ErrMalformed)
 	}
+
 	return commands, nil
 }
 
@@ -244,6 +255,7 @@ func decodeCommand(f wire.Field, b []byte) (Command, error) {
 	case tagRelocate:
 		return decodeRelocate(b)
 	}
+
 	return nil, f.Errorf("a command that this version does not know")
 }
 
@@ -266,6 +278,7 @@ func appendHeld(b []byte, n protowire.Number, held []Held) []byte {
 		packed = protowire.AppendVarint(packed, h.Token)
 		last = h.Slot
 	}
+
 	return appendMessage(b, n, packed)
 }
 
@@ -276,14 +289,17 @@ func addHeld(held []Held, f wire.Field) ([]Held, error) {
 		if n < 0 || delta == 0 || delta > Slots || last+int(delta) >= Slots {
 			return nil, f.Errorf("slots do not rise, or go beyond %d", Slots-1)
 		}
+
 		token, m := protowire.ConsumeVarint(packed[n:])
 		if m < 0 {
 			return nil, f.Errorf("a slot without its token")
 		}
+
 		last += int(delta)
 		held = append(held, Held{last, token})
 		packed = packed[n+m:]
 	}
+
 	return held, err
 }
 

@@ -33,9 +33,11 @@ func neighbours(t *Table, of Run, step int) (near []Member) {
 	if at < 0 {
 		return nil
 	}
+
 	for i := 1; i <= min(probed, len(all)-1); i++ {
 		near = append(near, all[((at+step*i)%len(all)+len(all))%len(all)])
 	}
+
 	return near
 }
 
@@ -68,6 +70,7 @@ func (k ProbeKind) String() string {
 	case Nack:
 		return "nack"
 	}
+
 	return fmt.Sprintf("ProbeKind(%d)", uint8(k))
 }
 
@@ -126,6 +129,7 @@ func (c DetectorConfig) withDefaults() DetectorConfig {
 	if c.Helpers <= 0 {
 		c.Helpers = 3
 	}
+
 	return c
 }
 
@@ -202,12 +206,15 @@ func (d *Detector) Step(now time.Duration, in Input, out []Effect) []Effect {
 		if d.last > 0 && now-d.last > d.cfg.Interval/2 {
 			d.stalled(now)
 		}
+
 		d.last = now
 		for _, t := range d.targets {
 			out = d.watch(now, t, out)
 		}
+
 		out = d.relayed(now, out)
 	}
+
 	return out
 }
 
@@ -216,11 +223,13 @@ func (d *Detector) applied(now time.Duration, t *Table) {
 	if t == nil || t.Number <= d.table.Number {
 		return
 	}
+
 	d.table = t
 	maps.DeleteFunc(d.heard, func(r Run, _ time.Duration) bool {
 		_, is := t.Has(r)
 		return !is
 	})
+
 	old := d.targets
 	d.targets = nil
 	for i, m := range neighbours(t, d.cfg.Self, 1) {
@@ -230,6 +239,7 @@ func (d *Detector) applied(now time.Duration, t *Table) {
 			d.targets = append(d.targets, old[known])
 			continue
 		}
+
 		// They are not all probed in the same moment.
 		d.targets = append(d.targets, &target{member: m, next: now + d.cfg.Interval*time.Duration(i+1)/probed})
 	}
@@ -240,16 +250,19 @@ func (d *Detector) stalled(now time.Duration) {
 	d.slower(now)
 	for _, t := range d.targets {
 		if t.probe != nil {
-			t.probe, t.next = nil, now
+			t.probe = nil
+			t.next = now
 		}
 	}
+
 	d.relays = nil
 }
 
 // slower is called for each sign that this silo is slow; those of one interval have one cause.
 func (d *Detector) slower(now time.Duration) {
 	if d.slow == 0 || now-d.blamed >= d.cfg.Interval {
-		d.slow, d.blamed = min(d.slow+1, slowest), now
+		d.slow = min(d.slow+1, slowest)
+		d.blamed = now
 	}
 }
 
@@ -267,7 +280,8 @@ func (d *Detector) watch(now time.Duration, t *target, out []Effect) []Effect {
 		return d.send(out, t.member, Probe{Kind: Ping, Seq: d.seq})
 	case p != nil && now-p.began >= d.scaled(d.cfg.Interval):
 		out = d.missed(now, t, out)
-		t.probe, t.next = nil, now
+		t.probe = nil
+		t.next = now
 		return d.watch(now, t, out)
 	case p != nil && !p.helped && now-p.began >= d.scaled(d.cfg.Timeout):
 		p.helped = true
@@ -276,6 +290,7 @@ func (d *Detector) watch(now time.Duration, t *target, out []Effect) []Effect {
 			out = d.send(out, h, Probe{Kind: Help, Seq: p.seq, About: t.member.Run})
 		}
 	}
+
 	return out
 }
 
@@ -301,10 +316,12 @@ func (d *Detector) missed(now time.Duration, t *target, out []Effect) []Effect {
 	case p.asked > 0: // all others were quick to say that they do not reach it either
 		d.faster()
 	}
+
 	t.misses++
 	if t.misses >= d.cfg.Misses && d.slow < distrust {
 		out = append(out, Verdict{Vote{By: d.cfg.Self, About: t.member.Run, Dead: true}})
 	}
+
 	return out
 }
 
@@ -313,6 +330,7 @@ func (d *Detector) received(now time.Duration, p Probe, out []Effect) []Effect {
 	if !ok || p.To != d.cfg.Self {
 		return out
 	}
+
 	d.heard[p.From] = now
 	switch p.Kind {
 	case Ping:
@@ -322,7 +340,9 @@ func (d *Detector) received(now time.Duration, p Probe, out []Effect) []Effect {
 		if !ok || len(d.relays) == maxRelays {
 			return out
 		}
+
 		d.seq++
+
 		// The Nack must be back before the other's probe ends, although both wait for ticks. Lifeguard takes four fifths too.
 		d.relays = append(d.relays, relay{d.seq, p.Seq, from, p.About, now + d.cfg.Timeout*4/5})
 		return d.send(out, about, Probe{Kind: Ping, Seq: d.seq})
@@ -335,6 +355,7 @@ func (d *Detector) received(now time.Duration, p Probe, out []Effect) []Effect {
 			}
 		}
 	}
+
 	return out
 }
 
@@ -346,17 +367,22 @@ func (d *Detector) acked(now time.Duration, p Probe, out []Effect) []Effect {
 			return d.send(out, r.by, Probe{Kind: Ack, Seq: r.theirs, About: r.about})
 		}
 	}
+
 	for _, t := range d.targets {
 		if t.probe == nil || t.probe.seq != p.Seq || t.member.Run != p.About {
 			continue
 		}
+
 		if t.misses >= d.cfg.Misses {
 			out = append(out, Verdict{Vote{By: d.cfg.Self, About: t.member.Run}}) // Dead is false: the vote is withdrawn
 		}
+
 		t.next = t.probe.began + d.scaled(d.cfg.Interval)
-		t.misses, t.probe = 0, nil
+		t.misses = 0
+		t.probe = nil
 		d.faster()
 	}
+
 	return out
 }
 
@@ -368,10 +394,12 @@ func (d *Detector) relayed(now time.Duration, out []Effect) []Effect {
 		}
 		return now >= r.until
 	})
+
 	return out
 }
 
 func (d *Detector) send(out []Effect, to Member, p Probe) []Effect {
-	p.From, p.To = d.cfg.Self, to.Run
+	p.From = d.cfg.Self
+	p.To = to.Run
 	return append(out, SendProbe{to.Addr, p})
 }

@@ -29,15 +29,18 @@ func newWatchers(t testing.TB, seed uint64, n int) *watchers {
 		w.members.put(Join{m})
 		w.members.put(Ready{m.Run})
 	}
+
 	for i := range n {
 		w.sim.AddNode(firstSilo+machine.NodeID(i), w.boot)
 	}
+
 	return w
 }
 
 func (w *watchers) boot(env *sim.Env[Probe]) sim.Handler[Probe] {
 	d := NewDetector(DetectorConfig{Self: Run{siloID(env.ID()), uint64(env.Incarnation())}}, rand.New(rand.NewPCG(env.Rand().Uint64(), 1)))
 	w.watch[env.ID()] = d
+
 	step := func(in Input) {
 		for _, e := range d.Step(env.Now(), in, nil) {
 			switch e := e.(type) {
@@ -47,8 +50,10 @@ func (w *watchers) boot(env *sim.Env[Probe]) sim.Handler[Probe] {
 				w.votes = append(w.votes, e.Vote)
 			}
 		}
+
 		w.slow[env.ID()] = max(w.slow[env.ID()], d.Slow())
 	}
+
 	step(Applied{Table: w.members.Table()})
 	env.Every(50*ms, func() { step(Tick{}) })
 	return sim.HandlerFunc[Probe](func(_ machine.NodeID, p Probe) { step(Probed{p}) })
@@ -64,6 +69,7 @@ func (w *watchers) against(r Run) map[Run]bool {
 			by[v.By] = true
 		}
 	}
+
 	return by
 }
 
@@ -75,15 +81,18 @@ func TestNeighboursOnTheRing(t *testing.T) {
 		for i := range n {
 			near := neighbours(w.members.Table(), w.run(i), 1)
 			require.Len(t, near, min(probed, n-1))
+
 			for _, m := range near {
 				require.NotEqual(t, w.run(i), m.Run)
 				require.Contains(t, Probers(w.members.Table(), m.Run), w.run(i))
 				probes[m.Run]++
 			}
 		}
+
 		for _, by := range probes {
 			require.Equal(t, min(probed, n-1), by)
 		}
+
 		require.Empty(t, Probers(w.members.Table(), Run{"stranger", 1}))
 	}
 }
@@ -95,9 +104,11 @@ func TestTheDeadAreFound(t *testing.T) {
 		w := newWatchers(t, seed, 2+int(seed%6))
 		w.sim.RunFor(5 * time.Second)
 		require.Empty(t, w.votes, "seed %d: all live", seed)
+
 		w.sim.Crash(firstSilo)
 		w.sim.RunFor(3 * time.Second)
 		require.Len(t, w.against(w.run(0)), len(Probers(w.members.Table(), w.run(0))), "seed %d", seed)
+
 		for _, v := range w.votes {
 			require.Equal(t, w.run(0), v.About, "seed %d", seed)
 		}
@@ -132,18 +143,21 @@ func TestPausesAreNotDeaths(t *testing.T) {
 // A silo that is back takes the votes against it away.
 func TestVotesAreTakenBack(t *testing.T) {
 	t.Parallel()
+
 	w := newWatchers(t, 1, 4)
 	w.sim.RunFor(2 * time.Second)
 	w.sim.Pause(firstSilo)
 	w.sim.RunFor(4 * time.Second)
 	w.sim.Resume(firstSilo)
 	w.sim.RunFor(2 * time.Second)
+
 	last := map[Run]bool{}
 	for _, v := range w.votes {
 		if v.About == w.run(0) {
 			last[v.By] = v.Dead
 		}
 	}
+
 	require.Len(t, last, 3)
 	for by, dead := range last {
 		require.False(t, dead, "%v", by)
@@ -174,19 +188,23 @@ func TestSlowSilosDistrustThemselves(t *testing.T) {
 			w.sim.SetLink(firstSilo, other, late)
 			w.sim.SetLink(other, firstSilo, late)
 		}
+
 		w.sim.RunFor(15 * time.Second)
 		for _, v := range w.votes {
 			require.NotEqual(t, w.run(0), v.By, "seed %d: the slow one votes", seed)
 		}
+
 		require.Positive(t, w.slow[firstSilo])
 
 		w = newWatchers(t, seed, 5)
 		w.sim.RunFor(2 * time.Second)
 		w.sim.Partition([]machine.NodeID{firstSilo})
 		w.sim.RunFor(10 * time.Second)
+
 		for _, v := range w.votes {
 			require.NotEqual(t, w.run(0), v.By, "seed %d: the one that is cut off votes", seed)
 		}
+
 		require.Len(t, w.against(w.run(0)), probed)
 	}
 }
@@ -195,15 +213,20 @@ func TestSlowSilosDistrustThemselves(t *testing.T) {
 // asked would take itself for slow, and find a dead silo a second later.
 func TestANackIsInTimeWhenTicksCoincide(t *testing.T) {
 	t.Parallel()
+
 	const tick = 50 * time.Millisecond
 	l := newLog(t)
-	helper, asker, dead := l.join(0, 1), l.join(1, 1), l.join(2, 1)
+	helper := l.join(0, 1)
+	asker := l.join(1, 1)
+	dead := l.join(2, 1)
 	d := NewDetector(DetectorConfig{Self: helper}, rand.New(rand.NewPCG(1, 1)))
 	d.Step(0, l.Current(), nil)
 	d.Step(time.Millisecond, Probed{Probe{Kind: Help, Seq: 7, From: asker, To: helper, About: dead}}, nil)
+
 	var out []Effect
 	for now := tick; now <= d.cfg.Timeout; now += tick {
 		out = d.Step(now, Tick{}, out)
 	}
+
 	require.Contains(t, out, Effect(SendProbe{member(1, 1).Addr, Probe{Kind: Nack, Seq: 7, From: helper, To: asker, About: dead}}))
 }

@@ -18,5 +18,6 @@ func (m *Member) DistantLease() time.Duration {
 			return lease
 		}
 	}
+
 	return 0
 }

@@ -17,14 +17,18 @@ func distantMember(n int) Member {
 
 func TestALeaderWaitsForTheLeaseThatAMemberShows(t *testing.T) {
 	t.Parallel()
+
 	r := newRig(t, 3, hooks{})
-	distant, usual, others := distantMember(3), r.runs[2], r.runs[:2]
+	distant := distantMember(3)
+	usual := r.runs[2]
+	others := r.runs[:2]
 	r.lead.Step(r.now, r.put(Join{distant}), nil)
 	r.pass(time.Second, append(r.runs, distant.Run)...)
 	r.step(Expel{distant.Run})
 	r.step(Expel{usual})
 	r.pass(Times{}.Wait()+100*ms, others...)
 	require.True(t, r.removed(usual))
+
 	r.pass(longLease-Times{}.Wait(), others...)
 	require.False(t, r.removed(distant.Run))
 	r.pass(longLease/10, others...)
@@ -33,6 +37,7 @@ func TestALeaderWaitsForTheLeaseThatAMemberShows(t *testing.T) {
 
 func TestADistantMemberHoldsTheLeaseThatItShows(t *testing.T) {
 	t.Parallel()
+
 	m := distantMember(0)
 	keeper, err := NewKeeper(KeeperConfig{Member: m, Times: Times{Lease: longLease}})
 	require.NoError(t, err)

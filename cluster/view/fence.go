@@ -44,9 +44,11 @@ func (f *Fence) Admit(g Grant) error {
 	if g.Token < newest && !f.hooks.noTokens.On() && !faults.Is(faults.Epoch) {
 		return &StaleToken{g, newest}
 	}
+
 	if g.Token > newest {
 		f.remember(g)
 	}
+
 	return nil
 }
 
@@ -55,6 +57,7 @@ func (f *Fence) Newest(kind string, slot int) (token uint64) {
 	if seen := f.seen[kind]; seen != nil {
 		token = seen[slot]
 	}
+
 	if f.table != nil {
 		if p := f.table.kinds[kind]; p != nil {
 			// A merge of pools may have raised the row's token without a new holder. The former token then still counts,
@@ -62,6 +65,7 @@ func (f *Fence) Newest(kind string, slot int) (token uint64) {
 			token = max(token, cmp.Or(f.raised.former(kind, slot), p.rows[slot].token))
 		}
 	}
+
 	return token
 }
 
@@ -74,11 +78,14 @@ func (f *Fence) remember(g Grant) {
 		if len(f.seen) == maxFenced {
 			return
 		}
+
 		if f.seen == nil {
 			f.seen = map[string]*[Slots]uint64{}
 		}
+
 		seen = new([Slots]uint64)
 		f.seen[g.Kind] = seen
 	}
+
 	seen[g.Slot] = g.Token
 }

@@ -40,7 +40,8 @@ func OldestVersion() Pair { return Pair{"oldest", strconv.Itoa(Oldest)} }
 type TooOld struct{ Addr string }
 
 func (e *TooOld) Error() string {
-	return "silo " + e.Addr + " has a release before 630e351e, and this release does not run beside it: upgrade to 630e351e first, or stop all silos. If the others have this release already, stop only that silo"
+	return "silo " + e.Addr + " has a release before 630e351e, and this release does not run beside it: upgrade to 630e351e first, " +
+		"or stop all silos. If the others have this release already, stop only that silo"
 }
 
 // FormatVersion is the version by which a member shows its Format.
@@ -57,6 +58,7 @@ func (m *Member) Format() int {
 			}
 		}
 	}
+
 	return 1
 }
 
@@ -69,6 +71,7 @@ func (t *Table) FormatOf(copies func(SiloID) bool) int {
 	if t == nil {
 		return 1
 	}
+
 	lowest := 0
 	for i := range t.Members {
 		if m := &t.Members[i]; m.Alive() || m.Voter || copies(m.ID) {
@@ -77,6 +80,7 @@ func (t *Table) FormatOf(copies func(SiloID) bool) int {
 			}
 		}
 	}
+
 	return max(lowest, 1)
 }
 
@@ -93,6 +97,7 @@ func (t *Table) ForClients(copies func(SiloID) bool) *Table {
 			told.Members[i].Versions = []Pair{FormatVersion()}
 		}
 	}
+
 	return &told
 }
 
@@ -118,6 +123,7 @@ func (t *Table) AdmitsAt(writes int, id SiloID, format int) error {
 	if format >= writes {
 		return nil
 	}
+
 	e := &OldBuild{Silo: id, Knows: format, Writes: writes, Requires: "of the other silos"}
 	for _, m := range t.Members {
 		for _, v := range m.Versions {
@@ -126,6 +132,7 @@ func (t *Table) AdmitsAt(writes int, id SiloID, format int) error {
 			}
 		}
 	}
+
 	return e
 }
 

@@ -9,6 +9,7 @@ import (
 
 func TestTheFormatIsWhatEveryMemberKnows(t *testing.T) {
 	t.Parallel()
+
 	member := func(id SiloID, state State, voter bool, versions ...Pair) Member {
 		return Member{Run: Run{ID: id, Incarnation: 1}, State: state, Voter: voter, Versions: versions}
 	}
@@ -27,6 +28,7 @@ func TestTheFormatIsWhatEveryMemberKnows(t *testing.T) {
 	} {
 		require.Equal(t, c.want, (&Table{Members: c.members}).Format(), name)
 	}
+
 	require.Equal(t, 1, (*Table)(nil).Format())
 
 	// The process of a silo that has left may still have the ledger, and so may its directory.
@@ -38,6 +40,7 @@ func TestTheFormatIsWhatEveryMemberKnows(t *testing.T) {
 		require.Equal(t, want, told.Format(), "what clients make of it")
 		require.Equal(t, left.Members[0], told.Members[0])
 	}
+
 	require.Equal(t, 1, left.Format(), "the table itself does not change")
 }
 

@@ -21,12 +21,15 @@ func Frozen(number uint64, kinds []string, members ...Member) *Table {
 		if m.Kinds == nil {
 			m.Kinds = slices.Compact(slices.Sorted(slices.Values(kinds)))
 		}
+
 		m.seat = seat(i + 1)
 		t.Members = append(t.Members, m)
 	}
+
 	slices.SortFunc(t.Members, func(a, b Member) int { return cmp.Compare(a.ID, b.ID) })
 	NewRegistry().arrange(t, true, 0)
 	t.index()
+
 	return t
 }
 
@@ -46,5 +49,6 @@ func (s *Standing) Sealed(id wire.ID) *Standing {
 	place, _ := s.holds(g)
 	c := *s
 	c.sealed = map[Place]uint64{place: g.Token}
+
 	return &c
 }

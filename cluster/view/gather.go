@@ -45,9 +45,11 @@ func GatherVersions(kinds map[string]wire.Kind) (pairs []Pair) {
 			all = append(all, ShortHash(name))
 		}
 	}
+
 	for part := range slices.Chunk(all, gatheredInPair) {
 		pairs = append(pairs, Pair{fmt.Sprint(gatherName, len(pairs)), strings.Join(part, "")})
 	}
+
 	return pairs
 }
 
@@ -62,6 +64,7 @@ func (m *Member) gathers(kind string) bool {
 			}
 		}
 	}
+
 	return false
 }
 
@@ -83,6 +86,7 @@ func (c *change) gather() Outcome {
 	if c.table.gathering {
 		return Already
 	}
+
 	c.edit() // the targets are computed anew
 	c.table.gathering = true
 	return Done
@@ -94,6 +98,7 @@ func (t *Table) WantedLeader() SiloID {
 	if t.Ledgers().Count > 0 {
 		return ""
 	}
+
 	for _, p := range t.pools {
 		if target := p.rows[0].target; target != 0 && t.WithLedger(p.kinds[0]) {
 			if m := t.Members[t.seats[target]]; m.Voter {
@@ -101,6 +106,7 @@ func (t *Table) WantedLeader() SiloID {
 			}
 		}
 	}
+
 	return ""
 }
 
@@ -120,10 +126,12 @@ func (t *Table) placeWithLedger(rows *[Slots]row, kind string, others seat) seat
 		}
 		return cmp.Or(others, target)
 	}
+
 	// Place all slots as usual, and then override the targets ledger by ledger. Ledger i+1 has the slots i, i+Count, and so
 	// on.
 	before, takers := *rows, candidates(t.Members, kind)
 	place(rows, takers)
+
 	// Unlike PlaceIn, this counts diskless silos, because release 0.5 must compute the same targets from the same log.
 	for i, replicas := range ledgers.place(t, t.Staying()) {
 		var leader seat
@@ -132,6 +140,7 @@ func (t *Table) placeWithLedger(rows *[Slots]row, kind string, others seat) seat
 				leader = m.seat
 			}
 		}
+
 		for slot := i; slot < Slots; slot += ledgers.Count {
 			stays := slices.ContainsFunc(takers, func(c candidate) bool { return c.seat == before[slot].target })
 			if leader != 0 {
@@ -141,6 +150,7 @@ func (t *Table) placeWithLedger(rows *[Slots]row, kind string, others seat) seat
 			}
 		}
 	}
+
 	return 0
 }
 
@@ -149,6 +159,7 @@ func (t *Table) placeWithLedger(rows *[Slots]row, kind string, others seat) seat
 // upgrade will not stop again.
 func (t *Table) chooseLeader(kind string, others, present seat) seat {
 	zone := t.LeaderZone()
+
 	// Merits are compared in this order, and the first difference decides.
 	merits := func(m *Member) []uint64 {
 		return []uint64{bit(m.Voter), bit(zone != "" && m.Zone() == zone), bit(m.seat == others), bit(m.seat == present), m.Since}
@@ -159,9 +170,11 @@ func (t *Table) chooseLeader(kind string, others, present seat) seat {
 			best = m
 		}
 	}
+
 	if best == nil {
 		return 0
 	}
+
 	return best.seat
 }
 

@@ -28,6 +28,7 @@ func slotsBySilo(t *Table, kind string) map[SiloID]int {
 		m, _ := t.OwnerOfSlot(kind, slot)
 		count[m.ID]++
 	}
+
 	return count
 }
 
@@ -65,8 +66,11 @@ func TestAKindStaysWithTheOnlyLedger(t *testing.T) {
 
 func TestAKindFollowsSeveralLedgers(t *testing.T) {
 	t.Parallel()
-	l, ledgers := newLog(t), Ledgers{Count: 6, Replicas: 3}
+
+	l := newLog(t)
+	ledgers := Ledgers{Count: 6, Replicas: 3}
 	l.put(Gather{})
+
 	together := func() {
 		placed := ledgers.PlaceIn(l.Table())
 		for slot := range Slots {
@@ -74,13 +78,16 @@ func TestAKindFollowsSeveralLedgers(t *testing.T) {
 			require.Equal(t, placed[ledgers.OfSlot(slot)-1][0], m.ID)
 		}
 	}
+
 	for n := range 4 {
 		l.serve(gatherer(n, 1, ledgers.Versions()...))
 		together()
 	}
+
 	before := slotsBySilo(l.Table(), "near")
 	require.Len(t, before, 4)
 	require.Empty(t, l.Table().WantedLeader())
+
 	l.put(Remove{Run: gatherer(1, 1).Run})
 	l.settle()
 	together()
@@ -88,10 +95,13 @@ func TestAKindFollowsSeveralLedgers(t *testing.T) {
 
 func TestGatherWaitsForTheFormat(t *testing.T) {
 	t.Parallel()
-	l, format := newLog(t), GatherFormat-1
+
+	l := newLog(t)
+	format := GatherFormat - 1
 	l.serve(gatherer(0, 1))
 	lead := NewLead(LeadConfig{Format: func(*Table) int { return format }}, 0, l.Current())
 	require.Empty(t, lead.Step(1, Tick{}, nil))
+
 	format++
 	require.Equal(t, []Effect{Propose{[]Command{Gather{}}}}, lead.Step(2, Tick{}, nil))
 	require.Empty(t, lead.Step(3, Tick{}, nil))
@@ -100,21 +110,25 @@ func TestGatherWaitsForTheFormat(t *testing.T) {
 // With four silos the two logs may have different voters.
 func TestTheWantedLeaderGetsAVoteAndTheLead(t *testing.T) {
 	t.Parallel()
+
 	c := newMembershipLog(t, 3)
 	for n := range 4 {
 		c.serve(gatherer(n, 1))
 	}
+
 	c.settle()
 	wanted := member(3, 1).ID
 	e := c.electorate()
 	e.Wanted = wanted
 	_, ok := e.Successor()
 	require.False(t, ok, "it has no vote")
+
 	change, _ := e.Next()
 	require.Equal(t, VoterChange{PromoteVoter, wanted, member(3, 1).Addr}, change)
 	e.Servers[3].Voting = true
 	_, ok = e.Next()
 	require.False(t, ok, "all keep their votes until it leads")
+
 	e.Leader, ok = e.Successor()
 	require.True(t, ok)
 	change, _ = e.Next()

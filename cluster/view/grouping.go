@@ -59,9 +59,11 @@ func GroupingVersions(kinds map[string]wire.Kind) (pairs []Pair) {
 			all = append(all, ShortHash(name)+string(rune('A'+g)))
 		}
 	}
+
 	for part := range slices.Chunk(all, groupedInPair) {
 		pairs = append(pairs, Pair{fmt.Sprint(groupingName, len(pairs)), strings.Join(part, "")})
 	}
+
 	return pairs
 }
 
@@ -73,15 +75,18 @@ func (m *Member) Groupings() map[string]wire.Grouping {
 			byHash[v.Value[at:at+HashText]] = wire.Grouping(v.Value[at+HashText]) - 'A'
 		}
 	}
+
 	if len(byHash) == 0 {
 		return nil
 	}
+
 	byKind := map[string]wire.Grouping{}
 	for _, kind := range m.Kinds {
 		if g, ok := byHash[ShortHash(kind)]; ok {
 			byKind[kind] = g
 		}
 	}
+
 	return byKind
 }
 

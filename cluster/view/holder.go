@@ -39,6 +39,7 @@ func (h *Holder) Set(v *Table) {
 	h.current = v
 	told := slices.Clone(h.told)
 	h.mu.Unlock()
+
 	for _, s := range told {
 		s.f(v)
 	}
@@ -50,6 +51,7 @@ func (h *Holder) Subscribe(f func(*Table)) (cancel func()) {
 	s := &subscriber{f}
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	h.told = append(h.told, s)
 	return func() {
 		h.mu.Lock()

@@ -126,13 +126,16 @@ func NewKeeper(cfg KeeperConfig) (*Keeper, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if cfg.MaxSealed <= 0 {
 		cfg.MaxSealed = 256
 	}
+
 	cfg.Times = cfg.Times.withDefaults()
 	k := &Keeper{cfg: cfg, join: join, lease: NewLease(cfg.Times), table: NewRegistry().Table(), sealed: map[Place]*sealing{}, hooks: switched()}
 	k.windingDown = map[Place]uint64{}
 	k.publish(true)
+
 	return k, nil
 }
 
@@ -145,6 +148,7 @@ func (k *Keeper) Step(now time.Duration, in Input, out []Effect) []Effect {
 	if k.ended {
 		return out
 	}
+
 	resealed := false
 	switch in := in.(type) {
 	case Applied:
@@ -171,15 +175,18 @@ func (k *Keeper) Step(now time.Duration, in Input, out []Effect) []Effect {
 				s.drained = true
 			}
 		}
+
 		out = k.sealRedirected(out)
 	case Tick:
 		out = k.tick(now, out)
 	}
+
 	if !k.ended {
 		var more bool
 		out, more = k.seal(out)
 		resealed = resealed || more
 	}
+
 	k.publish(resealed)
 	return out
 }
@@ -191,9 +198,11 @@ func (k *Keeper) applied(now time.Duration, a Applied, out []Effect) (_ []Effect
 			k.lease.Granted(now, r.Mark)
 		}
 	}
+
 	if a.Table == nil || a.Table.Number <= k.table.Number {
 		return out, false
 	}
+
 	old := k.table
 	k.table, k.raised = a.Table, k.raised.after(old, a.Table)
 	m, is := a.Table.Has(k.join.Member.Run)
@@ -205,12 +214,17 @@ func (k *Keeper) applied(now time.Duration, a Applied, out []Effect) (_ []Effect
 		}
 		return out, false
 	}
+
 	was := k.member.State
-	k.member, k.unscanned = m, true
+	k.member = m
+	k.unscanned = true
+
 	if m.State == Active && was != Active {
 		out = append(out, Serving{})
 	}
+
 	out, resealed = k.updateWindingDown(old, out)
+
 	// Forget the sealed slots that are no longer held under their token, or whose pool has another id. If one of them still
 	// has to move, it is sealed anew.
 	for place, s := range k.sealed {
@@ -219,12 +233,15 @@ func (k *Keeper) applied(now time.Duration, a Applied, out []Effect) (_ []Effect
 			resealed = true
 		}
 	}
+
 	if gained := k.gained(old); len(gained) > 0 {
 		out = append(out, Gained{gained})
 	}
+
 	if rows := k.sealRaised(); len(rows) > 0 {
 		return append(out, Seal{rows}), true
 	}
+
 	return out, resealed
 }
 
@@ -240,6 +257,7 @@ func (k *Keeper) sealRaised() (rows []Row) {
 			}
 		}
 	}
+
 	return rows
 }
 
@@ -272,12 +290,15 @@ func (k *Keeper) sealRow(p *pool, slot int) Row {
 // end ends the incarnation, old being the last view that had it as a member, if one had.
 func (k *Keeper) end(old *Table, out []Effect) []Effect {
 	held, _ := old.Held(k.join.Member.Run)
+
 	// Only a leaving member without slots, which no longer stays, has ended by its own wish.
 	out = append(out, Ended{Removed: k.member.State != Leaving || held > 0 || k.staying})
-	k.ended, k.member = true, Member{}
+	k.ended = true
+	k.member = Member{}
 	k.lease.End()
 	clear(k.sealed)
 	clear(k.windingDown)
+
 	return out
 }
 
@@ -288,6 +309,7 @@ func (k *Keeper) gained(old *Table) (rows []Row) {
 		if was != nil && was.rows == p.rows {
 			continue
 		}
+
 		for slot := range p.rows {
 			r := &p.rows[slot]
 			if r.holder == k.member.seat && (was == nil || was.rows[slot].holder != r.holder || was.rows[slot].token != r.token) {
@@ -298,6 +320,7 @@ func (k *Keeper) gained(old *Table) (rows []Row) {
 			}
 		}
 	}
+
 	return rows
 }
 
@@ -306,6 +329,7 @@ func (k *Keeper) seal(out []Effect) (_ []Effect, sealed bool) {
 	if k.member.seat == 0 || !k.unscanned || k.awaitsHost || len(k.sealed) >= k.cfg.MaxSealed {
 		return out, false
 	}
+
 	var rows []Row
 	for _, p := range k.table.pools {
 		for slot := range p.rows {
@@ -317,16 +341,19 @@ func (k *Keeper) seal(out []Effect) (_ []Effect, sealed bool) {
 			if place := (Place{p.id, slot}); k.sealed[place] != nil || k.windingDown[place] != 0 {
 				continue
 			}
+
 			rows = append(rows, k.table.row(p, slot))
 			if len(k.sealed)+len(rows) >= k.cfg.MaxSealed {
 				return append(out, k.beginMove(rows)), true
 			}
 		}
 	}
+
 	k.unscanned = false
 	if len(rows) == 0 {
 		return out, false
 	}
+
 	return append(out, k.beginMove(rows)), true
 }
 
@@ -338,12 +365,15 @@ func (k *Keeper) tick(now time.Duration, out []Effect) []Effect {
 			out = append(out, Ask{Renew{[]Renewal{{k.member.Run, mark}}}})
 		}
 	}
+
 	if c := k.next(now); c == nil {
 		k.asking = nil
 	} else if k.asking == nil || k.asking.tag() != c.tag() || now-k.asked >= k.cfg.Times.Retry || k.urgent() {
-		k.asking, k.asked = c, now
+		k.asking = c
+		k.asked = now
 		out = append(out, Ask{c})
 	}
+
 	return k.release(now, out)
 }
 
@@ -364,6 +394,7 @@ func (k *Keeper) next(now time.Duration) Command {
 	case k.member.State == Joining && k.started && k.lease.Valid(now):
 		return Ready{run} // it is given slots at once, and can serve them then
 	}
+
 	return nil
 }
 
@@ -375,6 +406,7 @@ func (k *Keeper) release(now time.Duration, out []Effect) []Effect {
 		if !s.drained || s.asked >= 0 && now-s.asked < k.cfg.Times.Retry {
 			continue
 		}
+
 		s.asked = now
 		if command == nil || command.Pool != place.Pool {
 			if command != nil {
@@ -382,12 +414,15 @@ func (k *Keeper) release(now time.Duration, out []Effect) []Effect {
 			}
 			command = &Release{Run: k.member.Run, Pool: place.Pool}
 		}
+
 		command.Held = append(command.Held, Held{place.Slot, s.row.Token})
 		command.targets = append(command.targets, k.table.pool(place.Pool).rows[place.Slot].target) // that of s.row, since it is drained
 	}
+
 	if command != nil {
 		out = append(out, Ask{*command})
 	}
+
 	return out
 }
 
@@ -398,6 +433,7 @@ func (k *Keeper) publish(resealed bool) {
 	if s != nil && !resealed && s.table == k.table && s.until == k.lease.until && s.heard == k.heard && s.seat == k.member.seat {
 		return
 	}
+
 	next := &Standing{self: k.join.Member.Run, seat: k.member.seat, table: k.table, raised: k.raised, until: k.lease.until, heard: k.heard, hooks: k.hooks}
 	if s != nil && !resealed {
 		next.sealed = s.sealed
@@ -409,5 +445,6 @@ func (k *Keeper) publish(resealed bool) {
 			next.sealed[place] = sealing.row.Token
 		}
 	}
+
 	k.standing = next
 }

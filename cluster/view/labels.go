@@ -42,11 +42,13 @@ func LackingVersions(kinds map[string][]string) (pairs []Pair) {
 			for _, kind := range part {
 				value += ShortHash(kind)
 			}
+
 			if len(pairs) < maxLacking && len(value) <= maxName {
 				pairs = append(pairs, Pair{fmt.Sprintf("%s%d", lackingName, len(pairs)), value})
 			}
 		}
 	}
+
 	return pairs
 }
 
@@ -57,6 +59,7 @@ func (t *Table) LabelOf(kind string) string {
 		if !t.Members[i].Alive() {
 			continue
 		}
+
 		for _, v := range t.Members[i].Versions {
 			label, kinds, _ := strings.Cut(v.Value, " ")
 			for at := 0; strings.HasPrefix(v.Name, lackingName) && at+HashText <= len(kinds); at += HashText {
@@ -66,5 +69,6 @@ func (t *Table) LabelOf(kind string) string {
 			}
 		}
 	}
+
 	return ""
 }

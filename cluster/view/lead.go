@@ -110,6 +110,7 @@ func NewLead(cfg LeadConfig, now time.Duration, a Applied) *Lead {
 	if cfg.Format == nil {
 		cfg.Format = (*Table).Format
 	}
+
 	l := &Lead{cfg: cfg, hooks: switched(), last: now, records: map[Run]*memberRecord{}, batched: -cfg.Times.Batch}
 	l.applied(a)
 	return l
@@ -121,8 +122,10 @@ func (l *Lead) Step(now time.Duration, in Input, out []Effect) []Effect {
 	if !l.hooks.stallsCount.On() {
 		passed = min(passed, l.cfg.Times.Stall)
 	}
+
 	l.now += passed
 	l.last = now
+
 	switch in := in.(type) {
 	case Applied:
 		l.applied(in)
@@ -139,6 +142,7 @@ func (l *Lead) Step(now time.Duration, in Input, out []Effect) []Effect {
 	case Tick:
 		out = l.remove(l.batch(l.activate(l.gather(out))))
 	}
+
 	return out
 }
 
@@ -151,14 +155,17 @@ func (l *Lead) applied(a Applied) {
 				l.records[m.Run] = &memberRecord{lease: lease, renewed: l.now, removal: -1, votes: map[Run]time.Duration{}}
 			}
 		}
+
 		maps.DeleteFunc(l.records, func(r Run, _ *memberRecord) bool {
 			_, is := a.Table.Has(r)
 			return !is
 		})
 	}
+
 	for _, r := range a.Renewed {
 		if k := l.records[r.Run]; k != nil {
-			k.mark, k.renewed = r.Mark, l.now
+			k.mark = r.Mark
+			k.renewed = l.now
 			k.inherited = 0
 		}
 	}
@@ -175,18 +182,21 @@ func (l *Lead) asked(c Command, out []Effect) []Effect {
 				k.inherited = 0
 			}
 		}
+
 		return l.batch(out)
 	case Ready:
 		out = l.gather(out) // first, or the slots would move twice
 		if slices.ContainsFunc(l.table.Members, func(m Member) bool { return m.State != Joining }) {
 			break // the cluster is not new
 		}
+
 		if len(l.ready) == 0 {
 			l.firstReady = l.now
 		}
 		if !slices.Contains(l.ready, Command(c)) {
 			l.ready = append(l.ready, c)
 		}
+
 		return l.activate(out)
 	case Join:
 		m, known := l.table.Member(c.Member.ID)
@@ -199,6 +209,7 @@ func (l *Lead) asked(c Command, out []Effect) []Effect {
 				return out // the new incarnation asks again, until the old one is removed
 			}
 		}
+
 		if err := l.table.AdmitsAt(l.cfg.Format(l.table), c.Member.ID, c.Member.Format()); err != nil {
 			return append(out, Reject{c.Member.Run, err})
 		}
@@ -206,6 +217,7 @@ func (l *Lead) asked(c Command, out []Effect) []Effect {
 			return append(out, Propose{[]Command{Remove{m.Run, l.records[m.Run].mark}, c}})
 		}
 	}
+
 	switch c := c.(type) {
 	case Join, Ready, Leave, Left:
 		out = append(out, Propose{[]Command{c}})
@@ -216,6 +228,7 @@ func (l *Lead) asked(c Command, out []Effect) []Effect {
 		// The entry has no other command, which could change the targets after they were compared.
 		out = append(out, Propose{[]Command{c}})
 	}
+
 	return out
 }
 
@@ -234,7 +247,9 @@ func (l *Lead) activate(out []Effect) []Effect {
 	if len(l.ready) == 0 || len(l.ready) < l.cfg.Founders && l.now-l.firstReady < 2*l.cfg.Times.Retry {
 		return out
 	}
-	out, l.ready = append(out, Propose{l.ready}), nil
+
+	out = append(out, Propose{l.ready})
+	l.ready = nil
 	return out
 }
 
@@ -243,6 +258,7 @@ func (l *Lead) batch(out []Effect) []Effect {
 	if l.now-l.batched < l.cfg.Times.Batch {
 		return out
 	}
+
 	var renew Renew
 	for _, r := range l.order() {
 		k := l.records[r]
@@ -251,9 +267,11 @@ func (l *Lead) batch(out []Effect) []Effect {
 		}
 		k.asks = 0 // what gets lost is asked for again
 	}
+
 	if len(renew.Renewals) == 0 {
 		return out
 	}
+
 	l.batched = l.now
 	return append(out, Propose{[]Command{renew}})
 }
@@ -265,6 +283,7 @@ func (l *Lead) vote(v Vote) {
 	if k == nil || l.records[v.By] == nil || v.By == v.About {
 		return
 	}
+
 	if v.Dead {
 		k.votes[v.By] = l.now
 	} else {
@@ -279,15 +298,18 @@ func (l *Lead) condemned(r Run) bool {
 	if k.over {
 		return true
 	}
+
 	votes := 0
 	for by, at := range k.votes {
 		if l.records[by] != nil && l.now-at < l.cfg.Fresh {
 			votes++
 		}
 	}
+
 	if votes == 0 {
 		return false
 	}
+
 	return votes >= min(l.cfg.Votes, l.voters(r))
 }
 
@@ -298,6 +320,7 @@ func (l *Lead) voters(r Run) (n int) {
 			n++
 		}
 	}
+
 	return n
 }
 
@@ -316,6 +339,7 @@ func (l *Lead) probersSilent(r Run) bool {
 			heard++
 		}
 	}
+
 	return heard > len(l.records)/2 && l.voters(r) == 0
 }
 
@@ -328,18 +352,22 @@ func (l *Lead) remove(out []Effect) []Effect {
 		if k.removal >= 0 && l.now-k.removal < t.Retry {
 			continue
 		}
+
 		// Safety: before Wait, 1.1 leases, the member's lease may still run. The second bound lets it renew after an election.
 		if !l.hooks.noWait.On() && l.leaseAge(r) < t.Wait() || l.now-k.renewed < 2*t.Renew {
 			continue
 		}
+
 		// Without a sign of death, wait for two leases.
 		if l.now-k.renewed < 2*t.Lease && !l.condemned(r) && !l.probersSilent(r) && !l.hooks.noWait.On() {
 			continue
 		}
+
 		k.removal = l.now
 		mark := k.mark
 		out = append(out, Propose{[]Command{Remove{r, mark}}})
 	}
+
 	return out
 }
 
@@ -363,10 +391,12 @@ func (l *Lead) Suspects() (all []Suspect) {
 				s.Votes++
 			}
 		}
+
 		if s.Votes > 0 || s.Condemned || s.Silent > l.cfg.Times.Lease/2 {
 			all = append(all, s)
 		}
 	}
+
 	slices.SortStableFunc(all, func(a, b Suspect) int { return cmp.Compare(b.Silent, a.Silent) })
 	return all
 }

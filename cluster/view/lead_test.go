@@ -26,6 +26,7 @@ func newRig(t testing.TB, silos int, h hooks) *rig {
 	for n := range silos {
 		r.runs = append(r.runs, r.join(n, 1))
 	}
+
 	r.lead = NewLead(LeadConfig{}, r.now, r.Current())
 	r.lead.hooks = h
 	return r
@@ -39,6 +40,7 @@ func (r *rig) step(in Input) (proposed []Command) {
 		proposed = append(proposed, commands...)
 		r.lead.Step(r.now, r.put(commands...), nil)
 	}
+
 	return proposed
 }
 
@@ -52,6 +54,7 @@ func (r *rig) pass(d time.Duration, renewing ...Run) (proposed []Command) {
 		}
 		proposed = append(proposed, r.step(Tick{})...)
 	}
+
 	return proposed
 }
 
@@ -72,39 +75,49 @@ func TestRenewalsAreBatched(t *testing.T) {
 // Two votes where there are two to give, and 1.1 leases without a renewal.
 func TestRemovalTakesVotesAndTime(t *testing.T) {
 	t.Parallel()
+
 	r := newRig(t, 4, hooks{})
-	dead, others := r.runs[3], r.runs[:3]
+	dead := r.runs[3]
+	others := r.runs[:3]
 	wait := Times{}.Wait()
 	require.Equal(t, 2750*ms, wait)
+
 	r.pass(time.Second, r.runs...)
 	last := r.now
 	r.step(Vote{By: others[0], About: dead, Dead: true})
 	r.pass(4*time.Second, others...)
 	require.False(t, r.removed(dead), "one vote is not enough")
+
 	r.step(Vote{By: others[0], About: dead, Dead: true})
 	r.step(Vote{By: dead, About: dead, Dead: true})
 	r.step(Vote{By: Run{"stranger", 1}, About: dead, Dead: true})
 	r.pass(200*ms, others...)
 	require.False(t, r.removed(dead), "nor is one's own, or a stranger's")
+
 	r.step(Vote{By: others[1], About: dead, Dead: true})
 	r.pass(100*ms, others...)
 	require.True(t, r.removed(dead))
 	require.Greater(t, r.now-last, wait)
 
 	r = newRig(t, 4, hooks{})
-	dead, others = r.runs[3], r.runs[:3]
+	dead = r.runs[3]
+	others = r.runs[:3]
 	r.pass(time.Second, r.runs...)
+
 	for _, by := range others {
 		r.step(Vote{By: by, About: dead, Dead: true})
 	}
+
 	r.pass(1900*ms, r.runs...)
 	require.False(t, r.removed(dead), "1.1 leases have not passed")
 	require.True(t, r.lead.condemned(dead))
 	require.Len(t, r.lead.Suspects(), 1)
 	require.Equal(t, 3, r.lead.Suspects()[0].Votes)
+
 	for _, by := range others {
 		r.step(Vote{By: by, About: dead})
 	}
+
 	r.pass(4*time.Second, r.runs...)
 	require.False(t, r.removed(dead), "those who voted have seen it since")
 	require.Empty(t, r.lead.Suspects())
@@ -113,12 +126,15 @@ func TestRemovalTakesVotesAndTime(t *testing.T) {
 // Who is thought dead by its neighbours gets no lease, although it reaches the leader.
 func TestCondemnedGetNoLease(t *testing.T) {
 	t.Parallel()
+
 	r := newRig(t, 3, hooks{})
 	dead := r.runs[2]
 	r.pass(time.Second, r.runs...)
+
 	for range 6 {
 		r.step(Vote{By: r.runs[0], About: dead, Dead: true})
 		r.step(Vote{By: r.runs[1], About: dead, Dead: true})
+
 		for _, c := range r.pass(500*ms, r.runs...) {
 			if renew, ok := c.(Renew); ok {
 				for _, renewal := range renew.Renewals {
@@ -127,6 +143,7 @@ func TestCondemnedGetNoLease(t *testing.T) {
 			}
 		}
 	}
+
 	require.True(t, r.removed(dead))
 }
 
@@ -154,6 +171,7 @@ func TestRemovalWhereVotesLack(t *testing.T) {
 // A leader that stood still, or whose clock jumped, has not seen the others silent for so long.
 func TestStallsOfTheLeaderDoNotCount(t *testing.T) {
 	t.Parallel()
+
 	faults.Need(t)
 	stalls := func(h hooks) bool {
 		r := newRig(t, 3, h)
@@ -162,6 +180,7 @@ func TestStallsOfTheLeaderDoNotCount(t *testing.T) {
 		r.now += 20 * time.Second
 		r.step(Tick{})
 		r.pass(time.Second, r.runs[:2]...)
+
 		return r.removed(r.runs[2])
 	}
 	require.False(t, stalls(hooks{}))
@@ -171,15 +190,18 @@ func TestStallsOfTheLeaderDoNotCount(t *testing.T) {
 // A new leader gives everybody the whole time: nobody could renew while there was none.
 func TestNewLeaderTakesEverybodyAsRenewed(t *testing.T) {
 	t.Parallel()
+
 	r := newRig(t, 3, hooks{})
 	r.pass(time.Second, r.runs...)
 	r.now += 3 * time.Second // an election that takes its time
 	r.lead = NewLead(LeadConfig{}, r.now, r.Current())
+
 	for range 5 {
 		r.step(Vote{By: r.runs[0], About: r.runs[2], Dead: true})
 		r.step(Vote{By: r.runs[1], About: r.runs[2], Dead: true})
 		r.pass(500*ms, r.runs[:2]...)
 	}
+
 	require.False(t, r.removed(r.runs[2]), "2.5 s after the barrier")
 	r.step(Vote{By: r.runs[0], About: r.runs[2], Dead: true})
 	r.step(Vote{By: r.runs[1], About: r.runs[2], Dead: true})
@@ -190,6 +212,7 @@ func TestNewLeaderTakesEverybodyAsRenewed(t *testing.T) {
 // A removal that a deposed leader left in the log is void once the member has renewed.
 func TestLateRemovalIsVoid(t *testing.T) {
 	t.Parallel()
+
 	r := newRig(t, 3, hooks{})
 	r.pass(time.Second, r.runs...)
 	late := Remove{r.runs[2], r.lead.records[r.runs[2]].mark} // decided, and not logged yet
@@ -201,11 +224,13 @@ func TestLateRemovalIsVoid(t *testing.T) {
 // The next run of a store waits for the lease of the one before.
 func TestRestartedSiloWaits(t *testing.T) {
 	t.Parallel()
+
 	r := newRig(t, 3, hooks{})
 	r.pass(time.Second, r.runs...)
 	next, err := NewJoin(member(2, 2))
 	require.NoError(t, err)
 	require.Empty(t, r.step(Asked{next}))
+
 	r.pass(2500*ms, r.runs...)
 	require.False(t, r.removed(r.runs[2]), "the old run asks still, and gets nothing")
 	r.pass(300*ms, r.runs...)
@@ -216,22 +241,26 @@ func TestRestartedSiloWaits(t *testing.T) {
 // Nobody but the leader itself decides on removals and votes.
 func TestWhatSilosMayNotAsk(t *testing.T) {
 	t.Parallel()
+
 	r := newRig(t, 3, hooks{})
 	for _, c := range []Command{Remove{r.runs[1], 0}, Promote{r.runs[1].ID}, Demote{r.runs[1].ID}} {
 		require.Empty(t, r.step(Asked{c}), "%T", c)
 	}
+
 	require.Equal(t, []Command{Leave{r.runs[1]}}, r.step(Asked{Leave{r.runs[1]}}))
 }
 
 // Who is expelled keeps what it has until its lease cannot run any longer.
 func TestExpel(t *testing.T) {
 	t.Parallel()
+
 	r := newRig(t, 3, hooks{})
 	r.pass(time.Second, r.runs...)
 	r.step(Expel{r.runs[2]})
 	r.step(Expel{Run{"stranger", 1}})
 	r.pass(2500*ms, r.runs...)
 	require.False(t, r.removed(r.runs[2]))
+
 	r.pass(300*ms, r.runs...)
 	require.True(t, r.removed(r.runs[2]))
 	require.False(t, r.removed(r.runs[1]))
@@ -241,6 +270,7 @@ func TestExpel(t *testing.T) {
 // is kept. Each silo in turn, over clusters of 3 to 7 with messages lost and doubled.
 func TestKilledAndPausedSilos(t *testing.T) {
 	t.Parallel()
+
 	var worst, gone, leader time.Duration
 	for seed := uint64(1); seed <= 12; seed++ {
 		w := newSimWorld(sim.New(seed, simNetwork()), 3+2*int(seed%3), hooks{})
@@ -249,6 +279,7 @@ func TestKilledAndPausedSilos(t *testing.T) {
 		victim := w.silos[int(seed)%len(w.silos)]
 		run := w.running[victim].run
 		require.False(t, w.gone(run), "seed %d", seed)
+
 		w.pause(victim, time.Second)
 		w.sim.RunFor(8 * time.Second)
 		require.False(t, w.gone(run), "seed %d: %v stood still for 1 s and was removed", seed, run)
@@ -258,19 +289,24 @@ func TestKilledAndPausedSilos(t *testing.T) {
 			victim = w.log.leader
 			run = w.running[victim].run
 		}
+
 		w.sim.Crash(victim)
 		from := w.sim.Now()
 		require.True(t, w.sim.RunUntil(func() bool { return w.condemned(run) }, 3*time.Second), "seed %d: %v was killed, nobody saw", seed, run)
+
 		worst = max(worst, w.sim.Now()-from)
 		limit := 3 * time.Second
 		require.True(t, w.sim.RunUntil(func() bool { return w.gone(run) }, limit), "seed %d: %v was killed and is a member still", seed, run)
+
 		if led {
 			leader = max(leader, w.sim.Now()-from)
 		} else {
 			gone = max(gone, w.sim.Now()-from)
 		}
+
 		require.NoError(t, w.check(), "seed %d", seed)
 	}
+
 	t.Logf("found within %v, removed within %v; the leader, by its successor, within %v", worst, gone, leader)
 }
 
@@ -289,20 +325,24 @@ func (w *simWorld) condemned(r Run) bool {
 // are gone too, and helpers that are asked. All are removed, at the latest for their silence, and nobody else.
 func TestManyDieAtOnce(t *testing.T) {
 	t.Parallel()
+
 	var worst time.Duration
 	for seed := uint64(1); seed <= 8; seed++ {
 		n := 5 + 2*int(seed%3)
 		w := newSimWorld(sim.New(seed, simNetwork()), n, hooks{})
 		w.quiet = true
 		w.sim.RunFor(4 * time.Second)
+
 		var dead []Run
 		for i := range n / 2 {
 			victim := w.silos[(siloIndex(w.log.leader)+i)%n]
 			dead = append(dead, w.running[victim].run)
 		}
+
 		for _, r := range dead {
 			w.sim.Crash(siloNode(r.ID))
 		}
+
 		from := w.sim.Now()
 		all := func() bool {
 			for _, r := range dead {
@@ -310,8 +350,10 @@ func TestManyDieAtOnce(t *testing.T) {
 					return false
 				}
 			}
+
 			return true
 		}
+
 		limit := 2*2500*ms + 1200*ms // two leases after a new leader's barrier, whatever votes there are
 		require.True(t, w.sim.RunUntil(all, limit), "seed %d: of %v some are members still", seed, dead)
 		worst = max(worst, w.sim.Now()-from)
@@ -319,6 +361,7 @@ func TestManyDieAtOnce(t *testing.T) {
 		require.Len(t, w.log.registry.Table().Living(), n-len(dead), "seed %d: who lives was removed", seed)
 		require.NoError(t, w.check(), "seed %d", seed)
 	}
+
 	t.Logf("removed within %v", worst)
 }
 

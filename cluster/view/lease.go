@@ -38,11 +38,13 @@ func (t Times) withDefaults() Times {
 			*d = value
 		}
 	}
+
 	set(&t.Lease, 2500*time.Millisecond)
 	set(&t.Renew, 500*time.Millisecond)
 	set(&t.Batch, 200*time.Millisecond)
 	set(&t.Retry, 300*time.Millisecond)
 	set(&t.Stall, 150*time.Millisecond)
+
 	return t
 }
 
@@ -83,10 +85,12 @@ func (l *Lease) Granted(now time.Duration, mark uint64) {
 	if mark > uint64(max(now, 1)) {
 		return // not a mark of this incarnation's clock
 	}
+
 	from := time.Duration(mark)
 	if l.hooks.fromReceipt.On() {
 		from = now
 	}
+
 	l.until = max(l.until, from+l.times.Lease)
 }
 

@@ -44,6 +44,7 @@ func (l Ledgers) Setting() string {
 	case l.Whole:
 		return l.String() + wholeSetting
 	}
+
 	return l.String()
 }
 
@@ -81,11 +82,14 @@ func (t *Table) Ledgers() (l Ledgers) {
 			if v.Name != ledgersName {
 				continue
 			}
-			if l = LedgersOf(v.Value); l.Count > 0 {
+
+			l = LedgersOf(v.Value)
+			if l.Count > 0 {
 				return l
 			}
 		}
 	}
+
 	return Ledgers{}
 }
 
@@ -96,6 +100,7 @@ func (t *Table) Staying() (silos []SiloID) {
 			silos = append(silos, m.ID)
 		}
 	}
+
 	return silos
 }
 
@@ -123,13 +128,16 @@ func (l Ledgers) PlaceIn(t *Table) [][]SiloID { return l.place(t, t.eligibleVote
 func (l Ledgers) place(t *Table, silos []SiloID) [][]SiloID {
 	silos = slices.Sorted(slices.Values(silos))
 	p := placement{replicas: make([][]int, l.Count), load: make([]int, len(silos))}
+
 	// A domain is a zone, or a silo without one. It is numbered by the index of its first silo.
 	var zones []domain
 	leaders := t.LeaderZone()
+
 	for _, id := range silos {
 		zones = append(zones, t.domainOf(id))
 		p.seeds, p.zones = append(p.seeds, seedOf(id)), append(p.zones, slices.Index(zones, t.domainOf(id)))
 	}
+
 	p.leaders = slices.Index(zones, domain{zone: leaders})
 	if len(silos) > 0 {
 		// First the leaders alone, so that they are spread evenly. Then the other replicas, while the leaders stay.
@@ -138,12 +146,14 @@ func (l Ledgers) place(t *Table, silos []SiloID) [][]SiloID {
 		p.fill(min(l.Replicas, len(silos)))
 		p.even(1)
 	}
+
 	placed := make([][]SiloID, l.Count)
 	for ledger, replicas := range p.replicas {
 		for _, silo := range replicas {
 			placed[ledger] = append(placed[ledger], silos[silo])
 		}
 	}
+
 	return placed
 }
 
@@ -164,11 +174,13 @@ func (p *placement) misfit(replicas []int, replica, silo int) (n int) {
 	if replica == 0 && p.leaders >= 0 && p.zones[silo] != p.leaders {
 		return 1
 	}
+
 	for i, other := range replicas {
 		if i != replica && p.zones[other] == p.zones[silo] {
 			n++
 		}
 	}
+
 	return n
 }
 
@@ -179,13 +191,17 @@ func (p *placement) weight(ledger, silo int) uint64 { return mix(p.seeds[silo], 
 func (p *placement) fill(n int) {
 	for ledger := range p.replicas {
 		for len(p.replicas[ledger]) < n {
-			best, least, replicas := -1, 0, p.replicas[ledger]
+			best := -1
+			least := 0
+			replicas := p.replicas[ledger]
 			for silo := range p.seeds {
 				misfit := p.misfit(replicas, len(replicas), silo)
 				if !slices.Contains(replicas, silo) && (best < 0 || misfit < least || misfit == least && p.weight(ledger, silo) > p.weight(ledger, best)) {
-					best, least = silo, misfit
+					best = silo
+					least = misfit
 				}
 			}
+
 			p.replicas[ledger] = append(p.replicas[ledger], best)
 			p.load[best]++
 		}
@@ -198,7 +214,9 @@ func (p *placement) even(fixed int) {
 	for {
 		// Find the move across the greatest gap in load. Among equal gaps, the highest weight wins.
 		var replica *int
-		to, gap, heaviest := 0, 2, uint64(0)
+		to := 0
+		gap := 2
+		heaviest := uint64(0)
 		for ledger, replicas := range p.replicas {
 			for i := fixed; i < len(replicas); i++ {
 				for silo := range p.seeds {
@@ -206,15 +224,21 @@ func (p *placement) even(fixed int) {
 					if g < gap || slices.Contains(replicas, silo) || p.misfit(replicas, i, silo) > p.misfit(replicas, i, replicas[i]) {
 						continue
 					}
+
 					if w := p.weight(ledger, silo); g > gap || w >= heaviest {
-						replica, to, gap, heaviest = &replicas[i], silo, g, w
+						replica = &replicas[i]
+						to = silo
+						gap = g
+						heaviest = w
 					}
 				}
 			}
 		}
+
 		if replica == nil {
 			return
 		}
+
 		p.load[*replica]--
 		p.load[to]++
 		*replica = to

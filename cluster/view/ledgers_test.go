@@ -18,12 +18,16 @@ func siloIDs(n int, seed uint64) (ids []SiloID) {
 
 func TestLedgersArePlacedEvenly(t *testing.T) {
 	t.Parallel()
-	for _, l := range []Ledgers{{Count: 2, Replicas: 3}, {Count: 3, Replicas: 3}, {Count: 6, Replicas: 3}, {Count: 12, Replicas: 3}, {Count: 12, Replicas: 5}, {Count: 7, Replicas: 5}, {Count: MaxLedgers, Replicas: 3}} {
+	for _, l := range []Ledgers{
+		{Count: 2, Replicas: 3}, {Count: 3, Replicas: 3}, {Count: 6, Replicas: 3}, {Count: 12, Replicas: 3},
+		{Count: 12, Replicas: 5}, {Count: 7, Replicas: 5}, {Count: MaxLedgers, Replicas: 3},
+	} {
 		for silos := 1; silos <= 13; silos++ {
 			ids := siloIDs(silos, uint64(l.Count))
 			placed := l.Place(ids)
 			slices.Reverse(ids)
 			require.Equal(t, placed, l.Place(ids), "the order of the silos")
+
 			leads, has := make([]int, silos), make([]int, silos)
 			for _, replicas := range placed {
 				require.Len(t, slices.Compact(slices.Sorted(slices.Values(replicas))), min(l.Replicas, silos))
@@ -32,6 +36,7 @@ func TestLedgersArePlacedEvenly(t *testing.T) {
 					has[slices.Index(ids, id)]++
 				}
 			}
+
 			require.LessOrEqual(t, slices.Max(leads)-slices.Min(leads), 1, "%v on %d silos: %v", l, silos, leads)
 			require.LessOrEqual(t, slices.Max(has)-slices.Min(has), 1, "%v on %d silos: %v", l, silos, has)
 		}
@@ -46,7 +51,9 @@ func TestThePlacementOfLedgersNeverChanges(t *testing.T) {
 
 func TestMostReplicasStayWhenASiloComes(t *testing.T) {
 	t.Parallel()
-	l, moved := Ledgers{Count: 24, Replicas: 3}, 0
+
+	l := Ledgers{Count: 24, Replicas: 3}
+	moved := 0
 	const seeds = 20
 	for seed := range uint64(seeds) {
 		ids := siloIDs(12, seed)
@@ -55,6 +62,7 @@ func TestMostReplicasStayWhenASiloComes(t *testing.T) {
 			moved += len(slices.DeleteFunc(after, func(id SiloID) bool { return slices.Contains(before[i], id) }))
 		}
 	}
+
 	t.Log(float64(moved)/seeds, "of 72 replicas move; 6 must")
 	require.Less(t, moved/seeds, 72/4)
 }
@@ -73,14 +81,26 @@ func TestReplicasAreReplacedWithoutLosingTheMajority(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(400) {
 		rng := rand.New(rand.NewPCG(seed, 0))
-		l, table, up := Ledgers{Count: 1, Replicas: 3 + 2*int(seed%2)}, &Table{}, map[SiloID]bool{}
+		l := Ledgers{Count: 1, Replicas: 3 + 2*int(seed%2)}
+		table := &Table{}
+		up := map[SiloID]bool{}
 		for _, id := range siloIDs(2+rng.IntN(7), seed) {
-			table.Members, up[id] = append(table.Members, Member{Run: Run{id, 1}, State: Active, Addr: string(id)}), true
+			table.Members = append(table.Members, Member{Run: Run{id, 1}, State: Active, Addr: string(id)})
+			up[id] = true
 		}
-		r := Roster{Table: table, Replicas: l.Replicas, Addr: func(m Member) string { return m.Addr }, CaughtUp: func(id SiloID) bool { return up[id] }, Gone: func(SiloID) bool { return false }}
+
+		r := Roster{
+			Table:    table,
+			Replicas: l.Replicas,
+			Addr:     func(m Member) string { return m.Addr },
+			CaughtUp: func(id SiloID) bool { return up[id] },
+			Gone:     func(SiloID) bool { return false },
+		}
+
 		for _, id := range l.Place(table.Staying())[0] {
 			r.Servers = append(r.Servers, Server{id, string(id), true})
 		}
+
 		r.Leader = r.Servers[0].ID
 		majority := func() bool { return 2*r.voters(r.CaughtUp) > r.voters(anybody) }
 		step := func() bool {
@@ -90,7 +110,8 @@ func TestReplicasAreReplacedWithoutLosingTheMajority(t *testing.T) {
 			switch {
 			case !ok:
 				if next, can := r.Successor(); can {
-					r.Leader, ok = next, true
+					r.Leader = next
+					ok = true
 				}
 			case c.Op == AddServer:
 				r.Servers = append(r.Servers, Server{c.ID, c.Addr, false})
@@ -101,15 +122,18 @@ func TestReplicasAreReplacedWithoutLosingTheMajority(t *testing.T) {
 				require.NotEqual(t, r.Leader, c.ID, "seed %d", seed)
 				r.Servers[at].Voting = c.Op == PromoteVoter
 			}
+
 			require.True(t, majority(), "seed %d: %v leaves %v", seed, c, r.Servers)
 			require.LessOrEqual(t, len(r.Servers)-r.voters(anybody), 1, "seed %d: one copy at a time", seed)
 			return ok
 		}
+
 		for range 60 {
 			m := &table.Members[rng.IntN(len(table.Members))]
 			switch was := up[m.ID]; rng.IntN(8) {
 			case 0: // it dies, and the view does not know yet
-				if up[m.ID] = false; m.ID == r.Leader || !majority() {
+				up[m.ID] = false
+				if m.ID == r.Leader || !majority() {
 					up[m.ID] = was
 				}
 			case 1: // it is found dead, or has left and still runs
@@ -120,14 +144,18 @@ func TestReplicasAreReplacedWithoutLosingTheMajority(t *testing.T) {
 				step()
 			}
 		}
+
 		for i, m := range table.Members {
-			if table.Members[i].State = Dead; up[m.ID] {
+			table.Members[i].State = Dead
+			if up[m.ID] {
 				table.Members[i].State = Active
 			}
 		}
+
 		for steps := 0; step(); steps++ {
 			require.Less(t, steps, 40, "seed %d: it goes on changing", seed)
 		}
+
 		require.Equal(t, len(r.Wanted), r.voters(r.wants), "seed %d: %v, wanted %v", seed, r.Servers, r.Wanted)
 		require.LessOrEqual(t, len(r.Servers), l.Replicas, "seed %d", seed)
 		require.Equal(t, r.Wanted[0], r.Leader, "seed %d", seed)

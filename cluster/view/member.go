@@ -48,6 +48,7 @@ func (s State) String() string {
 	case Dead:
 		return "dead"
 	}
+
 	return fmt.Sprintf("State(%d)", uint8(s))
 }
 
@@ -115,10 +116,12 @@ func sortedPairs(p []Pair) []Pair {
 // check says what is wrong with a member that somebody sent.
 func (m *Member) check() error {
 	tooLong := func(s string) bool { return len(s) > maxName }
+
 	// The -1 makes equal names count as out of order, so duplicates are refused. The same holds for the kinds below.
 	rising := func(p []Pair) bool {
 		return slices.IsSortedFunc(p, func(a, b Pair) int { return cmp.Or(cmp.Compare(a.Name, b.Name), -1) })
 	}
+
 	switch {
 	case m.ID == "" || tooLong(string(m.ID)):
 		return fmt.Errorf("membership: a member whose store id has %d bytes: want 1 to %d", len(m.ID), maxName)
@@ -133,6 +136,7 @@ func (m *Member) check() error {
 	case !slices.IsSortedFunc(m.Kinds, func(a, b string) int { return cmp.Or(cmp.Compare(a, b), -1) }):
 		return fmt.Errorf("membership: member %s: kinds are not sorted, or one is there twice", m.ID)
 	}
+
 	for what, pairs := range map[string][]Pair{"labels": m.Labels, "versions": m.Versions} {
 		if len(pairs) > maxPairs {
 			return fmt.Errorf("membership: member %s has %d %s: at most %d", m.ID, len(pairs), what, maxPairs)
@@ -144,5 +148,6 @@ func (m *Member) check() error {
 			return fmt.Errorf("membership: member %s: one of its %s is longer than %d bytes", m.ID, what, maxName)
 		}
 	}
+
 	return nil
 }

@@ -45,5 +45,6 @@ func decodeMessage(what string, b []byte, take func([]byte) error, again func() 
 	if !bytes.Equal(again(), b) {
 		return fmt.Errorf("membership: %s: %w: not in its canonical form", what, ErrMalformed)
 	}
+
 	return nil
 }

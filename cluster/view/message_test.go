@@ -11,12 +11,14 @@ func FuzzMessages(f *testing.F) {
 	f.Add(Probe{Ping, 1, a, b, Run{}}.Append(nil))
 	f.Add(Probe{Help, 1 << 40, a, b, Run{"c", 3}}.Append(nil))
 	f.Add(Vote{a, b, true}.Append(nil))
+
 	f.Fuzz(func(t *testing.T, data []byte) {
 		if p, err := DecodeProbe(data); err == nil {
 			require.Equal(t, withoutUnknown(data, probeShape), p.Append(nil))
 		} else {
 			require.ErrorIs(t, err, ErrMalformed)
 		}
+
 		if v, err := DecodeVote(data); err == nil {
 			require.Equal(t, withoutUnknown(data, voteShape), v.Append(nil))
 		} else {
@@ -27,15 +29,18 @@ func FuzzMessages(f *testing.F) {
 
 func TestMessages(t *testing.T) {
 	t.Parallel()
+
 	a, b := Run{"a", 1}, Run{"b", 2}
 	p := Probe{Nack, 7, a, b, Run{"c", 3}}
 	got, err := DecodeProbe(p.Append(nil))
 	require.NoError(t, err)
 	require.Equal(t, p, got)
+
 	v := Vote{a, b, true}
 	vote, err := DecodeVote(v.Append(nil))
 	require.NoError(t, err)
 	require.Equal(t, v, vote)
+
 	_, err = DecodeProbe(Probe{ProbeKind(9), 7, a, b, a}.Append(nil))
 	require.ErrorIs(t, err, ErrMalformed)
 }

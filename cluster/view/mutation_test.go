@@ -11,6 +11,7 @@ import (
 func TestSlotsWithoutTheirChecks(t *testing.T) {
 	t.Parallel()
 	faults.Need(t)
+
 	for name, off := range map[string]hooks{
 		"the lease is not checked before a turn":       {anyoneBegins: true},
 		"the lease is not checked after a wait":        {anyoneResumes: true},
@@ -29,6 +30,7 @@ func TestSlotsWithoutTheirChecks(t *testing.T) {
 					return
 				}
 			}
+
 			t.Fatal("no seed showed it")
 		})
 	}

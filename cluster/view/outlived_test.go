@@ -37,11 +37,14 @@ func TestOnlyTheRunThatIsProvenDeadIsReplacedAtOnce(t *testing.T) {
 
 func TestAJoinWithProofIsRepeatedAtEachTick(t *testing.T) {
 	t.Parallel()
+
 	k := newKeeping(t, 0)
 	k.k.join.Member = outliving(member(0, 2), 1)
+
 	for range 3 {
 		require.Equal(t, []Command{k.k.join}, k.asks())
 	}
+
 	k.step(k.put(k.k.join))
 	require.Len(t, k.asks(), 1, "a renewal")
 	require.Empty(t, k.asks())
@@ -50,8 +53,10 @@ func TestAJoinWithProofIsRepeatedAtEachTick(t *testing.T) {
 // Silos crash and restart at once, among all other faults, while their writes and replies are still under way.
 func TestSlotsUnderProvenCrashes(t *testing.T) {
 	t.Parallel()
+
 	var replaced atomic.Bool
 	t.Cleanup(func() { require.True(t, replaced.Load(), "no seed has replaced a run in one entry") })
+
 	sim.Run(t, simSeeds(20), simNetwork(), func(t *testing.T, s *sim.Sim[message]) {
 		w := newSimWorld(s, 3+int(s.Seed()%3), hooks{})
 		for i := range 8 {
@@ -65,6 +70,7 @@ func TestSlotsUnderProvenCrashes(t *testing.T) {
 				join.Member = outliving(join.Member, dead.Incarnation)
 			})
 		}
+
 		require.NoError(t, w.run())
 		if slices.ContainsFunc(w.log.applied, func(a Applied) bool { return slices.Equal(a.Outcomes, []Outcome{Done, Done}) }) {
 			replaced.Store(true)

@@ -35,10 +35,12 @@ func place(rows *[Slots]row, from []candidate) {
 		}
 		return
 	}
+
 	seats := make([]seat, len(from)) // In a cluster of the usual size, a scan of it is faster than a map.
 	for i, c := range from {
 		seats[i] = c.seat
 	}
+
 	load := make([]int, len(from))
 	var free []int
 	for slot := range rows {
@@ -48,6 +50,7 @@ func place(rows *[Slots]row, from []candidate) {
 			free = append(free, slot)
 		}
 	}
+
 	room := rooms(load, from)
 	if slices.Min(room) < 0 {
 		free = append(free, shed(rows, from, seats, room)...)
@@ -65,9 +68,11 @@ func rooms(load []int, from []candidate) []int {
 	for i := range order {
 		order[i] = i
 	}
+
 	slices.SortFunc(order, func(a, b int) int {
 		return cmp.Or(cmp.Compare(load[b], load[a]), cmp.Compare(from[a].seed, from[b].seed), cmp.Compare(from[a].seat, from[b].seat))
 	})
+
 	room := make([]int, n)
 	for rank, i := range order {
 		room[i] = Slots/n - load[i]
@@ -75,6 +80,7 @@ func rooms(load []int, from []candidate) []int {
 			room[i]++
 		}
 	}
+
 	return room
 }
 
@@ -84,20 +90,24 @@ func shed(rows *[Slots]row, from []candidate, seats []seat, room []int) (free []
 		slot   int
 		weight uint64
 	}
+
 	surplus := make([][]wanted, len(from))
 	for slot := range rows {
 		i := slices.Index(seats, rows[slot].target)
 		if i < 0 || room[i] >= 0 {
 			continue
 		}
+
 		w := wanted{slot: slot}
 		for j, c := range from {
 			if room[j] > 0 {
 				w.weight = max(w.weight, mix(c.seed, uint64(slot)))
 			}
 		}
+
 		surplus[i] = append(surplus[i], w)
 	}
+
 	for i, all := range surplus {
 		slices.SortFunc(all, func(a, b wanted) int {
 			if a.weight != b.weight {
@@ -105,10 +115,12 @@ func shed(rows *[Slots]row, from []candidate, seats []seat, room []int) (free []
 			}
 			return cmp.Compare(a.slot, b.slot)
 		})
+
 		for _, w := range all[:min(len(all), -min(room[i], 0))] {
 			free = append(free, w.slot)
 		}
 	}
+
 	return free
 }
 
@@ -119,16 +131,21 @@ func deal(rows *[Slots]row, from []candidate, free []int, room []int) {
 	for _, slot := range free {
 		isFree[slot] = true
 	}
+
 	for _, slot := range dealOrder() {
 		if !isFree[slot] {
 			continue
 		}
-		best, weight := -1, uint64(0)
+
+		best := -1
+		weight := uint64(0)
 		for i, c := range from {
 			if w := mix(c.seed, uint64(slot)); room[i] > 0 && (best < 0 || w > weight) {
-				best, weight = i, w
+				best = i
+				weight = w
 			}
 		}
+
 		rows[slot].target = from[best].seat
 		room[best]--
 	}
@@ -140,6 +157,7 @@ var dealOrder = sync.OnceValue(func() []int {
 	for i := range order {
 		order[i] = i
 	}
+
 	slices.SortFunc(order, func(a, b int) int { return cmp.Compare(mix(uint64(a), 1), mix(uint64(b), 1)) }) // mix is one to one
 	return order
 })

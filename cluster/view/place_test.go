@@ -44,6 +44,7 @@ func (l *log) join(n int, incarnation uint64, kinds ...string) Run {
 	require.NoError(l.t, err)
 	require.Equal(l.t, []Outcome{Done}, l.put(j).Outcomes)
 	require.Equal(l.t, []Outcome{Done}, l.put(Ready{j.Member.Run}).Outcomes)
+
 	return j.Member.Run
 }
 
@@ -56,18 +57,22 @@ func (l *log) settle() {
 			if r.Holder != r.Target {
 				of := Place{r.Pool, int(l.Table().seatOf(r.Holder))}
 				x := releases[of]
-				x.Run, x.Pool = r.Holder, r.Pool
+				x.Run = r.Holder
+				x.Pool = r.Pool
 				x.Held = append(x.Held, Held{r.Slot, r.Token})
 				releases[of] = x
 			}
 		}
+
 		if len(releases) == 0 {
 			return
 		}
+
 		for _, of := range slices.SortedFunc(maps.Keys(releases), Place.compare) {
 			require.Equal(l.t, []Outcome{Done}, l.put(releases[of]).Outcomes)
 		}
 	}
+
 	l.t.Fatal("slots go on moving")
 }
 
@@ -94,10 +99,12 @@ func holders(t *Table, kind string) []SiloID {
 		r, _ := t.Row(Place{r.Pool, slot})
 		bySlot[slot] = r.Holder.ID
 	}
+
 	ids := make([]SiloID, testKeys)
 	for i, slot := range keySlots() {
 		ids[i] = bySlot[slot]
 	}
+
 	return ids
 }
 
@@ -111,8 +118,10 @@ func loads(ids []SiloID) map[SiloID]int {
 
 func requireEven(t testing.TB, ids []SiloID, n int, what string) {
 	t.Helper()
+
 	load := loads(ids)
 	require.Len(t, load, n, what)
+
 	for id, got := range load {
 		require.LessOrEqual(t, float64(got), 1.15*float64(len(ids))/float64(n), "%s: %s has %d of %d keys", what, id, got, len(ids))
 	}
@@ -122,6 +131,7 @@ func requireEven(t testing.TB, ids []SiloID, n int, what string) {
 // move: from nobody but loser, or, without one, to nobody but winner.
 func requireMoved(t testing.TB, before, after []SiloID, least int, loser, winner SiloID) {
 	t.Helper()
+
 	moved := 0
 	for i := range before {
 		if before[i] != after[i] {
@@ -134,23 +144,28 @@ func requireMoved(t testing.TB, before, after []SiloID, least int, loser, winner
 			}
 		}
 	}
+
 	require.LessOrEqual(t, float64(moved), 1.1*float64(least), "%d keys moved, at least %d must", moved, least)
 }
 
 // The silos' names and ports differ in one digit: names that are near each other must not share fates.
 func TestEightSilosWithConsecutivePorts(t *testing.T) {
 	t.Parallel()
+
 	l := newLog(t)
 	for n := range 8 {
 		l.join(n, 1)
 	}
+
 	l.settle()
 	ids := holders(l.Table(), "k")
 	requireEven(t, ids, 8, "eight silos")
+
 	worst := 0
 	for _, n := range loads(ids) {
 		worst = max(worst, n)
 	}
+
 	t.Logf("the fullest of 8 silos has %.3f times its share of %d keys", float64(worst)*8/testKeys, testKeys)
 }
 
@@ -158,6 +173,7 @@ func TestEightSilosWithConsecutivePorts(t *testing.T) {
 // each size, and nothing moves that need not.
 func TestPlacementFromOneTo64(t *testing.T) {
 	t.Parallel()
+
 	l := newLog(t)
 	var members []Run
 	var before []SiloID
@@ -166,17 +182,21 @@ func TestPlacementFromOneTo64(t *testing.T) {
 		r := l.join(n, 1)
 		l.settle()
 		members = append(members, r)
+
 		if !sizes(n) {
 			before = nil
 			continue
 		}
+
 		after := holders(l.Table(), "k")
 		requireEven(t, after, n, fmt.Sprint(n, " silos"))
 		if before != nil {
 			requireMoved(t, before, after, testKeys/n, "", r.ID)
 		}
+
 		before = after
 	}
+
 	rnd := rand.New(rand.NewPCG(1, 2))
 	for len(members) > 1 {
 		i := rnd.IntN(len(members))
@@ -184,6 +204,7 @@ func TestPlacementFromOneTo64(t *testing.T) {
 		if check := sizes(len(members)); check {
 			before = holders(l.Table(), "k")
 		}
+
 		if len(members)%2 == 0 {
 			l.put(Leave{gone})
 			l.settle()
@@ -191,6 +212,7 @@ func TestPlacementFromOneTo64(t *testing.T) {
 		} else {
 			require.Equal(t, []Outcome{Done}, l.put(Remove{Run: gone}).Outcomes)
 		}
+
 		check := sizes(len(members))
 		members = slices.Delete(members, i, i+1)
 		if check {
@@ -204,11 +226,13 @@ func TestPlacementFromOneTo64(t *testing.T) {
 // What a dead silo had spreads over all others.
 func TestDeathSpreads(t *testing.T) {
 	t.Parallel()
+
 	l := newLog(t)
 	var members []Run
 	for n := range 9 {
 		members = append(members, l.join(n, 1))
 	}
+
 	l.settle()
 	before := holders(l.Table(), "k")
 	l.put(Remove{Run: members[4]})
@@ -219,6 +243,7 @@ func TestDeathSpreads(t *testing.T) {
 			got[after[i]]++
 		}
 	}
+
 	require.Len(t, got, 8)
 	for id, n := range got {
 		require.InEpsilon(t, testKeys/9/8, n, 0.25, "%s was given %d keys of the dead one", id, n)
@@ -228,6 +253,7 @@ func TestDeathSpreads(t *testing.T) {
 // A kind that some silos host is dealt out among those alone, as evenly, and the rest does not notice.
 func TestKindsThatSomeHost(t *testing.T) {
 	t.Parallel()
+
 	l := newLog(t)
 	var gpu []Run
 	for n := range 6 {
@@ -237,10 +263,12 @@ func TestKindsThatSomeHost(t *testing.T) {
 			l.join(n, 1, "cart", "user")
 		}
 	}
+
 	l.settle()
 	requireEven(t, holders(l.Table(), "user"), 6, "a kind that all host")
 	requireEven(t, holders(l.Table(), "render"), 3, "a kind that three host")
 	require.Len(t, l.Table().pools, 2)
+
 	for i := range 1000 {
 		key := fmt.Sprint(i)
 		r, ok := l.Table().Of(wire.NewID("render", key))
@@ -248,6 +276,7 @@ func TestKindsThatSomeHost(t *testing.T) {
 		m, _ := l.Table().Has(r.Holder)
 		require.True(t, m.Hosts("render"))
 	}
+
 	_, ok := l.Table().Of(wire.NewID("nobody.Hosts", "x"))
 	require.False(t, ok)
 
@@ -256,9 +285,11 @@ func TestKindsThatSomeHost(t *testing.T) {
 	after := holders(l.Table(), "user")
 	requireMoved(t, users, after, loads(users)[gpu[0].ID], gpu[0].ID, "")
 	requireEven(t, holders(l.Table(), "render"), 2, "a kind that two are left to host")
+
 	for _, g := range gpu[1:] {
 		l.put(Remove{Run: g})
 	}
+
 	_, ok = l.Table().Of(wire.NewID("render", "x"))
 	require.False(t, ok, "nobody hosts it any more")
 }
@@ -267,11 +298,13 @@ func TestKindsThatSomeHost(t *testing.T) {
 // others', and at no time does a row change its holder but by a release or a removal.
 func TestPoolsSplitAndMerge(t *testing.T) {
 	t.Parallel()
+
 	l := newLog(t)
 	var members []Run
 	for n := range 4 {
 		members = append(members, l.join(n, 1, "a", "b"))
 	}
+
 	l.settle()
 	for n := range 4 { // one by one they restart with the new program
 		l.put(Leave{members[n]})
@@ -281,9 +314,11 @@ func TestPoolsSplitAndMerge(t *testing.T) {
 		if n == 2 {
 			kinds = []string{"b", "c"} // this one has dropped a kind
 		}
+
 		l.join(n, 2, kinds...)
 		l.settle()
 	}
+
 	require.Len(t, l.Table().pools, 2, "a; b and c")
 	requireEven(t, holders(l.Table(), "a"), 3, "a")
 	requireEven(t, holders(l.Table(), "b"), 4, "b")

@@ -43,6 +43,7 @@ func (p *Planner) Busy(places []Place) {
 	if p.busy == nil {
 		p.busy = map[Place]int{}
 	}
+
 	for _, at := range places {
 		p.busy[at] = busyRounds
 	}
@@ -52,19 +53,24 @@ func (p *Planner) Busy(places []Place) {
 func (p *Planner) Round(t *Table, loads []Load) Steer {
 	last := *p
 	*p = Planner{view: t.Number, busy: last.busy}
+
 	for at := range p.busy {
-		if p.busy[at]--; p.busy[at] == 0 {
+		p.busy[at]--
+		if p.busy[at] == 0 {
 			delete(p.busy, at)
 		}
 	}
+
 	if last.view != t.Number || !t.MayBalance() { // the silos have not counted for the same time, or in the same placement
 		return Steer{}
 	}
+
 	r := newRound(t, loads, p.busy)
 	// Test the plan of the last round on the calls of this one.
 	if len(last.plan) > 0 && r.busiestAfter(last.plan) <= r.worthwhile() {
 		return Steer{t.Number, last.plan}
 	}
+
 	p.plan = r.plan()
 	return Steer{}
 }
@@ -91,12 +97,14 @@ func newRound(t *Table, loads []Load, busy map[Place]int) *round {
 			calls[Place{s.Pool, s.Slot}] += float64(s.Calls)
 		}
 	}
+
 	r := &round{silos: make([]float64, len(t.Members)), living: len(t.seats)}
 	for _, p := range t.pools {
 		var hosts []int
 		for _, c := range candidates(t.Members, p.kinds[0]) {
 			hosts = append(hosts, t.seats[c.seat])
 		}
+
 		// Slots that follow their ledger's leader, and busy ones, count as load but cannot move.
 		fixed := t.WithLedger(p.kinds[0])
 		for slot, row := range p.rows {
@@ -105,14 +113,17 @@ func newRound(t *Table, loads []Load, busy map[Place]int) *round {
 				if fixed || busy[at] > 0 {
 					s.hosts = []int{s.holder}
 				}
+
 				r.slots = append(r.slots, s)
 				r.silos[t.seats[row.holder]] += calls[at]
 			}
 		}
 	}
+
 	slices.SortFunc(r.slots, func(a, b weighed) int { // the hardest to place come first
 		return cmp.Or(cmp.Compare(len(a.hosts), len(b.hosts)), cmp.Compare(b.calls, a.calls), a.compare(b.Place))
 	})
+
 	return r
 }
 
@@ -127,6 +138,7 @@ func (r *round) busiestAfter(plan []Move) float64 {
 	for _, m := range plan {
 		targets[Place{m.Pool, m.Slot}] = m.To
 	}
+
 	silos := slices.Clone(r.silos)
 	for _, s := range r.slots {
 		if to, moves := targets[s.Place]; moves {
@@ -134,6 +146,7 @@ func (r *round) busiestAfter(plan []Move) float64 {
 			silos[to] += s.calls
 		}
 	}
+
 	return slices.Max(silos)
 }
 
@@ -142,13 +155,16 @@ func (r *round) busiestAfter(plan []Move) float64 {
 func (r *round) plan() []Move {
 	var all, hottest float64
 	for _, s := range r.slots {
-		all, hottest = all+s.calls, max(hottest, s.calls)
+		all = all + s.calls
+		hottest = max(hottest, s.calls)
 	}
+
 	for limit := 1.01 * max(all/float64(r.living), hottest); limit <= r.worthwhile(); limit *= 1.02 {
 		if moves, fits := r.fit(limit); fits {
 			return moves[:min(len(moves), maxMoves)]
 		}
 	}
+
 	return nil
 }
 
@@ -159,6 +175,7 @@ func (r *round) fit(limit float64) (moves []Move, fits bool) {
 	expected := slices.Clone(r.silos)       // these, and those of the other slots that it holds
 	for _, s := range r.slots {
 		to := s.holder
+
 		// The slot must move if it does not fit beside those that are decided. It may move if its silo expects too much, but
 		// then only to a silo that stays under the limit with all its own slots.
 		must := placed[to]+s.calls > limit
@@ -173,8 +190,10 @@ func (r *round) fit(limit float64) (moves []Move, fits bool) {
 				return nil, false
 			}
 		}
+
 		placed[to] += s.calls
 	}
+
 	return moves, true
 }
 
@@ -186,5 +205,6 @@ func (s weighed) emptiest(placed, expected []float64, limit float64) int {
 			best = h
 		}
 	}
+
 	return best
 }

@@ -20,6 +20,7 @@ func balancing(t *testing.T, rare ...string) *log {
 		m.Versions = []Pair{BalanceVersion()}
 		l.put(Join{m}, Ready{m.Run})
 	}
+
 	l.settle()
 	return l
 }
@@ -30,10 +31,12 @@ func loadAt(t *Table, kind string, silos ...[]uint64) []Load {
 	for i, calls := range silos {
 		for slot := 0; len(calls) > 0; slot++ {
 			if r, _ := t.OfSlot(kind, slot); r.Holder == t.Members[i].Run {
-				loads[i].Slots, calls = append(loads[i].Slots, SlotLoad{r.Pool, slot, calls[0]}), calls[1:]
+				loads[i].Slots = append(loads[i].Slots, SlotLoad{r.Pool, slot, calls[0]})
+				calls = calls[1:]
 			}
 		}
 	}
+
 	return loads
 }
 
@@ -47,6 +50,7 @@ func (l *log) balance(rounds ...[]Load) (moved int) {
 			moved += len(steer.Moves)
 		}
 	}
+
 	return moved
 }
 
@@ -75,7 +79,8 @@ func TestPlans(t *testing.T) {
 
 func TestBurstsMoveNothing(t *testing.T) {
 	t.Parallel()
-	l, burst := balancing(t), []uint64{5000, 5000}
+	l := balancing(t)
+	burst := []uint64{5000, 5000}
 	require.Zero(t, l.balance(loadAt(l.Table(), "k", burst), loadAt(l.Table(), "k", nil, burst), loadAt(l.Table(), "k", burst), nil))
 }
 
@@ -95,20 +100,25 @@ func TestASiloThatDoesNotBalanceEndsMovesByLoad(t *testing.T) {
 
 func TestSteerIsGuarded(t *testing.T) {
 	t.Parallel()
+
 	l := balancing(t, "r")
 	old := l.Table()
-	encoded, at := old.Append(nil), loadAt(old, "r", []uint64{1})[0].Slots[0]
+	encoded := old.Append(nil)
+	at := loadAt(old, "r", []uint64{1})[0].Slots[0]
 	good := Move{at.Pool, at.Slot, 1}
 	for _, bad := range []Move{{at.Pool, at.Slot, 2}, {at.Pool, at.Slot, 3}, {99, at.Slot, 1}} {
 		require.Equal(t, []Outcome{Unknown}, l.put(Steer{old.Number, []Move{good, bad}}).Outcomes)
 	}
+
 	for _, bad := range []Move{{at.Pool, Slots, 1}, {at.Pool, -1, 1}, {at.Pool, 0, -1}} {
 		_, err := l.Apply(EncodeCommands(Steer{old.Number, []Move{bad}}))
 		require.ErrorIs(t, err, ErrMalformed)
 	}
+
 	require.Equal(t, []Outcome{Done}, l.put(Steer{old.Number, []Move{good}}).Outcomes)
 	require.Equal(t, []Outcome{Outdated}, l.put(Steer{old.Number, []Move{good}}).Outcomes)
 	require.Equal(t, encoded, old.Append(nil), "tables are immutable")
+
 	want, _ := old.OfSlot("r", at.Slot)
 	want.Target = old.Members[1].Run
 	row, _ := l.Table().OfSlot("r", at.Slot)
@@ -130,6 +140,7 @@ func TestSteeredSlotsUnderFaults(t *testing.T) {
 				}
 			})
 		}
+
 		require.NoError(t, w.run())
 	})
 }

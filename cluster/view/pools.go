@@ -28,8 +28,10 @@ func (g *Registry) arrange(t *Table, members bool, leader seat) {
 	} else {
 		t.pools = slices.Clone(t.pools)
 	}
+
 	rows := drafts.Get().(*[Slots]row)
 	defer drafts.Put(rows)
+
 	for i, p := range t.pools {
 		*rows = *p.rows
 		if members {
@@ -38,6 +40,7 @@ func (g *Registry) arrange(t *Table, members bool, leader seat) {
 			} else {
 				place(rows, candidates(t.Members, p.kinds[0]))
 			}
+
 			for _, first := range t.pools[:i] {
 				if hosts[first.kinds[0]] == hosts[p.kinds[0]] { // the same hosts get the same targets, so that merge can join the two
 					for slot := range rows {
@@ -47,12 +50,14 @@ func (g *Registry) arrange(t *Table, members bool, leader seat) {
 				}
 			}
 		}
+
 		t.acquire(rows)
 		if *rows != *p.rows {
 			changed := *rows
 			t.pools[i] = &pool{p.id, p.kinds, &changed}
 		}
 	}
+
 	t.pools = g.merge(t.pools, hosts)
 }
 
@@ -72,7 +77,8 @@ func (t *Table) acquire(rows *[Slots]row) {
 			r.holder = 0
 		}
 		if r.holder == 0 && r.target != 0 {
-			r.holder, r.token = r.target, t.Number
+			r.holder = r.target
+			r.token = t.Number
 		}
 	}
 }
@@ -88,6 +94,7 @@ func (t *Table) hostsByKind() map[string]string {
 			}
 		}
 	}
+
 	sets := make(map[string]string, len(hosts))
 	for k, b := range hosts {
 		if t.WithLedger(k) {
@@ -96,8 +103,10 @@ func (t *Table) hostsByKind() map[string]string {
 		if since := t.Relocation(k).Since; since != 0 {
 			b = binary.BigEndian.AppendUint64(append(b, 0, 0), since) // the padding keeps it from looking like seats
 		}
+
 		sets[k] = string(b)
 	}
+
 	return sets
 }
 
@@ -107,6 +116,7 @@ func candidates(members []Member, kind string) (from []candidate) {
 			from = append(from, candidate{m.seat, seedOf(m.ID)})
 		}
 	}
+
 	return from
 }
 
@@ -125,6 +135,7 @@ func (g *Registry) repool(old []*pool, hosts map[string]string) (pools []*pool) 
 				parts[set] = append(parts[set], k)
 			}
 		}
+
 		for _, set := range slices.Sorted(maps.Keys(parts)) {
 			part := &pool{p.id, parts[set], p.rows}
 			if len(parts) > 1 {
@@ -133,19 +144,23 @@ func (g *Registry) repool(old []*pool, hosts map[string]string) (pools []*pool) 
 			pools = append(pools, part)
 		}
 	}
+
 	sortPools(pools)
 	for _, k := range slices.Sorted(maps.Keys(hosts)) {
 		if known[k] {
 			continue
 		}
+
 		i := slices.IndexFunc(pools, func(p *pool) bool { return hosts[p.kinds[0]] == hosts[k] })
 		if i < 0 {
 			pools = append(pools, &pool{g.newPool(), []string{k}, new([Slots]row)})
 			continue
 		}
+
 		p := pools[i]
 		pools[i] = &pool{p.id, slices.Sorted(slices.Values(append(slices.Clone(p.kinds), k))), p.rows}
 	}
+
 	return pools
 }
 
@@ -164,14 +179,17 @@ func (g *Registry) merge(pools []*pool, hosts map[string]string) []*pool {
 			merged = append(merged, p)
 			continue
 		}
+
 		rows := *first.rows
 		for i := range rows {
 			rows[i].token = max(rows[i].token, p.rows[i].token)
 		}
+
 		one := &pool{g.newPool(), slices.Sorted(slices.Values(append(slices.Clone(first.kinds), p.kinds...))), &rows}
 		merged = append(slices.DeleteFunc(merged, func(p *pool) bool { return p == first }), one)
 		bySet[set] = one
 	}
+
 	sortPools(merged)
 	return merged
 }
@@ -182,6 +200,7 @@ func mergeable(a, b *[Slots]row) bool {
 			return false
 		}
 	}
+
 	return true
 }
 

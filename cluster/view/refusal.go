@@ -47,6 +47,7 @@ func (r Reason) String() string {
 	case Unplaced:
 		return "unplaced"
 	}
+
 	return fmt.Sprintf("Reason(%d)", uint8(r))
 }
 
@@ -77,6 +78,7 @@ func (r *Refusal) Error() string {
 	case Unplaced:
 		return what + ": the ledger has not recorded the placement of the grain yet: try again"
 	}
+
 	return what + ": no silo that is active can: try again, or start one that hosts the kind"
 }
 

@@ -58,6 +58,7 @@ func (g *Registry) Current() Applied {
 			a.Renewed = append(a.Renewed, Renewal{m.Run, mark})
 		}
 	}
+
 	return a
 }
 
@@ -68,19 +69,23 @@ func (g *Registry) Apply(entry []byte) (Applied, error) {
 	if err != nil {
 		return Applied{Table: g.table}, err
 	}
+
 	next := &change{registry: g, table: &Table{Number: g.table.Number + 1, Members: g.table.Members, pools: g.table.pools, gathering: g.table.gathering}}
 	next.table.relocations = g.table.relocations
 	var a Applied
 	for _, c := range commands {
 		a.Outcomes = append(a.Outcomes, next.apply(c))
 	}
+
 	if next.members || next.rows {
 		next.forget()
 		g.arrange(next.table, next.members, next.leader)
 		next.table.index()
 		g.table = next.table
 	}
-	a.Table, a.Renewed = g.table, next.renewed
+
+	a.Table = g.table
+	a.Renewed = next.renewed
 	return a, nil
 }
 
@@ -126,6 +131,7 @@ func (c *change) apply(command Command) Outcome {
 	case Relocate:
 		return c.relocate(x)
 	}
+
 	return Unknown
 }
 
@@ -147,7 +153,9 @@ func (c *change) edit() []Member {
 
 func (c *change) enter(i int, s State) {
 	m := &c.edit()[i]
-	m.State, m.Since = s, c.table.Number
+	m.State = s
+	m.Since = c.table.Number
+
 	if s == Dead {
 		delete(c.registry.marks, m.ID)
 	}
@@ -165,6 +173,7 @@ func (c *change) join(m Member) Outcome {
 		case was.Alive():
 			return Occupied
 		}
+
 		m.Voter = was.Voter // the vote belongs to the store, and outlasts the incarnation
 	} else {
 		m.Voter = false
@@ -173,12 +182,14 @@ func (c *change) join(m Member) Outcome {
 		}
 		c.table.Members = slices.Insert(c.edit(), i, Member{})
 	}
+
 	c.registry.endAbsence(m.ID)
 	c.registry.seats++
 	m.seat = c.registry.seats
 	c.registry.marks[m.ID] = 0
 	c.edit()[i] = m
 	c.enter(i, Joining)
+
 	return Done
 }
 
@@ -193,6 +204,7 @@ func (c *change) pass(r Run, from, to State) Outcome {
 	case m.State != from:
 		return Outdated
 	}
+
 	i, _ := c.table.find(r.ID)
 	c.enter(i, to)
 	return Done
@@ -203,6 +215,7 @@ func (c *change) left(r Run) Outcome {
 	if m == nil {
 		return Unknown
 	}
+
 	for _, p := range c.table.pools {
 		for slot := range p.rows {
 			if p.rows[slot].holder == m.seat {
@@ -210,6 +223,7 @@ func (c *change) left(r Run) Outcome {
 			}
 		}
 	}
+
 	i, _ := c.table.find(r.ID)
 	c.enter(i, Dead)
 	return Done
@@ -219,10 +233,12 @@ func (c *change) remove(x Remove) Outcome {
 	if c.living(x.Run) == nil {
 		return Unknown
 	}
+
 	// The leader has waited out the lease of x.Mark only. A later renewal means that a lease may still run.
 	if c.registry.marks[x.Run.ID] != x.Mark {
 		return Renewed
 	}
+
 	i, _ := c.table.find(x.Run.ID)
 	c.enter(i, Dead)
 	return Done
@@ -237,6 +253,7 @@ func (c *change) renew(all []Renewal) Outcome {
 			outcome = Done
 		}
 	}
+
 	return outcome
 }
 
@@ -245,10 +262,12 @@ func (c *change) release(x Release) Outcome {
 	if m == nil {
 		return Unknown
 	}
+
 	i := slices.IndexFunc(c.table.pools, func(p *pool) bool { return p.id == x.Pool })
 	if i < 0 {
 		return Outdated
 	}
+
 	p := *c.table.pools[i]
 	rows := *p.rows
 	counts := 0
@@ -260,12 +279,15 @@ func (c *change) release(x Release) Outcome {
 			counts++
 		}
 	}
+
 	if counts == 0 {
 		return Outdated
 	}
+
 	if !c.rows {
 		c.rows, c.table.pools = true, slices.Clone(c.table.pools)
 	}
+
 	p.rows = &rows
 	c.table.pools[i] = &p
 	return Done
@@ -279,6 +301,7 @@ func (c *change) vote(id SiloID, is bool) Outcome {
 	case c.table.Members[i].Voter == is:
 		return Already
 	}
+
 	c.edit()[i].Voter = is
 	return Done
 }
@@ -292,6 +315,7 @@ func (c *change) forget() {
 			dead = append(dead, m.Since)
 		}
 	}
+
 	for excess := len(dead) - maxDead; excess > 0; excess-- {
 		oldest := -1
 		for i, m := range c.edit() {
@@ -299,6 +323,7 @@ func (c *change) forget() {
 				oldest = i
 			}
 		}
+
 		c.table.Members = slices.Delete(c.table.Members, oldest, oldest+1)
 	}
 }

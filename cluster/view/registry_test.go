@@ -13,6 +13,7 @@ import (
 
 func TestOutcomes(t *testing.T) {
 	t.Parallel()
+
 	l := newLog(t)
 	a := Run{"10.0.0.1:7000", 5}
 	join := func(incarnation uint64) Command { return Join{member(0, incarnation)} }
@@ -53,6 +54,7 @@ func TestOutcomes(t *testing.T) {
 		require.Equal(t, []Outcome{step.want}, got.Outcomes, step.name)
 		require.Equal(t, step.view, got.Table.Number, step.name)
 	}
+
 	m, ok := l.Table().Member(a.ID)
 	require.True(t, ok)
 	require.True(t, m.Voter, "what is known of a store's vote outlives its runs")
@@ -62,6 +64,7 @@ func TestOutcomes(t *testing.T) {
 // One silo's release of what another holds, or of what it holds again under a new token, counts nothing.
 func TestReleaseIsGuarded(t *testing.T) {
 	t.Parallel()
+
 	l := newLog(t)
 	a := l.join(0, 1)
 	b := l.join(1, 1)
@@ -71,6 +74,7 @@ func TestReleaseIsGuarded(t *testing.T) {
 			moving = r
 		}
 	}
+
 	require.Equal(t, a, moving.Holder)
 	held := func(token uint64) []Held { return []Held{{moving.Slot, token}} }
 	for name, refused := range map[string]Release{
@@ -81,6 +85,7 @@ func TestReleaseIsGuarded(t *testing.T) {
 	} {
 		require.NotEqual(t, []Outcome{Done}, l.put(refused).Outcomes, name)
 	}
+
 	got := l.put(Release{Run: a, Pool: moving.Pool, Held: held(moving.Token)})
 	require.Equal(t, []Outcome{Done}, got.Outcomes)
 	now, _ := got.Table.Row(moving.Place)
@@ -96,6 +101,7 @@ func drawCommand(t *rapid.T, g *Registry) Command {
 	if m, ok := g.Table().Member(id); ok && rapid.IntRange(0, 5).Draw(t, "the newest run") > 0 {
 		run = m.Run
 	}
+
 	switch rapid.SampledFrom([]string{"join", "join", "ready", "ready", "leave", "left", "renew", "release", "release", "remove", "vote"}).Draw(t, "command") {
 	case "join":
 		m := member(n, 0, rapid.SliceOfNDistinct(rapid.SampledFrom([]string{"a", "b", "c", "d"}), 1, 4, rapid.ID).Draw(t, "kinds")...)
@@ -115,6 +121,7 @@ func drawCommand(t *rapid.T, g *Registry) Command {
 	case "remove":
 		return Remove{run, g.marks[id]}
 	}
+
 	return Promote{id}
 }
 
@@ -126,6 +133,7 @@ func drawRelease(t *rapid.T, g *Registry, run Run) Release {
 			x.Held = append(x.Held, Held{slot, r.Token})
 		}
 	}
+
 	return x
 }
 
@@ -141,10 +149,12 @@ func TestRegistryInvariants(t *testing.T) {
 			for range rapid.IntRange(1, 2).Draw(t, "commands") {
 				commands = append(commands, drawCommand(t, g))
 			}
+
 			entry := EncodeCommands(commands...)
 			decoded, err := DecodeCommands(entry)
 			require.NoError(t, err)
 			require.Equal(t, entry, EncodeCommands(decoded...))
+
 			old := g.Table()
 			a, err := g.Apply(entry)
 			require.NoError(t, err)
@@ -152,14 +162,17 @@ func TestRegistryInvariants(t *testing.T) {
 			require.NoError(t, err)
 			require.Equal(t, a.Outcomes, b.Outcomes)
 			require.Equal(t, g.Snapshot(), replica.Snapshot())
+
 			if rapid.IntRange(0, 5).Draw(t, "restore") == 0 {
 				replica = NewRegistry()
 				require.NoError(t, replica.Restore(bytes.NewReader(g.Snapshot())))
 				require.Equal(t, g.Current(), replica.Current())
 			}
+
 			if a.Table == old {
 				continue
 			}
+
 			require.Equal(t, old.Number+1, a.Table.Number)
 			require.NoError(t, a.Table.check())
 			checkRows(t, old, a.Table, tokens, commands)
@@ -172,14 +185,17 @@ func checkRows(t *rapid.T, old, table *Table, tokens map[string]*[Slots]uint64, 
 		if tokens[kind] == nil {
 			tokens[kind] = new([Slots]uint64)
 		}
+
 		var released map[Held]bool
 		was := old.kinds[kind]
 		if was != nil {
 			released = releasedOf(was.id, commands)
 		}
+
 		count := map[seat]int{}
 		for slot := range p.rows {
-			is, greatest := &p.rows[slot], &tokens[kind][slot]
+			is := &p.rows[slot]
+			greatest := &tokens[kind][slot]
 			if was != nil && was.rows[slot].holder != is.holder {
 				from := was.rows[slot]
 				if _, alive := table.seats[from.holder]; alive && !released[Held{slot, from.token}] {
@@ -189,15 +205,19 @@ func checkRows(t *rapid.T, old, table *Table, tokens map[string]*[Slots]uint64, 
 					t.Fatalf("%s/%d went to seat %d under token %d, there was %d", kind, slot, is.holder, is.token, *greatest)
 				}
 			}
+
 			if is.holder != 0 && is.token < *greatest {
 				t.Fatalf("%s/%d: token %d after %d", kind, slot, is.token, *greatest)
 			}
+
 			*greatest = max(*greatest, is.token)
 			if _, alive := table.seats[is.holder]; is.holder != 0 && !alive || is.holder == 0 && is.target != 0 {
 				t.Fatalf("%s/%d is held by seat %d and meant for %d", kind, slot, is.holder, is.target)
 			}
+
 			count[is.target]++
 		}
+
 		checkEven(t, kind, count, table)
 	}
 }
@@ -211,6 +231,7 @@ func releasedOf(pool uint64, commands []Command) map[Held]bool {
 			}
 		}
 	}
+
 	return released
 }
 
@@ -219,6 +240,7 @@ func checkEven(t *rapid.T, kind string, count map[seat]int, table *Table) {
 	if len(hosts) == 0 {
 		return
 	}
+
 	require.Len(t, count, len(hosts), "kind %s", kind)
 	for s, n := range count {
 		require.InDelta(t, Slots/len(hosts), n, 1, "seat %d is to hold %d slots of %s", s, n, kind)
@@ -227,6 +249,7 @@ func checkEven(t *rapid.T, kind string, count map[seat]int, table *Table) {
 
 func TestDiff(t *testing.T) {
 	t.Parallel()
+
 	l := newLog(t)
 	a := l.join(0, 1)
 	old := l.Table()
@@ -236,13 +259,16 @@ func TestDiff(t *testing.T) {
 	require.Len(t, d.Members, 1)
 	require.Equal(t, b, d.Members[0].Run)
 	require.Empty(t, d.Moved, "nothing is released yet")
+
 	old = l.Table()
 	l.settle()
 	d = DiffOf(old, l.Table())
 	require.Len(t, d.Moved, Slots/2)
+
 	for _, r := range d.Moved {
 		require.Equal(t, b, r.Holder)
 	}
+
 	held, moving := l.Table().Held(a)
 	require.Equal(t, []int{Slots / 2, 0}, []int{held, moving})
 	require.Len(t, DiffOf(nil, l.Table()).Moved, Slots)
@@ -255,9 +281,11 @@ func TestDiff(t *testing.T) {
 	l.put(Join{member(1, 1, "l")})
 	require.Len(t, l.Table().pools, 2)
 	require.Empty(t, DiffOf(old, l.Table()).Moved)
+
 	owner, ok := l.Table().Owner(wire.NewID("l", "x"))
 	require.True(t, ok)
 	require.Equal(t, member(0, 1).Run, owner.Run)
+
 	_, ok = l.Table().Owner(wire.NewID("m", "x"))
 	require.False(t, ok)
 }
@@ -265,16 +293,20 @@ func TestDiff(t *testing.T) {
 // The dead are remembered, but not without end.
 func TestTheDeadAreForgotten(t *testing.T) {
 	t.Parallel()
+
 	l := newLog(t)
 	voter := l.join(maxDead+10, 1)
 	l.put(Promote{voter.ID}, Remove{Run: voter})
+
 	for n := range maxDead + 10 {
 		r := l.join(n, 1)
 		l.put(Remove{Run: r})
 	}
+
 	require.Len(t, l.Table().Members, maxDead+1)
 	_, votes := l.Table().Member(voter.ID)
 	require.True(t, votes, "who votes is expected back")
+
 	_, remembered := l.Table().Member(member(9, 1).ID)
 	require.False(t, remembered)
 	_, remembered = l.Table().Member(member(10, 1).ID)
@@ -283,10 +315,12 @@ func TestTheDeadAreForgotten(t *testing.T) {
 
 func TestMembersAreBounded(t *testing.T) {
 	t.Parallel()
+
 	many := make([]string, maxKinds+1)
 	for i := range many {
 		many[i] = fmt.Sprint("kind-", i)
 	}
+
 	for name, m := range map[string]Member{
 		"no id":           {Run: Run{"", 1}},
 		"no incarnation":  {Run: Run{"a", 0}},
@@ -303,6 +337,7 @@ func TestMembersAreBounded(t *testing.T) {
 		_, err = DecodeCommands(EncodeCommands(Join{m}))
 		require.ErrorIs(t, err, ErrMalformed, name)
 	}
+
 	j, err := NewJoin(Member{Run: Run{"a", 1}, Kinds: []string{"b", "a", "b"}, Labels: []Pair{{"z", ""}, {"a", ""}}})
 	require.NoError(t, err)
 	require.Equal(t, []string{"a", "b"}, j.Member.Kinds)
@@ -315,12 +350,14 @@ func FuzzCommands(f *testing.F) {
 	f.Add(EncodeCommands(Renew{[]Renewal{{a, 7}, {Run{"b", 2}, 8}}}, Remove{a, 7}, Promote{"a"}, Demote{"b"}))
 	f.Add(EncodeCommands(Release{Run: a, Pool: 3, Held: []Held{{0, 1}, {1, 9}, {4095, 2}}}))
 	f.Add(EncodeCommands(Join{Member{Run: a, Labels: []Pair{{"zone", "x"}}, Versions: []Pair{{"module", "v1"}}}}))
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		commands, err := DecodeCommands(b)
 		if err != nil {
 			require.ErrorIs(t, err, ErrMalformed)
 			return
 		}
+
 		require.Equal(t, withoutUnknown(b, commandsShape), EncodeCommands(commands...))
 		l := newLog(t)
 		l.join(1, 1)
@@ -339,6 +376,7 @@ func FuzzRestore(f *testing.F) {
 	f.Add(l.Snapshot())
 	l.put(Remove{a, 7})
 	f.Add(l.Snapshot())
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		g := NewRegistry()
 		if err := g.Restore(bytes.NewReader(b)); err != nil {
@@ -346,10 +384,12 @@ func FuzzRestore(f *testing.F) {
 			require.Equal(t, NewRegistry(), g)
 			return
 		}
+
 		require.Equal(t, withoutUnknown(b, snapshotShape), g.Snapshot())
 		table, err := DecodeTable(g.Table().Append(nil))
 		require.NoError(t, err)
 		require.Equal(t, g.Table(), table)
+
 		_, err = g.Apply(EncodeCommands(Join{member(3, 9)}, Ready{member(3, 9).Run}))
 		require.NoError(t, err)
 		require.NoError(t, g.Table().check())
@@ -358,13 +398,16 @@ func FuzzRestore(f *testing.F) {
 
 func TestReplicasOfATable(t *testing.T) {
 	t.Parallel()
+
 	l := newLog(t)
 	for n := range 5 {
 		l.join(n, 1)
 	}
+
 	id := wire.NewID("ads", "")
 	require.Len(t, l.Table().Replicas(id, 0), DefaultReplicas)
 	require.Len(t, l.Table().Replicas(id, wire.Everywhere), 5)
+
 	first := l.Table().Replicas(id, 3)
 	l.put(Remove{Run: first[0].Run})
 	require.Equal(t, first[1:3], l.Table().Replicas(id, 2), "who stays, stays in its order")

@@ -45,7 +45,8 @@ func TestWhenANewLeaderRemovesAMember(t *testing.T) {
 			t.Parallel()
 
 			r := newRig(t, 3, hooks{})
-			victim, others := r.runs[2], r.runs[:2]
+			victim := r.runs[2]
+			others := r.runs[:2]
 			r.pass(time.Second, r.runs...)
 
 			ages := NewRenewalAges(Times{})

@@ -35,25 +35,31 @@ func (t *Table) Keepers() []Member {
 // With zones, the best keeper of each zone comes first, then the second best of each, and so on. The first
 // replica is the same as without zones. Adding a keeper never makes another keeper a replica.
 func (t *Table) Replicas(variable wire.ID, n int) []Member {
-	h, n := hash(variable), t.replicas(n)
+	h := hash(variable)
+	n = t.replicas(n)
 	if t.zoned {
 		return t.spread(h, n)
 	}
+
 	best := make([]ranked, 0, n+1)
 	for _, k := range t.keep {
 		r := ranked{mix(k.seed, h), k.at}
 		if len(best) == n && (n == 0 || before(best[n-1], r) < 0) {
 			continue
 		}
+
 		i, _ := slices.BinarySearchFunc(best, r, before)
-		if best = slices.Insert(best, i, r); len(best) > n {
+		best = slices.Insert(best, i, r)
+		if len(best) > n {
 			best = best[:n]
 		}
 	}
+
 	replicas := make([]Member, n)
 	for i, r := range best {
 		replicas[i] = t.Members[r.at]
 	}
+
 	return replicas
 }
 
@@ -75,6 +81,7 @@ func (t *Table) spread(h uint64, n int) []Member {
 	for range t.zoneKeepers {
 		taken = append(taken, ranked{math.MaxUint64, -1})
 	}
+
 	for len(replicas) < n {
 		var some [8]ranked
 		round := some[:0]
@@ -85,15 +92,18 @@ func (t *Table) spread(h uint64, n int) []Member {
 					best = r
 				}
 			}
+
 			if best.at >= 0 {
 				taken[zone], round = best, append(round, best)
 			}
 		}
+
 		slices.SortFunc(round, before)
 		for _, r := range round[:min(len(round), n-len(replicas))] {
 			replicas = append(replicas, t.Members[r.at])
 		}
 	}
+
 	return replicas
 }
 
@@ -108,6 +118,7 @@ func (t *Table) IsReplica(variable wire.ID, n int, id SiloID) bool {
 	if !ok || !t.Members[at].Keeps() {
 		return false
 	}
+
 	n = t.replicas(n)
 	return n == len(t.keep) || t.rank(variable, at) < n
 }
@@ -125,6 +136,7 @@ func (t *Table) rank(variable wire.ID, at int) (better int) {
 	if !t.zoned {
 		return own.beatenBy(t.keep, h)
 	}
+
 	// The member is taken in the round that equals its position in its own zone. Before it come the keepers of all earlier
 	// rounds, and the better ones of that round.
 	round := own.beatenBy(t.zoneKeepersOf[at], h)
@@ -134,6 +146,7 @@ func (t *Table) rank(variable wire.ID, at int) (better int) {
 			better++
 		}
 	}
+
 	return better
 }
 
@@ -144,6 +157,7 @@ func (r ranked) beatenBy(keepers []keeperEntry, h uint64) (n int) {
 			n++
 		}
 	}
+
 	return n
 }
 
@@ -155,5 +169,6 @@ func (t *Table) replicas(n int) int {
 	if n < 0 || n > len(t.keep) {
 		n = len(t.keep)
 	}
+
 	return n
 }

@@ -21,6 +21,7 @@ func kept(t *Table, n int) [][]SiloID {
 			all[i] = append(all[i], m.ID)
 		}
 	}
+
 	return all
 }
 
@@ -33,12 +34,14 @@ func moved(t testing.TB, with, without [][]SiloID, of SiloID) (n int) {
 			require.Equal(t, with[i], without[i], "variable %d, which was never there", i)
 			continue
 		}
+
 		n++
 		rest := slices.DeleteFunc(slices.Clone(with[i]), func(id SiloID) bool { return id == of })
 		require.Equal(t, rest, without[i][:len(rest)], "variable %d: who has it keeps it", i)
 		require.Len(t, without[i], len(with[i]), "variable %d: somebody has it instead", i)
 		require.NotContains(t, without[i], of)
 	}
+
 	return n
 }
 
@@ -53,6 +56,7 @@ func keepers(t *Table) (ids []SiloID) {
 // what a snapshot says of it. They are moved once its vote is taken.
 func TestReplicasOfAVoterThatDies(t *testing.T) {
 	t.Parallel()
+
 	l := newLog(t)
 	var runs []Run
 	for n := range 6 {
@@ -61,8 +65,11 @@ func TestReplicasOfAVoterThatDies(t *testing.T) {
 			require.Equal(t, []Outcome{Done}, l.put(Promote{runs[n].ID}).Outcomes)
 		}
 	}
-	before, all := kept(l.Table(), 3), keepers(l.Table())
+
+	before := kept(l.Table(), 3)
+	all := keepers(l.Table())
 	require.Len(t, all, 6)
+
 	stays := func(why string) {
 		require.Equal(t, all, keepers(l.Table()), why)
 		require.Equal(t, before, kept(l.Table(), 3), why)
@@ -70,11 +77,13 @@ func TestReplicasOfAVoterThatDies(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, before, kept(again, 3), why)
 	}
+
 	l.put(Remove{Run: runs[1]})
 	stays("it is dead, and votes")
 	next, err := NewJoin(member(1, 2))
 	require.NoError(t, err)
 	require.Equal(t, []Outcome{Done}, l.put(next).Outcomes)
+
 	stays("its next run joins")
 	l.put(Ready{next.Member.Run})
 	stays("it serves again")
@@ -82,6 +91,7 @@ func TestReplicasOfAVoterThatDies(t *testing.T) {
 	stays("it leaves: who gives its slots away has its variables still")
 	l.settle()
 	require.Equal(t, []Outcome{Done}, l.put(Left{next.Member.Run}).Outcomes)
+
 	stays("it has left, and votes")
 	require.Equal(t, []Outcome{Done}, l.put(Demote{runs[1].ID}).Outcomes)
 	require.NotContains(t, keepers(l.Table()), runs[1].ID)
@@ -92,6 +102,7 @@ func TestReplicasOfAVoterThatDies(t *testing.T) {
 	require.NoError(t, err)
 	l.put(back)
 	require.Equal(t, without, kept(l.Table(), 3), "it joins, and has no vote")
+
 	l.put(Ready{back.Member.Run})
 	stays("it is where it was before, for its name is what counts")
 }
@@ -99,19 +110,23 @@ func TestReplicasOfAVoterThatDies(t *testing.T) {
 // A silo without a vote is not expected back; one that serves and is demoted stays where it is.
 func TestReplicasOfWhoHasNoVote(t *testing.T) {
 	t.Parallel()
+
 	l := newLog(t)
 	var runs []Run
 	for n := range 5 {
 		runs = append(runs, l.join(n, 1))
 		l.put(Promote{runs[n].ID})
 	}
+
 	before := kept(l.Table(), 3)
 	l.put(Demote{runs[2].ID})
 	require.Equal(t, before, kept(l.Table(), 3), "it serves")
+
 	l.put(Leave{runs[2]})
 	require.Equal(t, before, kept(l.Table(), 3), "it gives its slots away first")
 	l.put(Remove{Run: runs[2]})
 	require.NotZero(t, moved(t, before, kept(l.Table(), 3), runs[2].ID))
+
 	l.join(2, 2)
 	require.Equal(t, before, kept(l.Table(), 3))
 }
@@ -119,10 +134,12 @@ func TestReplicasOfWhoHasNoVote(t *testing.T) {
 // Variables are spread evenly, first replicas too, and whoever comes takes no more than its share, from all.
 func TestVariablesAreSpread(t *testing.T) {
 	t.Parallel()
+
 	l := newLog(t)
 	for n := range 9 {
 		l.join(n, 1)
 	}
+
 	even := func(replicas int) [][]SiloID {
 		all := kept(l.Table(), replicas)
 		first, load := map[SiloID]int{}, map[SiloID]int{}
@@ -133,17 +150,22 @@ func TestVariablesAreSpread(t *testing.T) {
 				load[id]++
 			}
 		}
+
 		members := len(l.Table().Members)
 		require.Len(t, load, members)
+
 		for id, n := range load {
 			require.InEpsilon(t, testVariables*replicas/members, n, 0.15, "%s keeps %d variables", id, n)
 			require.InEpsilon(t, testVariables/members, first[id], 0.3, "%s is the first for %d variables", id, first[id])
 		}
+
 		return all
 	}
+
 	for _, replicas := range []int{1, 3, 5} {
 		even(replicas)
 	}
+
 	before := even(3)
 	tenth := l.join(9, 1)
 	require.InEpsilon(t, testVariables*3/10, moved(t, even(3), before, tenth.ID), 0.15)
@@ -152,23 +174,28 @@ func TestVariablesAreSpread(t *testing.T) {
 // Replicas are the first in the order of all, and IsReplica says the same of each member, also of those that are none.
 func TestReplicasAreTheFirstOfAll(t *testing.T) {
 	t.Parallel()
+
 	var members []Member
 	for i := range 9 {
 		members = append(members, Member{Run: Run{ID: SiloID(fmt.Sprint("silo-", i)), Incarnation: 1}})
 	}
+
 	members[4].State = Dead
 	table := Frozen(1, nil, members...)
+
 	ids := func(of []Member) (ids []SiloID) {
 		for _, m := range of {
 			ids = append(ids, m.ID)
 		}
 		return ids
 	}
+
 	for i := range 200 {
 		v := wire.NewID("v", fmt.Sprint(i))
 		all := ids(table.Replicas(v, wire.Everywhere))
 		require.Len(t, all, 8)
 		require.True(t, slices.IsSortedFunc(all, func(a, b SiloID) int { return cmp.Compare(mix(seedOf(b), hash(v)), mix(seedOf(a), hash(v))) }))
+
 		for _, n := range []int{0, 1, 2, 7, 8, 100} {
 			want := all[:min(8, cmp.Or(n, DefaultReplicas))]
 			require.Equal(t, want, ids(table.Replicas(v, n)))
@@ -177,5 +204,6 @@ func TestReplicasAreTheFirstOfAll(t *testing.T) {
 			}
 		}
 	}
+
 	require.Empty(t, Frozen(1, nil).Replicas(wire.NewID("v", ""), 3))
 }

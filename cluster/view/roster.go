@@ -40,6 +40,7 @@ func (r Roster) Next() (VoterChange, bool) {
 			return c, true
 		}
 	}
+
 	return VoterChange{}, false
 }
 
@@ -55,6 +56,7 @@ func (r Roster) Successor() (SiloID, bool) {
 			return id, true
 		}
 	}
+
 	return "", false
 }
 
@@ -92,6 +94,7 @@ func (r Roster) voters(is func(SiloID) bool) (n int) {
 			n++
 		}
 	}
+
 	return n
 }
 
@@ -104,6 +107,7 @@ func (r Roster) drop() (VoterChange, bool) {
 			return VoterChange{Op: RemoveServer, ID: s.ID}, true
 		}
 	}
+
 	return VoterChange{}, false
 }
 
@@ -114,6 +118,7 @@ func (r Roster) move() (VoterChange, bool) {
 			return c, true
 		}
 	}
+
 	return VoterChange{}, false
 }
 
@@ -128,7 +133,9 @@ func (r Roster) at(id SiloID) (VoterChange, bool) {
 
 // demote takes the vote from one that is not wanted, from those that do not answer first.
 func (r Roster) demote() (VoterChange, bool) {
-	all, living := r.voters(anybody), r.voters(r.livesOrRestarts)
+	all := r.voters(anybody)
+	living := r.voters(r.livesOrRestarts)
+
 	// helps: a majority would be smaller without the dead voters. That counts only once all wanted silos vote,
 	// because until then a replacement is coming, which is the better cure.
 	wantedVote := len(r.Wanted) > 0 && r.voters(r.wants) == len(r.Wanted)
@@ -138,9 +145,11 @@ func (r Roster) demote() (VoterChange, bool) {
 			if !s.Voting || s.ID == r.Leader || r.wants(s.ID) || r.answers(s.ID) != answers || answers && r.demotedLater(s.ID) {
 				continue
 			}
+
 			// A vote is needless if there are too many, or if its silo is dead and is gone for good, has departed or only
 			// enlarges the majority. dispensable checks that a majority of the remaining voters answers.
 			needless := all > r.Replicas || !r.livesOrRestarts(s.ID) && (helps || r.Gone(s.ID) || r.hasDeparted(s.ID))
+
 			// A diskless silo loses its vote even if too few silos have disks to replace it.
 			barred := wantedVote && !r.Table.MayVote(s.ID)
 			if (needless || barred) && dispensable(s.ID, r.Servers, r.keepsAnswering) {
@@ -148,6 +157,7 @@ func (r Roster) demote() (VoterChange, bool) {
 			}
 		}
 	}
+
 	return VoterChange{}, false
 }
 
@@ -178,6 +188,7 @@ func (r Roster) AwaitsZone() (lost bool) {
 			return false
 		}
 	}
+
 	return lost
 }
 
@@ -188,6 +199,7 @@ func (r Roster) promote() (VoterChange, bool) {
 			return VoterChange{PromoteVoter, s.ID, s.Addr}, true
 		}
 	}
+
 	return VoterChange{}, false
 }
 
@@ -196,6 +208,7 @@ func (r Roster) add() (VoterChange, bool) {
 	if r.voters(anybody) < len(r.Servers) {
 		return VoterChange{}, false
 	}
+
 	for _, id := range r.Wanted {
 		if _, has := r.server(id); !has {
 			if c, ok := r.at(id); ok {
@@ -203,5 +216,6 @@ func (r Roster) add() (VoterChange, bool) {
 			}
 		}
 	}
+
 	return VoterChange{}, false
 }

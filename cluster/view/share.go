@@ -31,6 +31,7 @@ func SlotsWhere(in func(slot int) bool) (s SlotSet) {
 			s[slot/8] |= 1 << (slot % 8)
 		}
 	}
+
 	return s
 }
 

@@ -33,8 +33,10 @@ func (l *simLog) propose(from machine.NodeID, term int, entry []byte) {
 	if from != l.leader {
 		return // what it proposed in a former term may still get in, once it leads again
 	}
+
 	term = l.term
 	l.pending = append(l.pending, entry)
+
 	l.w.sim.After(l.w.between(time.Millisecond, 12*time.Millisecond), func() {
 		if term == l.term {
 			l.commit()
@@ -55,6 +57,7 @@ func (l *simLog) append(entry []byte) {
 	if err != nil {
 		panic(err)
 	}
+
 	l.applied = append(l.applied, a)
 	l.snapshots = append(l.snapshots, l.registry.Current())
 	l.w.checkTable(a.Table)
@@ -68,6 +71,7 @@ func (l *simLog) majority(of machine.NodeID) bool {
 			n++
 		}
 	}
+
 	return n > len(l.w.silos)/2
 }
 
@@ -79,6 +83,7 @@ func (l *simLog) watch() {
 		l.commit()
 		return
 	}
+
 	if l.bad < 0 {
 		l.bad, l.patient = now, l.w.between(300*time.Millisecond, 600*time.Millisecond)
 	}
@@ -95,16 +100,20 @@ func (l *simLog) elect() {
 			can = append(can, id)
 		}
 	}
+
 	if len(can) == 0 {
 		return
 	}
+
 	for range l.w.sim.Rand().IntN(len(l.pending) + 1) {
 		l.append(l.pending[0])
 		l.pending = l.pending[1:]
 	}
+
 	l.pending = nil
 	l.term++
-	l.leader, l.bad = can[l.w.sim.Rand().IntN(len(can))], -1
+	l.leader = can[l.w.sim.Rand().IntN(len(can))]
+	l.bad = -1
 	l.silo = l.w.running[l.leader]
 	l.w.sim.Notef("%v leads term %d", l.leader, l.term)
 	l.barrier(l.term, l.silo)
@@ -116,11 +125,14 @@ func (l *simLog) barrier(term int, silo *simSilo) {
 		if l.term != term {
 			return
 		}
+
 		if !l.majority(silo.env.ID()) {
 			l.barrier(term, silo)
 			return
 		}
-		silo.lead, silo.term = nil, term
+
+		silo.lead = nil
+		silo.term = term
 		silo.apply(len(l.applied))
 		silo.lead = NewLead(LeadConfig{}, silo.now(), l.registry.Current())
 		silo.lead.hooks = l.w.hooks
@@ -132,7 +144,9 @@ func (l *simLog) barrier(term int, silo *simSilo) {
 func (l *simLog) replicate(id machine.NodeID) {
 	silo := l.w.running[id]
 	if l.leader != 0 && l.w.talk(l.leader, l.leader) && !l.w.cut[sim.Link{From: l.leader, To: id}] && l.w.sim.Now() >= l.w.lags[id] {
-		leader, upTo, term := l.leader, len(l.applied), l.term
+		leader := l.leader
+		upTo := len(l.applied)
+		term := l.term
 		silo.env.After(l.w.between(time.Millisecond, 8*time.Millisecond), func() {
 			silo.leader = leader
 			if silo.lead != nil && silo.term < term {
@@ -141,5 +155,6 @@ func (l *simLog) replicate(id machine.NodeID) {
 			silo.apply(upTo)
 		})
 	}
+
 	l.w.sim.After(l.w.between(4*time.Millisecond, 25*time.Millisecond), func() { l.replicate(id) })
 }

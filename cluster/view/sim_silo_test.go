@@ -56,15 +56,18 @@ func (w *simWorld) bootSilo(env *sim.Env[message]) sim.Handler[message] {
 	if env.ID()%2 == 1 {
 		kinds = append(kinds, "odd")
 	}
+
 	config := KeeperConfig{Member: Member{Run: s.run, Addr: string(s.run.ID), Kinds: kinds}, MaxSealed: 1500}
 	if w.distant[env.ID()] {
 		config.Times.Lease = distantSimLease
 		config.Member.Versions = []Pair{DistantVersion(distantSimLease)}
 	}
+
 	keeper, err := NewKeeper(config)
 	if err != nil {
 		panic(err)
 	}
+
 	keeper.hooks, keeper.lease.hooks = w.hooks, w.hooks
 	s.keeper = keeper
 	s.detector = NewDetector(DetectorConfig{Self: s.run}, rand.New(rand.NewPCG(env.Rand().Uint64(), 1)))
@@ -76,6 +79,7 @@ func (w *simWorld) bootSilo(env *sim.Env[message]) sim.Handler[message] {
 		s.keep(Applied{Table: w.log.applied[s.index-1].Table})
 		s.ages.Step(s.now(), w.log.snapshots[s.index-1], nil)
 	}
+
 	env.After(time.Duration(env.Rand().IntN(50))*time.Millisecond, func() { s.keep(Started{}) })
 	env.Every(50*time.Millisecond, s.tick)
 	return s
@@ -120,9 +124,11 @@ func (s *simSilo) keep(in Input) {
 		case Ended:
 			s.over = true
 			s.w.counts.removed++
+
 			for _, id := range s.w.ids {
 				s.drop(id)
 			}
+
 			s.w.restart(s.env)
 		}
 	}
@@ -134,6 +140,7 @@ func (s *simSilo) ask(m message) {
 	if s.lead != nil {
 		to = s.env.ID()
 	}
+
 	if to == s.env.ID() {
 		s.Receive(to, m)
 	} else if to != 0 {
@@ -156,6 +163,7 @@ func (s *simSilo) leads(in Input) {
 	if s.lead == nil {
 		return
 	}
+
 	for _, e := range s.lead.Step(s.now(), in, nil) {
 		s.w.log.propose(s.env.ID(), s.term, EncodeCommands(e.(Propose).Commands...))
 	}
@@ -165,6 +173,7 @@ func (s *simSilo) Receive(from machine.NodeID, m message) {
 	if s.over {
 		return
 	}
+
 	switch m := m.(type) {
 	case askMsg:
 		s.leads(Asked{m.command})
@@ -188,6 +197,7 @@ func (s *simSilo) call(m callMsg) {
 	if s.over {
 		return
 	}
+
 	st := s.keeper.Standing()
 	g, err := st.Activate(s.now(), m.id)
 	if err != nil {
@@ -197,9 +207,11 @@ func (s *simSilo) call(m callMsg) {
 			s.env.Send(siloNode(to.ID), m)
 			return
 		}
+
 		s.refuse(m, err)
 		return
 	}
+
 	s.w.served(m)
 	a := s.grains[m.id]
 	if a == nil || a.grant != g {
@@ -208,6 +220,7 @@ func (s *simSilo) call(m callMsg) {
 		s.grains[m.id] = a
 		s.load(m.id, a)
 	}
+
 	a.queue = append(a.queue, m)
 	s.next(m.id, a)
 }
@@ -218,11 +231,14 @@ func (s *simSilo) load(id wire.ID, a *activation) {
 		if s.grains[id] != a {
 			return
 		}
+
 		if !r.ok {
 			s.drop(id)
 			return
 		}
-		a.loaded, a.version = true, r.version
+
+		a.loaded = true
+		a.version = r.version
 		s.next(id, a)
 	})
 }
@@ -233,6 +249,7 @@ func (s *simSilo) store(m storeMsg, then func(answer)) {
 	m.request = s.request
 	s.requests[m.request] = then
 	s.w.toStorage(s.env, m)
+
 	s.env.After(400*time.Millisecond, func() {
 		if f := s.requests[m.request]; f != nil {
 			delete(s.requests, m.request)
@@ -246,10 +263,12 @@ func (s *simSilo) next(id wire.ID, a *activation) {
 	if !a.loaded || a.turn != nil || len(a.queue) == 0 || s.grains[id] != a {
 		return
 	}
+
 	if err := s.keeper.Standing().Begin(s.now(), a.grant); err != nil {
 		s.dropFor(id, err)
 		return
 	}
+
 	m := a.queue[0]
 	a.queue = a.queue[1:]
 	a.turn = &turn{id: id, silo: s.run, grant: a.grant, began: s.w.sim.Now()}
@@ -265,21 +284,25 @@ func (s *simSilo) waited(a *activation, m callMsg) {
 		s.abort(a, m)
 		return
 	}
+
 	s.poke(t)
 	if !m.write {
 		s.finish(a, m)
 		return
 	}
+
 	s.store(storeMsg{id: m.id, grant: a.grant, write: true, version: a.version, turn: t}, func(r answer) {
 		if !r.ok {
 			s.abort(a, m)
 			return
 		}
+
 		a.version = r.version
 		if err := s.keeper.Standing().Resume(s.now(), a.grant); err != nil {
 			s.abort(a, m)
 			return
 		}
+
 		s.finish(a, m)
 	})
 }
@@ -291,6 +314,7 @@ func (s *simSilo) finish(a *activation, m callMsg) {
 			s.abort(a, m)
 			return
 		}
+
 		s.env.Send(m.client, replyMsg{call: m.call, id: m.id, turn: a.turn, grant: a.grant, sent: s.w.sim.Now(), table: s.keeper.Standing().Table()})
 		a.turn = nil
 		s.drained()
@@ -305,6 +329,7 @@ func (s *simSilo) abort(a *activation, m callMsg) {
 	if s.grains[m.id] == a {
 		s.drop(m.id)
 	}
+
 	s.drained()
 }
 
@@ -328,10 +353,12 @@ func (s *simSilo) dropFor(id wire.ID, err error) {
 	if a == nil {
 		return
 	}
+
 	delete(s.grains, id)
 	for _, m := range a.queue {
 		s.refuse(m, err)
 	}
+
 	a.queue = nil
 	if a.turn != nil {
 		s.w.loose[a] = s.run // its turn goes on until its next check
@@ -346,11 +373,14 @@ func (s *simSilo) seal(rows []Row) {
 		if a == nil || !s.covers(rows, id) {
 			continue
 		}
+
 		for _, m := range a.queue {
 			s.refuse(m, &Refusal{Reason: Moving})
 		}
+
 		a.queue = nil
 	}
+
 	s.drained()
 }
 
@@ -364,12 +394,14 @@ func (s *simSilo) drained() {
 	if len(s.sealed) == 0 {
 		return
 	}
+
 	busy := map[int]bool{}
 	for id, a := range s.grains {
 		if a.turn != nil {
 			busy[Slot(id)] = true
 		}
 	}
+
 	for a, run := range s.w.loose {
 		if a.turn == nil {
 			delete(s.w.loose, a)
@@ -377,6 +409,7 @@ func (s *simSilo) drained() {
 			busy[a.grant.Slot] = true
 		}
 	}
+
 	var done []Row
 	s.sealed = slices.DeleteFunc(s.sealed, func(r Row) bool {
 		if !busy[r.Slot] {
@@ -384,13 +417,16 @@ func (s *simSilo) drained() {
 		}
 		return !busy[r.Slot]
 	})
+
 	if len(done) == 0 {
 		return
 	}
+
 	for id := range s.grains {
 		if s.covers(done, id) {
 			delete(s.grains, id)
 		}
 	}
+
 	s.env.After(s.w.between(0, 20*time.Millisecond), func() { s.keep(Drained{done}) })
 }

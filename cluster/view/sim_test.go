@@ -109,34 +109,43 @@ func newSimWorld(s *sim.Sim[message], silos int, h hooks) *simWorld {
 		jumps: map[machine.NodeID]time.Duration{}, jumped: map[machine.NodeID]time.Duration{}, lags: map[machine.NodeID]time.Duration{},
 		paused: map[machine.NodeID]bool{}, cut: map[sim.Link]bool{}, versions: map[wire.ID]uint64{},
 		loose: map[*activation]Run{}, tables: map[string]Row{}, answered: map[wire.ID]int{}}
+
 	w.fence.hooks = h
 	w.log = newSimLog(w)
+
 	for i := range 4 {
 		w.ids = append(w.ids, wire.NewID("all", fmt.Sprint(i)))
 	}
+
 	w.ids = append(w.ids, wire.NewID("odd", "0"), wire.NewID("odd", "1"))
 	for i := range silos {
 		id := firstSilo + machine.NodeID(i)
 		w.rates[id] = 0.99 + 0.02*s.Rand().Float64()
 		w.silos = append(w.silos, id)
 	}
+
 	for i := range 6 {
 		w.clients = append(w.clients, firstClient+machine.NodeID(i))
 	}
+
 	for _, id := range w.clients {
 		s.AddNode(id, w.bootClient)
 	}
+
 	for _, id := range w.silos {
 		s.AddNode(id, w.bootSilo)
 	}
+
 	for _, id := range w.silos {
 		w.log.replicate(id)
 	}
+
 	var watch func()
 	watch = func() {
 		w.log.watch()
 		s.After(20*time.Millisecond, watch)
 	}
+
 	watch()
 	return w
 }
@@ -153,6 +162,7 @@ func (w *simWorld) talk(a, b machine.NodeID) bool {
 			return false
 		}
 	}
+
 	return !w.cut[sim.Link{From: a, To: b}] && !w.cut[sim.Link{From: b, To: a}]
 }
 
@@ -190,6 +200,7 @@ func (w *simWorld) toStorage(env *sim.Env[message], m storeMsg) {
 	if !w.quiet && w.sim.Rand().IntN(30) == 0 {
 		d = w.between(50*time.Millisecond, 5*time.Second)
 	}
+
 	w.sim.After(d, func() {
 		r := answer{request: m.request}
 		if err := w.fence.Admit(m.grant); err == nil && (!m.write || m.version == w.versions[m.id]) {
@@ -197,8 +208,11 @@ func (w *simWorld) toStorage(env *sim.Env[message], m storeMsg) {
 				w.versions[m.id]++
 				m.turn.effects = append(m.turn.effects, w.sim.Now())
 			}
-			r.ok, r.version = true, w.versions[m.id]
+
+			r.ok = true
+			r.version = w.versions[m.id]
 		}
+
 		env.After(w.between(time.Millisecond, 6*time.Millisecond), func() { w.running[env.ID()].Receive(0, r) })
 	})
 }
@@ -219,6 +233,7 @@ func (w *simWorld) checkTable(t *Table) {
 		if !ok {
 			continue
 		}
+
 		w.tables[id.String()] = r
 		if known && r.Holder != was.Holder && !r.Holder.IsZero() && r.Token <= was.Token {
 			w.fail("%v: token %d of %v follows token %d of %v", id, r.Token, r.Holder, was.Token, was.Holder)
@@ -251,17 +266,20 @@ func (w *simWorld) check() error {
 	if w.wrong != nil {
 		return w.wrong
 	}
+
 	byID := map[wire.ID][]*turn{}
 	for _, t := range w.turns {
 		if len(t.effects) > 0 {
 			byID[t.id] = append(byID[t.id], t)
 		}
 	}
+
 	for _, id := range w.ids {
 		turns := byID[id]
 		slices.SortStableFunc(turns, func(a, b *turn) int {
 			return cmp.Or(cmp.Compare(a.grant.Token, b.grant.Token), a.silo.compare(b.silo))
 		})
+
 		var last *turn // the one with the latest effect, of earlier activations
 		for i, t := range turns {
 			if i > 0 && (turns[i-1].grant != t.grant || turns[i-1].silo != t.silo) {
@@ -271,6 +289,7 @@ func (w *simWorld) check() error {
 					}
 				}
 			}
+
 			switch {
 			case i > 0 && turns[i-1].grant == t.grant && turns[i-1].silo != t.silo:
 				return fmt.Errorf("%v: both %v and %v had effects under token %d", id, turns[i-1].silo, t.silo, t.grant.Token)
@@ -280,6 +299,7 @@ func (w *simWorld) check() error {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -311,8 +331,10 @@ func (c *client) try() {
 	if r, ok := c.table.Of(c.id); ok && !r.Holder.IsZero() && c.env.Rand().IntN(5) > 0 {
 		to = siloNode(r.Holder.ID)
 	}
+
 	m := callMsg{call: c.call, id: c.id, write: c.env.Rand().IntN(2) == 0, client: c.env.ID(), view: c.table.Number}
 	c.env.Send(to, m)
+
 	c.env.After(c.w.between(100*time.Millisecond, 300*time.Millisecond), func() {
 		if c.call == m.call {
 			c.next()
@@ -331,6 +353,7 @@ func (c *client) Receive(_ machine.NodeID, m message) {
 			c.table = m.table
 			c.fence.Apply(m.table)
 		}
+
 		if m.refused {
 			if m.call == c.call {
 				c.call++
@@ -338,9 +361,11 @@ func (c *client) Receive(_ machine.NodeID, m message) {
 			}
 			return
 		}
+
 		if c.fence.Admit(m.grant) != nil {
 			return
 		}
+
 		m.turn.effects = append(m.turn.effects, m.sent)
 		if m.call == c.call {
 			c.w.counts.served++
@@ -355,6 +380,7 @@ func (w *simWorld) pause(id machine.NodeID, d time.Duration) {
 	if w.paused[id] || !w.sim.Up(id) {
 		return
 	}
+
 	w.paused[id] = true
 	w.sim.Pause(id)
 	run := w.sim.Incarnation(id)
@@ -375,11 +401,13 @@ func (w *simWorld) setCut(from, to machine.NodeID, is bool) {
 	if w.cut[l] == is {
 		return
 	}
+
 	w.cut[l] = is
 	if is {
 		w.sim.CutOneWay(from, to)
 		return
 	}
+
 	w.sim.Mend(from, to) // both ways: cut the other again
 	if w.cut[sim.Link{From: to, To: from}] {
 		w.sim.CutOneWay(to, from)
@@ -395,6 +423,7 @@ func (w *simWorld) fault() {
 	if rnd.IntN(3) == 0 && w.log.leader != 0 {
 		a = w.log.leader
 	}
+
 	switch rnd.IntN(9) {
 	case 0, 1:
 		w.pause(a, w.between(50*time.Millisecond, 1200*time.Millisecond))
@@ -433,6 +462,7 @@ func (w *simWorld) siege() {
 	for _, id := range w.clients {
 		side[id] = rnd.IntN(2) == 0
 	}
+
 	var still time.Duration
 	switch rnd.IntN(4) {
 	case 0:
@@ -442,16 +472,19 @@ func (w *simWorld) siege() {
 		still = w.between(100*time.Millisecond, 2*time.Second)
 		w.lags[a] = w.sim.Now() + still
 	}
+
 	lasts := still + w.between(2*time.Second, 6*time.Second)
 	w.sim.After(w.between(0, still), func() {
 		w.cutFor(lasts, all, func(from, to machine.NodeID) bool { return side[from] != side[to] })
 	})
+
 	if rnd.IntN(3) == 0 { // its questions get lost some time before
 		early := w.between(0, 1500*time.Millisecond)
 		lasts += early
 		w.cutFor(lasts, w.silos, func(from, to machine.NodeID) bool { return from == a })
 		w.sim.RunFor(early)
 	}
+
 	w.sim.RunFor(lasts + w.between(0, 2*time.Second))
 }
 
@@ -470,6 +503,7 @@ func (w *simWorld) cutFor(d time.Duration, all []machine.NodeID, is func(from, t
 			}
 		}
 	}
+
 	w.sim.After(d, func() {
 		for _, l := range links {
 			w.setCut(l.From, l.To, false)
@@ -490,29 +524,36 @@ func (w *simWorld) run() error {
 			w.siege()
 			continue
 		}
+
 		w.fault()
 		w.sim.RunFor(w.between(100*time.Millisecond, 1500*time.Millisecond))
 	}
+
 	w.quiet = true
 	w.sim.RunFor(6 * time.Second) // the last faults end by themselves
+
 	for _, id := range w.silos {
 		w.lags[id] = 0
 		w.resume(id)
 		w.sim.Restart(id)
 	}
+
 	w.sim.RunFor(12 * time.Second)
 	if err := w.check(); err != nil {
 		return err
 	}
+
 	clear(w.answered)
 	if !w.sim.RunUntil(func() bool { return len(w.answered) == len(w.ids) }, 5*time.Second) {
 		return fmt.Errorf("in peace only %d of %d grains answer: %v", len(w.answered), len(w.ids), w.log.registry.Table())
 	}
+
 	for r := range w.log.registry.Table().Rows {
 		if r.Holder.IsZero() || r.Holder != r.Target {
 			return fmt.Errorf("in peace slot %v is held by %v and meant for %v", r.Place, r.Holder, r.Target)
 		}
 	}
+
 	return w.check()
 }
 
@@ -530,6 +571,7 @@ func simSeeds(n int) int {
 
 func TestSlotsUnderFaults(t *testing.T) {
 	t.Parallel()
+
 	var seeds, forwarded, removed atomic.Int64
 	t.Cleanup(func() {
 		t.Logf("%d seeds, %d calls forwarded, %d runs removed", seeds.Load(), forwarded.Load(), removed.Load())
@@ -538,6 +580,7 @@ func TestSlotsUnderFaults(t *testing.T) {
 			require.Greater(t, forwarded.Load(), 10*seeds.Load())
 		}
 	})
+
 	sim.Run(t, simSeeds(150), simNetwork(), func(t *testing.T, s *sim.Sim[message]) {
 		w := newSimWorld(s, 3+int(s.Seed()%3), hooks{})
 		require.NoError(t, w.run())
@@ -545,6 +588,7 @@ func TestSlotsUnderFaults(t *testing.T) {
 		forwarded.Add(int64(w.counts.forwarded))
 		removed.Add(int64(w.counts.removed))
 		require.Greater(t, w.counts.served, 300, "%d calls", w.counts.calls)
+
 		if os.Getenv("SIM_SEED") != "" {
 			t.Logf("%+v, %v", w.counts, w.log.registry.Table())
 		}

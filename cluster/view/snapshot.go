@@ -31,6 +31,7 @@ func appendRows(b []byte, n protowire.Number, rows *[Slots]row) []byte {
 		packed = protowire.AppendVarint(packed, uint64(r.target))
 		packed = protowire.AppendVarint(packed, r.token)
 	}
+
 	return appendMessage(b, n, packed)
 }
 
@@ -43,6 +44,7 @@ func decodeTable(b []byte) (*Table, error) {
 	if err := decodeMessage("table", b, func(b []byte) error { return takeTable(b, t) }, func() []byte { return t.Append(nil) }); err != nil {
 		return nil, err
 	}
+
 	t.index()
 	return t, nil
 }
@@ -52,21 +54,27 @@ func decodeRows(f wire.Field) (*[Slots]row, error) {
 	if len(b) < 3*Slots {
 		return nil, f.Errorf("%d bytes are too few for %d slots", len(b), Slots)
 	}
+
 	rows := new([Slots]row)
 	for i := range rows {
 		var v [3]uint64
 		for j := range v {
 			var n int
-			if v[j], n = protowire.ConsumeVarint(b); n < 0 {
+			v[j], n = protowire.ConsumeVarint(b)
+			if n < 0 {
 				return nil, f.Errorf("slot %d is cut off", i)
 			}
+
 			b = b[n:]
 		}
+
 		rows[i] = row{seat(v[0]), seat(v[1]), v[2]} // a seat that is cut short here is found not to be canonical
 	}
+
 	if len(b) > 0 {
 		return nil, f.Errorf("%d bytes after the last slot", len(b))
 	}
+
 	return rows, nil
 }
 
@@ -81,8 +89,10 @@ func (t *Table) check() error {
 		if m.State == 0 || used[m.seat] {
 			return fmt.Errorf("member %s has no state, or no seat of its own", m.ID)
 		}
+
 		used[m.seat], alive[m.seat] = true, m.Alive()
 	}
+
 	kinds := map[string]bool{}
 	for i, p := range t.pools {
 		if i > 0 && t.pools[i-1].id >= p.id || p.id == 0 {
@@ -91,18 +101,21 @@ func (t *Table) check() error {
 		if len(p.kinds) == 0 || !slices.IsSorted(p.kinds) || p.rows == nil {
 			return fmt.Errorf("pool %d has no kinds, no rows, or is not sorted", p.id)
 		}
+
 		for _, k := range p.kinds {
 			if kinds[k] || len(k) > maxName {
 				return fmt.Errorf("kind %.40q is in two pools, or too long", k)
 			}
 			kinds[k] = true
 		}
+
 		for slot, r := range p.rows {
 			if !alive[r.holder] || !alive[r.target] || r.token > t.Number {
 				return fmt.Errorf("slot %d of pool %d belongs to a silo that is gone, or to a later membership", slot, p.id)
 			}
 		}
 	}
+
 	return t.checkRelocations()
 }
 
@@ -130,10 +143,12 @@ func (g *Registry) Restore(r io.Reader) error {
 	if len(b) == 0 || len(b) > maxSnapshot || b[0] != formatV1 {
 		return fmt.Errorf("membership: snapshot: %w: of %d bytes, or not of a format that this version knows", ErrMalformed, len(b))
 	}
+
 	next, err := decodeKnown(b, snapshotShape, decodeSnapshot)
 	if err != nil {
 		return err
 	}
+
 	*g = *next
 	return nil
 }
@@ -151,29 +166,37 @@ func (g *Registry) take(b []byte) (err error) {
 	if err := takeSnapshot(b, &s); err != nil {
 		return err
 	}
-	g.seats, g.pools = s.seats, s.pools
+
+	g.seats = s.seats
+	g.pools = s.pools
 	g.absences = s.absent
-	if g.table, err = DecodeTable(s.table); err != nil {
+	g.table, err = DecodeTable(s.table)
+	if err != nil {
 		return err
 	}
+
 	for _, m := range g.table.Members {
 		if m.seat > g.seats {
 			return fmt.Errorf("member %s has a seat that nobody was given", m.ID)
 		}
+
 		if m.Alive() {
 			g.marks[m.ID] = 0
 		}
 	}
+
 	for _, p := range g.table.pools {
 		if p.id > g.pools {
 			return fmt.Errorf("pool %d was never made", p.id)
 		}
 	}
+
 	for _, r := range s.renewed {
 		if _, ok := g.table.Has(r.Run); !ok {
 			return fmt.Errorf("%v is no member", r.Run)
 		}
 		g.marks[r.Run.ID] = r.Mark
 	}
+
 	return nil
 }

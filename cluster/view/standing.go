@@ -65,6 +65,7 @@ func (s *Standing) ActivateIn(now time.Duration, kind string, slot int) (Grant, 
 	if p == nil {
 		return g, s.refuse(Nowhere, g)
 	}
+
 	g.Token = p.rows[g.Slot].token
 	return g, s.Begin(now, g)
 }
@@ -80,6 +81,7 @@ func (s *Standing) HoldsSlot(kind string, slot int) (Grant, bool) {
 	if p == nil {
 		return g, false
 	}
+
 	g.Token = p.rows[g.Slot].token
 	place, reason := s.holds(g)
 	return g, reason == 0 && (s.sealed[place] != g.Token || g.Token == 0)
@@ -94,9 +96,11 @@ func (s *Standing) Begin(now time.Duration, g Grant) error {
 		}
 		return s.refuse(NoLease, g)
 	}
+
 	if s.heard > s.table.Number {
 		return s.refuse(Behind, g)
 	}
+
 	place, reason := s.holds(g)
 	if reason != 0 {
 		return s.refuse(reason, g)
@@ -104,6 +108,7 @@ func (s *Standing) Begin(now time.Duration, g Grant) error {
 	if len(s.sealed) > 0 && s.sealed[place] == g.Token && g.Token != 0 { // a slot that is not sealed reads as 0
 		return s.refuse(Moving, g)
 	}
+
 	return nil
 }
 
@@ -128,6 +133,7 @@ func (s *Standing) goOn(now time.Duration, g Grant, without bool) error {
 	if _, reason := s.holds(g); reason != 0 && !s.Finishes(g) && !without {
 		return s.refuse(reason, g)
 	}
+
 	return nil
 }
 
@@ -145,6 +151,7 @@ func (s *Standing) holds(g Grant) (Place, Reason) {
 	if p == nil {
 		return Place{}, Nowhere
 	}
+
 	r := &p.rows[g.Slot]
 	switch {
 	case s.hooks.anyoneOwns.On():
@@ -155,6 +162,7 @@ func (s *Standing) holds(g Grant) (Place, Reason) {
 	case r.token != g.Token:
 		return Place{}, Moving // the slot was released and came back, or a merge has raised its token
 	}
+
 	return Place{p.id, g.Slot}, 0
 }
 
@@ -165,6 +173,7 @@ func (s *Standing) refuse(why Reason, g Grant) error {
 			r.Holder = s.table.Members[i]
 		}
 	}
+
 	return r
 }
 
@@ -180,5 +189,6 @@ func (s *Standing) Forward(refused error, forwarded bool) (to Member, ok bool) {
 	if self, ok := s.table.Has(s.self); !ok || self.State == Leaving {
 		return Member{}, false
 	}
+
 	return r.Holder, true
 }

@@ -39,19 +39,24 @@ func (c *change) steer(x Steer) Outcome {
 	if x.View != t.Number || c.members || c.rows {
 		return Outdated
 	}
+
 	pools := slices.Clone(t.pools)
 	for _, m := range x.Moves {
 		i := slices.Index(t.pools, t.pool(m.Pool))
 		if i < 0 || m.To >= len(t.Members) || !t.Members[m.To].takes(pools[i].kinds[0]) || t.WithLedger(pools[i].kinds[0]) {
 			return Unknown
 		}
+
 		if p := pools[i]; p == t.pools[i] { // still shared with the old table: copy before the first move
 			rows := *p.rows
 			pools[i] = &pool{p.id, p.kinds, &rows}
 		}
+
 		pools[i].rows[m.Slot].target = t.Members[m.To].seat
 	}
-	c.rows, c.table.pools = true, pools
+
+	c.rows = true
+	c.table.pools = pools
 	return Done
 }
 

@@ -175,10 +175,12 @@ func (t *Table) OwnerOfSlot(kind string, slot int) (Member, bool) {
 	if p == nil {
 		return Member{}, false
 	}
+
 	i, ok := t.seats[p.rows[slot].holder]
 	if !ok {
 		return Member{}, false
 	}
+
 	return t.Members[i], true
 }
 
@@ -186,9 +188,11 @@ func (t *Table) OwnerOfSlot(kind string, slot int) (Member, bool) {
 func (t *Table) At(addr string) (found Member, ok bool) {
 	for _, m := range t.Members {
 		if m.Addr == addr && (!ok || m.Alive()) {
-			found, ok = m, true
+			found = m
+			ok = true
 		}
 	}
+
 	return found, ok
 }
 
@@ -242,6 +246,7 @@ func (t *Table) Settled() bool {
 			}
 		}
 	}
+
 	return true
 }
 
@@ -262,6 +267,7 @@ func (t *Table) Held(r Run) (held, moving int) {
 	if !ok {
 		return 0, 0
 	}
+
 	for _, p := range t.pools {
 		for i := range p.rows {
 			if p.rows[i].holder == m.seat {
@@ -272,6 +278,7 @@ func (t *Table) Held(r Run) (held, moving int) {
 			}
 		}
 	}
+
 	return held, moving
 }
 
@@ -283,18 +290,21 @@ func (t *Table) index() {
 			t.seats[t.Members[i].seat] = i
 		}
 	}
+
 	t.kinds = map[string]*pool{}
 	for _, p := range t.pools {
 		for _, k := range p.kinds {
 			t.kinds[k] = p
 		}
 	}
+
 	t.keep = nil
 	for i := range t.Members {
 		if m := &t.Members[i]; m.Keeps() {
 			t.keep = append(t.keep, keeperEntry{seedOf(m.ID), i})
 		}
 	}
+
 	t.indexZones()
 	t.indexDisks()
 	t.indexGroupings()
@@ -317,29 +327,34 @@ func DiffOf(old, t *Table) Diff {
 	if old == nil {
 		old = &Table{}
 	}
+
 	d := Diff{From: old.Number, To: t.Number}
 	for _, m := range t.Members {
 		if was, ok := old.Member(m.ID); !ok || !same(was, m) {
 			d.Members = append(d.Members, m)
 		}
 	}
+
 	for _, m := range old.Members {
 		if _, ok := t.find(m.ID); !ok {
 			d.Gone = append(d.Gone, m.ID)
 		}
 	}
+
 	for _, p := range t.pools {
 		// Find the old pool by a kind, because a split or a merge changes the id. Shared rows have not changed.
 		was := old.kinds[p.kinds[0]]
 		if was != nil && was.rows == p.rows {
 			continue
 		}
+
 		for slot := range p.rows {
 			if was == nil || was.rows[slot].holder != p.rows[slot].holder || was.rows[slot].token != p.rows[slot].token {
 				d.Moved = append(d.Moved, t.row(p, slot))
 			}
 		}
 	}
+
 	return d
 }
 

@@ -23,9 +23,11 @@ var rewrite = flag.Bool("rewrite", false, "write the transcripts in testdata ane
 // See stage.do for the commands.
 func TestTranscripts(t *testing.T) {
 	t.Parallel()
+
 	files, err := filepath.Glob("testdata/*.txt")
 	require.NoError(t, err)
 	require.NotEmpty(t, files)
+
 	for _, file := range files {
 		t.Run(filepath.Base(file), func(t *testing.T) {
 			want, err := os.ReadFile(file)
@@ -35,6 +37,7 @@ func TestTranscripts(t *testing.T) {
 				require.NoError(t, os.WriteFile(file, got, 0o644))
 				return
 			}
+
 			require.Equal(t, string(want), string(got))
 		})
 	}
@@ -56,6 +59,7 @@ func play(t *testing.T, script string) []byte {
 			s.out.WriteString("\n")
 		}
 	}
+
 	return s.out.Bytes()
 }
 
@@ -99,6 +103,7 @@ func (s *stage) do(words []string) {
 	case "run": // duration: in steps of 50 ms
 		d, err := time.ParseDuration(words[1])
 		require.NoError(s.t, err)
+
 		for end := s.now + d; s.now < end; {
 			s.now += 50 * time.Millisecond
 			s.tick()
@@ -128,6 +133,7 @@ func (s *stage) do(words []string) {
 			a.grant = g
 			err = s.fence.Admit(g) // it loads its state
 		}
+
 		s.answer(err, "%s activates %s under token %d", a.name, words[2], g.Token)
 	case "forward": // name id: where a call goes on to that came to the wrong silo
 		st := a.keeper.Standing()
@@ -173,6 +179,7 @@ func (s *stage) step(what string, a *stageSilo) {
 	case "write":
 		err = s.fence.Admit(a.grant)
 	}
+
 	s.answer(err, "%s: %s under token %d", a.name, what, a.grant.Token)
 }
 
@@ -184,6 +191,7 @@ func (s *stage) start(name string, kinds []string) {
 	} else {
 		s.names = append(s.names, name)
 	}
+
 	k, err := NewKeeper(KeeperConfig{Member: Member{Run: run, Addr: name + ":7000", Kinds: kinds}, MaxSealed: Slots})
 	require.NoError(s.t, err)
 	a := &stageSilo{name: name, keeper: k, run: run}
@@ -198,6 +206,7 @@ func (s *stage) tick() {
 			s.keep(a, Tick{})
 		}
 	}
+
 	s.leads(Tick{})
 }
 
@@ -234,6 +243,7 @@ func (s *stage) leads(in Input) {
 	if s.lead == nil || s.actors[s.leader].paused {
 		return
 	}
+
 	for _, e := range s.lead.Step(s.now, in, nil) {
 		s.log(e.(Propose).Commands)
 	}
@@ -243,11 +253,13 @@ func (s *stage) leads(in Input) {
 func (s *stage) log(commands []Command) {
 	a, err := s.registry.Apply(EncodeCommands(commands...))
 	require.NoError(s.t, err)
+
 	for i, c := range commands {
 		if text := stageText(c); text != "" {
 			s.sayf("log: %s: %v, view %d", text, a.Outcomes[i], a.Table.Number)
 		}
 	}
+
 	s.leads(a)
 	for _, name := range s.names {
 		silo := s.actors[name]
@@ -283,5 +295,6 @@ func stageText(c Command) string {
 		}
 		return fmt.Sprintf("release %v of %d slots held under %v", c.Run, len(c.Held), slices.Sorted(maps.Keys(tokens)))
 	}
+
 	return ""
 }

@@ -41,6 +41,7 @@ func withoutUnknown(b []byte, s shape) []byte {
 	if _, is := s[afterFormat]; is && len(b) > 0 {
 		rest = b[1:]
 	}
+
 	kept := append(make([]byte, 0, len(b)), b[:len(b)-len(rest)]...)
 	_, all := s[nothingElse]
 	for len(rest) > 0 {
@@ -48,10 +49,12 @@ func withoutUnknown(b []byte, s shape) []byte {
 		if tag < 0 {
 			return b
 		}
+
 		value := protowire.ConsumeFieldValue(number, typ, rest[tag:])
 		if value < 0 {
 			return b
 		}
+
 		inner, is := s[number]
 		switch {
 		case inner != nil && typ == protowire.BytesType:
@@ -60,11 +63,14 @@ func withoutUnknown(b []byte, s shape) []byte {
 		case is || all:
 			kept = append(kept, rest[:tag+value]...)
 		}
+
 		rest = rest[tag+value:]
 	}
+
 	if len(kept) == len(b) {
 		return b
 	}
+
 	return kept
 }
 
@@ -79,5 +85,6 @@ func decodeKnown[T any](b []byte, s shape, decode func([]byte) (T, error)) (T, e
 			}
 		}
 	}
+
 	return v, err
 }

@@ -14,8 +14,10 @@ import (
 func grown(b []byte, s shape) []byte {
 	var out []byte
 	if _, is := s[afterFormat]; is {
-		out, b = append(out, b[0]), b[1:]
+		out = append(out, b[0])
+		b = b[1:]
 	}
+
 	for len(b) > 0 {
 		number, typ, tag := protowire.ConsumeTag(b)
 		size := protowire.ConsumeFieldValue(number, typ, b[tag:])
@@ -25,11 +27,14 @@ func grown(b []byte, s shape) []byte {
 		} else {
 			out = append(out, b[:tag+size]...)
 		}
+
 		b = b[tag+size:]
 	}
+
 	if _, all := s[nothingElse]; all {
 		return out
 	}
+
 	return appendMessage(wire.AppendUint(out, 100, uint(7)), 101, []byte("of a later build"))
 }
 
@@ -40,7 +45,8 @@ func TestFieldsOfLaterBuildsArePassedOver(t *testing.T) {
 	l.join(1, 1, "x", "y")
 	l.put(Renew{[]Renewal{{a, 7}}})
 
-	entry := EncodeCommands(Join{Member{Run: Run{"c", 1}, Labels: []Pair{{"zone", "x"}}}}, Renew{[]Renewal{{a, 8}}}, Release{Run: a, Pool: 1, Held: []Held{{0, 1}}}, Promote{"a"})
+	entry := EncodeCommands(Join{Member{Run: Run{"c", 1}, Labels: []Pair{{"zone", "x"}}}},
+		Renew{[]Renewal{{a, 8}}}, Release{Run: a, Pool: 1, Held: []Held{{0, 1}}}, Promote{"a"})
 	want, err := DecodeCommands(entry)
 	require.NoError(t, err)
 	got, err := DecodeCommands(grown(entry, commandsShape))
@@ -68,6 +74,7 @@ func TestFieldsOfLaterBuildsArePassedOver(t *testing.T) {
 // A command that is passed over would leave this replica with another table than the others.
 func TestCommandsOfLaterBuildsAreRefused(t *testing.T) {
 	t.Parallel()
+
 	_, err := DecodeCommands(appendMessage(EncodeCommands(Promote{"a"}), 100, nil))
 	require.ErrorIs(t, err, ErrMalformed)
 	twice := append(EncodeCommands(Ready{Run{"a", 1}}), EncodeCommands(Ready{Run{"a", 1}})[0])

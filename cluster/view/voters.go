@@ -97,6 +97,7 @@ func (e Electorate) Next() (VoterChange, bool) {
 			return c, true
 		}
 	}
+
 	return VoterChange{}, false
 }
 
@@ -117,17 +118,20 @@ func (e Electorate) survey() survey {
 	if e.Table.onlyDisksVote {
 		s.want = max(s.want, 1) // diskless voters keep their votes until a silo with a disk has one
 	}
+
 	voters := 0
 	for _, v := range e.Servers {
 		if v.Voting && !e.gone(v.ID) && e.Table.MayVote(v.ID) {
 			voters++
 		}
 	}
+
 	// Who leaves or has died is expected back, and votes until there is another in its place.
 	s.want = min(max(s.want, voters), cmp.Or(max(e.Max, 0), 5))
 	if s.want > 2 && s.want%2 == 0 {
 		s.want--
 	}
+
 	// Five become three where the zones are too uneven for five.
 	s.want = e.spreadable(s.want)
 	for _, v := range slices.SortedFunc(slices.Values(e.Servers), func(a, b Server) int { return cmp.Compare(a.ID, b.ID) }) {
@@ -146,6 +150,7 @@ func (e Electorate) survey() survey {
 			s.ready = append(s.ready, v)
 		}
 	}
+
 	e.awaitOnlyDisk(&s)
 	e.keepLostZoneVote(&s)
 	return s
@@ -158,6 +163,7 @@ func (e Electorate) add(s survey) (VoterChange, bool) {
 			return VoterChange{AddServer, m.ID, e.Addr(m)}, true
 		}
 	}
+
 	return VoterChange{}, false
 }
 
@@ -169,6 +175,7 @@ func (e Electorate) drop(survey) (VoterChange, bool) {
 			return VoterChange{Op: RemoveServer, ID: v.ID}, true
 		}
 	}
+
 	return VoterChange{}, false
 }
 
@@ -176,6 +183,7 @@ func (e Electorate) promote(s survey) (VoterChange, bool) {
 	if len(s.serving) >= s.want || len(s.ready) == 0 {
 		return VoterChange{}, false
 	}
+
 	// The zone with the fewest voters goes first.
 	v := e.candidate(s)
 	return VoterChange{PromoteVoter, v.ID, v.Addr}, true
@@ -209,6 +217,7 @@ func dispensable(id SiloID, servers []Server, answers func(SiloID) bool) bool {
 			}
 		}
 	}
+
 	return 2*answering > voters
 }
 
@@ -239,6 +248,7 @@ func (e Electorate) hasDeparted(s survey, id SiloID) bool {
 func (e Electorate) demoteDead(s survey) (VoterChange, bool) {
 	voters := len(s.serving) + len(s.leaving) + len(s.dead)
 	living := voters - len(slices.DeleteFunc(slices.Clone(s.dead), e.isRestarting))
+
 	// A majority of n voters is n/2 + 1.
 	helps := len(s.serving) > 0 && living/2 != voters/2
 	for _, v := range s.dead {
@@ -246,6 +256,7 @@ func (e Electorate) demoteDead(s survey) (VoterChange, bool) {
 			return VoterChange{Op: DemoteVoter, ID: v.ID}, true
 		}
 	}
+
 	return VoterChange{}, false
 }
 
@@ -264,6 +275,7 @@ func (e Electorate) demote(s survey) (VoterChange, bool) {
 	if len(s.serving) < s.want && !e.dependsOnLeavingVoters(s) {
 		return VoterChange{}, false // whoever leaves votes until there is another
 	}
+
 	// The list is tried from its end: first the voters that leave, then those of the most crowded zone. A serving voter is
 	// listed only if there are too many, none is dead, the founding is over, and no hand-over to Wanted is due.
 	candidates := s.leaving
@@ -273,11 +285,13 @@ func (e Electorate) demote(s survey) (VoterChange, bool) {
 		slices.SortStableFunc(candidates, func(a, b Server) int { return cmp.Compare(e.zoneVoters(s, a.ID, 0), e.zoneVoters(s, b.ID, 0)) })
 		candidates = append(candidates, s.leaving...)
 	}
+
 	for _, v := range slices.Backward(candidates) {
 		if v.ID != s.lostZoneVoter && e.mayDemote(v.ID) {
 			return VoterChange{Op: DemoteVoter, ID: v.ID}, true
 		}
 	}
+
 	return VoterChange{}, false
 }
 

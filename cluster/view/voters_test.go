@@ -24,6 +24,7 @@ func newMembershipLog(t testing.TB, founders int) *membershipLog {
 		m := member(n, 1)
 		c.servers = append(c.servers, Server{m.ID, m.Addr, true})
 	}
+
 	return c
 }
 
@@ -41,6 +42,7 @@ func (c *membershipLog) settle() (made []string) {
 		if !ok {
 			return made
 		}
+
 		made = append(made, fmt.Sprint(change.Op, " ", change.ID[len(change.ID)-1:]))
 		i := slices.IndexFunc(c.servers, func(s Server) bool { return s.ID == change.ID })
 		switch change.Op {
@@ -59,14 +61,17 @@ func (c *membershipLog) settle() (made []string) {
 			require.True(c.t, c.gone[change.ID], "%s is removed, and may come back", change.ID)
 			c.servers = slices.Delete(c.servers, i, i+1)
 		}
+
 		live := 0
 		for _, s := range c.servers {
 			if m, known := c.Table().Member(s.ID); s.Voting && (!known || m.Alive()) {
 				live++
 			}
 		}
+
 		require.Greater(c.t, live, c.voters()/2, "no majority of the voters lives after %v", made)
 	}
+
 	c.t.Fatalf("it goes on changing: %v", made)
 	return nil
 }
@@ -77,6 +82,7 @@ func (c *membershipLog) voters() (n int) {
 			n++
 		}
 	}
+
 	return n
 }
 
@@ -94,11 +100,13 @@ func TestVotersOfAGrowingCluster(t *testing.T) {
 // While founders have not come yet, nobody loses the vote that they were founded with.
 func TestFoundersWhoHaveNotComeKeepTheirVotes(t *testing.T) {
 	t.Parallel()
+
 	c := newMembershipLog(t, 3)
 	for n := range 3 {
 		require.Empty(t, c.settle())
 		c.join(n, 1)
 	}
+
 	require.Empty(t, c.settle())
 	require.Equal(t, 3, c.voters())
 }
@@ -107,11 +115,13 @@ func TestFoundersWhoHaveNotComeKeepTheirVotes(t *testing.T) {
 // taking it away would let no further failure pass.
 func TestDeadVoters(t *testing.T) {
 	t.Parallel()
+
 	c := newMembershipLog(t, 1)
 	for n := range 6 {
 		c.join(n, 1)
 		c.settle()
 	}
+
 	require.Equal(t, 5, c.voters())
 	die := func(n int) []string {
 		c.put(Remove{Run: member(n, 1).Run})
@@ -122,15 +132,18 @@ func TestDeadVoters(t *testing.T) {
 	require.Equal(t, []string{"demote 2", "demote 3"}, die(3), "three of three, for three of five")
 	require.Empty(t, die(4))
 	require.Equal(t, 3, c.voters())
+
 	c.join(4, 2)
 	require.Empty(t, c.settle(), "it is back, and votes still")
 
 	require.Len(t, c.servers, 6, "who lost its vote is a replica still")
 	c.join(1, 2)
 	require.Empty(t, c.settle(), "a fourth voter lets no further failure pass")
+
 	c.lagging[member(2, 1).ID] = true
 	c.join(2, 2)
 	require.Equal(t, []string{"promote 1"}, c.settle(), "of five that serve")
+
 	c.lagging[member(2, 1).ID] = false
 	require.Equal(t, []string{"promote 2"}, c.settle(), "it has caught up")
 	require.Equal(t, 5, c.voters())
@@ -140,14 +153,17 @@ func TestDeadVoters(t *testing.T) {
 // before it gives its vote away.
 func TestLeaderIsNotBuried(t *testing.T) {
 	t.Parallel()
+
 	c := newMembershipLog(t, 5)
 	for n := range 5 {
 		c.join(n, 1)
 	}
+
 	for n := range 3 {
 		c.put(Remove{Run: member(n, 1).Run})
 		c.lagging[member(n, 1).ID] = true
 	}
+
 	change, ok := c.electorate().Next()
 	require.True(t, ok)
 	require.Equal(t, VoterChange{Op: DemoteVoter, ID: member(1, 1).ID}, change, "and not the first, which leads")
@@ -172,10 +188,12 @@ func TestAVoteThatTheMajorityNeedsIsNotTaken(t *testing.T) {
 
 func TestAllKeepTheirVotesWhenNobodyStays(t *testing.T) {
 	t.Parallel()
+
 	c := newMembershipLog(t, 3)
 	for n := range 3 {
 		c.join(n, 1)
 	}
+
 	c.put(Leave{member(0, 1).Run})
 	c.put(Remove{Run: member(1, 1).Run})
 	c.put(Remove{Run: member(2, 1).Run})
@@ -185,23 +203,28 @@ func TestAllKeepTheirVotesWhenNobodyStays(t *testing.T) {
 // A store is removed when it is gone for good, and at no other time: it could not come back.
 func TestOnlyWhoIsGoneIsRemoved(t *testing.T) {
 	t.Parallel()
+
 	c := newMembershipLog(t, 3)
 	for n := range 4 {
 		c.join(n, 1)
 	}
+
 	require.Equal(t, []string{"add 3"}, c.settle())
 	last := member(3, 1)
 	c.put(Remove{Run: last.Run})
 	require.Empty(t, c.settle(), "it is dead, and may come back")
+
 	c.join(3, 2)
 	c.gone[last.ID] = true
 	require.Empty(t, c.settle(), "it lives, whoever says that it is gone")
+
 	c.put(Remove{Run: Run{last.ID, 2}})
 	require.Equal(t, []string{"remove 3"}, c.settle())
 
 	c.gone[member(2, 1).ID] = true
 	c.put(Remove{Run: member(2, 1).Run})
 	require.Equal(t, []string{"demote 2", "remove 2"}, c.settle(), "two of two are as good as two of three")
+
 	c.join(4, 1)
 	require.Equal(t, []string{"add 4", "promote 4"}, c.settle())
 }
@@ -231,11 +254,13 @@ func TestStoresThatTheViewDoesNotKnowYetStay(t *testing.T) {
 
 func TestNewVotersHaveCaughtUp(t *testing.T) {
 	t.Parallel()
+
 	c := newMembershipLog(t, 1)
 	c.join(0, 1)
 	c.lagging[member(1, 1).ID] = true
 	c.join(1, 1)
 	require.Equal(t, []string{"add 1"}, c.settle())
+
 	c.lagging[member(1, 1).ID] = false
 	require.Equal(t, []string{"promote 1"}, c.settle())
 }
@@ -243,25 +268,31 @@ func TestNewVotersHaveCaughtUp(t *testing.T) {
 // Who leaves gives its vote to another if there is one; else it keeps it, until it is known to be gone.
 func TestLeavingVoters(t *testing.T) {
 	t.Parallel()
+
 	c := newMembershipLog(t, 3)
 	for n := range 4 {
 		c.join(n, 1)
 	}
+
 	require.Equal(t, []string{"add 3"}, c.settle())
 	c.put(Leave{member(1, 1).Run})
 	require.Equal(t, []string{"promote 3", "demote 1"}, c.settle())
+
 	c.log.settle()
 	require.Equal(t, []Outcome{Done}, c.put(Left{member(1, 1).Run}).Outcomes)
 	require.Empty(t, c.settle(), "it may come back")
+
 	c.gone[member(1, 1).ID] = true
 	require.Equal(t, []string{"remove 1"}, c.settle())
 	c.put(Leave{member(0, 1).Run})
 	c.leader = 2
 	require.Empty(t, c.settle(), "nobody takes its place")
+
 	c.log.settle()
 	require.Equal(t, []Outcome{Done}, c.put(Left{member(0, 1).Run}).Outcomes)
 	require.Empty(t, c.settle(), "it may come back")
 	require.Equal(t, 3, c.voters())
+
 	c.gone[member(0, 1).ID] = true
 	require.Equal(t, []string{"demote 0", "remove 0"}, c.settle())
 	require.Equal(t, 2, c.voters())
@@ -335,6 +366,7 @@ func TestTheLogDoesNotDependOnASiloThatMayExit(t *testing.T) {
 
 func TestNewAddresses(t *testing.T) {
 	t.Parallel()
+
 	c := newMembershipLog(t, 2)
 	c.join(0, 1)
 	c.join(1, 1)
@@ -347,13 +379,16 @@ func TestNewAddresses(t *testing.T) {
 // A voter that the view has forgotten, and that is gone, does not count as serving for ever.
 func TestAForgottenVoterLosesItsVote(t *testing.T) {
 	t.Parallel()
+
 	c := newMembershipLog(t, 3)
 	for n := range 3 {
 		c.join(n, 1, "k")
 	}
+
 	require.Empty(t, c.settle())
 	c.servers = append(c.servers, Server{"forgotten-x", "x:1", true})
 	require.NotContains(t, c.settle(), "demote x", "it may be a founder that is still to come")
+
 	c.gone["forgotten-x"] = true
 	require.Equal(t, []string{"demote x", "remove x"}, c.settle())
 }
@@ -366,9 +401,11 @@ func TestVotersKeepTheirVotesWhileAllSilosRestart(t *testing.T) {
 		for n := range 3 {
 			c.join(n, 1)
 		}
+
 		for n := range 3 {
 			c.put(Remove{Run: member(n, 1).Run})
 		}
+
 		c.leader, c.lagging[member(2, 1).ID] = leader, true
 		c.join(0, 2)
 		change, changes := c.electorate().Next()
@@ -379,12 +416,15 @@ func TestVotersKeepTheirVotesWhileAllSilosRestart(t *testing.T) {
 // Silos 1 and 2 have crashed and restart. The disk of silo 2 is lost, but its last answer is still recent.
 func TestVotersThatRestartAfterACrashKeepTheirVotes(t *testing.T) {
 	t.Parallel()
+
 	c := newMembershipLog(t, 3)
 	for n := range 3 {
 		c.join(n, 1)
 	}
+
 	c.put(Remove{Run: member(1, 1).Run})
 	c.put(Remove{Run: member(2, 1).Run})
+
 	for _, silent := range []bool{false, true} {
 		c.lagging[member(2, 1).ID] = silent
 		for _, crashed := range []bool{true, false} {
@@ -397,6 +437,7 @@ func TestVotersThatRestartAfterACrashKeepTheirVotes(t *testing.T) {
 				Table: e.Table, Servers: e.Servers, Leader: e.Leader, Wanted: []SiloID{e.Leader}, Replicas: 3,
 				Addr: e.Addr, CaughtUp: e.CaughtUp, Gone: e.Gone, Crashed: e.Crashed,
 			}
+
 			change, changes = ledger.Next()
 			require.Equal(t, !crashed, changes, "in another ledger; silo 2 is silent: %v; %v", silent, change)
 		}

@@ -22,6 +22,7 @@ func (e Electorate) spreadable(want int) int {
 	if !e.Table.Zoned() || want != evenVoters {
 		return want
 	}
+
 	sizes := map[domain]int{}
 	for _, m := range e.Table.Members {
 		votes := slices.ContainsFunc(e.Servers, func(v Server) bool { return v.ID == m.ID && v.Voting })
@@ -30,14 +31,17 @@ func (e Electorate) spreadable(want int) int {
 			sizes[e.Table.domainOf(m.ID)]++
 		}
 	}
+
 	// A zone may have two of five voters. If that does not add up to five, three zones can still have one voter each.
 	votersAllowed := 0
 	for _, size := range sizes {
 		votersAllowed += min(size, want/2)
 	}
+
 	if len(sizes) >= 3 && votersAllowed < want {
 		return 3
 	}
+
 	return want
 }
 
@@ -48,6 +52,7 @@ func (t *Table) countInZone(id SiloID, servers []Server) (n int) {
 			n++
 		}
 	}
+
 	return n
 }
 
@@ -72,6 +77,7 @@ func (e Electorate) keepLostZoneVote(s *survey) {
 	if !e.Table.Zoned() || s.want < 3 || len(s.serving) >= s.want || len(e.Table.eligibleVoters()) < s.want-1 || slices.ContainsFunc(s.ready, alone) {
 		return
 	}
+
 	i := slices.IndexFunc(s.dead, func(v Server) bool {
 		bearable := s.want >= evenVoters || e.Awaited != nil && e.Awaited(v.ID)
 		return bearable && e.Table.ZoneOf(v.ID) != "" && alone(v) && !e.gone(v.ID) && !e.hasDeparted(*s, v.ID)
@@ -93,11 +99,13 @@ func (e Electorate) exchange(s survey) (VoterChange, bool) {
 	if !e.Table.Zoned() || len(s.ready) == 0 || !e.mayExchange(s) {
 		return VoterChange{}, false
 	}
+
 	to := e.candidate(s)
 	crowded := func(v Server) bool { return v.ID != e.Leader && e.zoneVoters(s, v.ID, 0) > e.zoneVoters(s, to.ID, 1) }
 	if !slices.ContainsFunc(s.serving, crowded) {
 		return VoterChange{}, false
 	}
+
 	return VoterChange{PromoteVoter, to.ID, to.Addr}, true
 }
 

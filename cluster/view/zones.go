@@ -31,6 +31,7 @@ func (m *Member) zones() (zone, leaders string, known bool) {
 			return zone, leaders, true
 		}
 	}
+
 	return "", "", false
 }
 
@@ -55,6 +56,7 @@ func (t *Table) ZoneOf(id SiloID) string {
 	if at, ok := t.find(id); ok {
 		return t.Members[at].Zone()
 	}
+
 	return ""
 }
 
@@ -73,6 +75,7 @@ func (t *Table) LeaderZones() (all []string) {
 			all = append(all, zone)
 		}
 	}
+
 	return all
 }
 
@@ -97,7 +100,10 @@ func (t *Table) domainOf(id SiloID) domain {
 
 // indexZones finds out whether zones count, and groups the keepers by them.
 func (t *Table) indexZones() {
-	t.zoned, t.zoneKeepers, t.zoneKeepersOf = false, nil, nil
+	t.zoned = false
+	t.zoneKeepers = nil
+	t.zoneKeepersOf = nil
+
 	named := false
 	for i := range t.Members {
 		if m := &t.Members[i]; m.Alive() || m.Voter {
@@ -107,9 +113,12 @@ func (t *Table) indexZones() {
 			named = named || m.Zone() != ""
 		}
 	}
-	if t.zoned = named; !named {
+
+	t.zoned = named
+	if !named {
 		return
 	}
+
 	var zoneKeepers [][]keeperEntry
 	numbers := map[domain]int{}
 	for _, k := range t.keep {
@@ -119,6 +128,7 @@ func (t *Table) indexZones() {
 		}
 		zoneKeepers[numbers[d]] = append(zoneKeepers[numbers[d]], k)
 	}
+
 	t.zoneKeepers = zoneKeepers
 	for i := range t.Members {
 		var own []keeperEntry
@@ -149,13 +159,17 @@ func (t *Table) MostReplicas(n int, silos []SiloID) (most int) {
 			all[t.domainOf(id)]++
 		}
 	}
+
 	for _, id := range silos {
 		all[t.domainOf(id)]++
 		some[t.domainOf(id)]++
 	}
-	if n = cmp.Or(n, DefaultReplicas); n < 0 { // wire.Everywhere
+
+	n = cmp.Or(n, DefaultReplicas)
+	if n < 0 { // wire.Everywhere
 		return len(silos)
 	}
+
 	for round := 0; n > 0 && round < len(silos); round++ { // in each, every zone gives one replica
 		zonesLeft, theirs := 0, 0
 		for d, size := range all {
@@ -166,8 +180,11 @@ func (t *Table) MostReplicas(n int, silos []SiloID) (most int) {
 				theirs++
 			}
 		}
-		most, n = most+min(theirs, n), n-zonesLeft
+
+		most = most + min(theirs, n)
+		n = n - zonesLeft
 	}
+
 	return most
 }
 

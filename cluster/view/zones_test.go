@@ -31,6 +31,7 @@ func newRegion(t testing.TB, seed uint64, zones, leaders string) *region {
 		}
 		r.members, r.servers = append(r.members, m), append(r.servers, Server{id, m.Addr, i < 5})
 	}
+
 	return r
 }
 
@@ -47,6 +48,7 @@ func (r *region) voters() (ids []SiloID) {
 			ids = append(ids, v.ID)
 		}
 	}
+
 	return ids
 }
 
@@ -62,7 +64,10 @@ func (r *region) electorate() Electorate {
 	t := r.table()
 	return Electorate{
 		Table: t, Servers: r.servers, Leader: r.members[0].ID, Addr: func(m Member) string { return m.Addr },
-		CaughtUp: func(id SiloID) bool { m, _ := t.Member(id); return m.Alive() }, Gone: func(id SiloID) bool { return r.gone[id] },
+		CaughtUp: func(id SiloID) bool {
+			m, _ := t.Member(id)
+			return m.Alive()
+		}, Gone: func(id SiloID) bool { return r.gone[id] },
 	}
 }
 
@@ -84,9 +89,11 @@ func (r *region) elect() string {
 		if !ok {
 			return r.zonesOf(r.voters())
 		}
+
 		r.apply(c)
 		require.LessOrEqual(r.t, len(r.voters()), 7)
 	}
+
 	r.t.Fatal("the voters go on changing")
 	return ""
 }
@@ -99,6 +106,7 @@ func (r *region) zonesOf(ids []SiloID) string {
 			all = append(all, r.members[i].Zone())
 		}
 	}
+
 	slices.Sort(all)
 	return strings.Join(all, "")
 }
@@ -118,12 +126,14 @@ func randomZones(rng *rand.Rand) string {
 	for n := 6 + rng.IntN(7); len(zones) < n; {
 		zones = append(zones, "abc"[rng.IntN(3)])
 	}
+
 	rng.Shuffle(len(zones), func(i, j int) { zones[i], zones[j] = zones[j], zones[i] })
 	return string(zones)
 }
 
 func TestNoZoneHasAMajority(t *testing.T) {
 	t.Parallel()
+
 	const clusters = 2000
 	var with, without, lopsided int
 	for seed := range uint64(clusters) {
@@ -133,15 +143,18 @@ func TestNoZoneHasAMajority(t *testing.T) {
 		if min(strings.Count(zones, "a"), 2)+min(strings.Count(zones, "b"), 2)+min(strings.Count(zones, "c"), 2) < 5 {
 			replicas, lopsided = replicas[:1], lopsided+1 // two zones of one silo: no five silos will do
 		}
+
 		loses := func(r *region, replicas []int) bool {
 			r.elect()
-			table, all := r.table(), [][]SiloID{r.voters()}
+			table := r.table()
+			all := [][]SiloID{r.voters()}
 			for _, n := range replicas {
 				all = append(all, Ledgers{Count: 12, Replicas: n}.PlaceIn(table)...)
 				for v := range 20 {
 					all = append(all, idsOfMembers(table.Replicas(someVariable(v), n)))
 				}
 			}
+
 			return slices.ContainsFunc(all, func(ids []SiloID) bool {
 				in := told.zonesOf(ids)
 				return len(in) < 3 || 2*max(strings.Count(in, "a"), strings.Count(in, "b"), strings.Count(in, "c")) >= len(in)
@@ -154,20 +167,25 @@ func TestNoZoneHasAMajority(t *testing.T) {
 			without++
 		}
 	}
-	t.Logf("of %d clusters %d lose a majority with one zone, and %d if their silos name none; %d have no room for five replicas", clusters, with, without, lopsided)
+
+	t.Logf("of %d clusters %d lose a majority with one zone, and %d if their silos name none; %d have no room for five replicas",
+		clusters, with, without, lopsided)
 	require.Zero(t, with)
 	require.Greater(t, without, clusters*99/100)
 }
 
 func TestWithoutZonesAllIsWhereItWas(t *testing.T) {
 	t.Parallel()
+
 	old := newRegion(t, 1, "????????", "")
 	old.elect()
+
 	for _, zones := range []string{"--------", "aaabbbc?", "a-------"} {
 		r := newRegion(t, 1, zones, "")
 		r.elect()
 		require.Equal(t, old.voters(), r.voters(), zones)
 		require.Equal(t, Ledgers{Count: 12, Replicas: 3}.Place(siloIDs(8, 1)), Ledgers{Count: 12, Replicas: 3}.PlaceIn(r.table()), zones)
+
 		for v := range 100 {
 			require.Equal(t, idsOfMembers(old.table().Replicas(someVariable(v), 3)), idsOfMembers(r.table().Replicas(someVariable(v), 3)), zones)
 		}
@@ -176,13 +194,16 @@ func TestWithoutZonesAllIsWhereItWas(t *testing.T) {
 
 func TestAnOlderBuildEndsZonesWhileItLivesOrVotes(t *testing.T) {
 	t.Parallel()
+
 	r := newRegion(t, 1, "aabbcc?", "a")
 	r.members[6].State = Joining
 	require.False(t, r.table().Zoned())
 	require.Empty(t, r.table().LeaderZone())
+
 	r.members[6].State = Dead
 	require.True(t, r.table().Zoned())
 	require.Equal(t, "a", r.table().LeaderZone())
+
 	r.servers[6].Voting = true
 	require.False(t, r.table().Zoned())
 }
@@ -191,24 +212,32 @@ func TestAllQuestionsAboutReplicasAgreeWithZones(t *testing.T) {
 	t.Parallel()
 	for seed, zones := range []string{"aabbcc", "aaaabbc", "aaabbb", "aa--bc", "aaaa", "abcdefghijkk"} {
 		r := newRegion(t, uint64(seed), zones, "")
-		whole, plain := r.table(), newRegion(t, uint64(seed), strings.Repeat("?", len(zones)), "").table()
+		whole := r.table()
+		plain := newRegion(t, uint64(seed), strings.Repeat("?", len(zones)), "").table()
 		last := len(zones) - 1
-		r.members[last].State, r.servers[last].Voting = Dead, false
+		r.members[last].State = Dead
+		r.servers[last].Voting = false
+
 		less := r.table()
 		for _, n := range []int{1, 2, 3, 5, wire.Everywhere} {
-			most, some := 0, siloIDs(3, uint64(seed))
+			most := 0
+			some := siloIDs(3, uint64(seed))
 			for v := range 300 {
 				id := someVariable(v)
-				all, fewer := idsOfMembers(whole.Replicas(id, n)), idsOfMembers(less.Replicas(id, n))
+				all := idsOfMembers(whole.Replicas(id, n))
+				fewer := idsOfMembers(less.Replicas(id, n))
 				require.Equal(t, plain.Replicas(id, 1)[0].ID, all[0], "older clients ask this one first")
+
 				for _, m := range r.members {
 					is := slices.Contains(all, m.ID)
 					require.Equal(t, is, whole.IsReplica(id, n, m.ID))
 					require.False(t, is && m.Alive() && !slices.Contains(fewer, m.ID), "a keeper that comes has made another one a replica")
 				}
+
 				require.Equal(t, slices.Contains(all, r.members[last].ID), less.WouldBeReplica(id, n, r.members[last].ID))
 				most = max(most, len(slices.DeleteFunc(all, func(id SiloID) bool { return !slices.Contains(some, id) })))
 			}
+
 			if len(zones) < 8 { // or the worst variable is too rare
 				require.Equal(t, most, whole.MostReplicas(n, some), "%d replicas in %s", n, zones)
 			}
@@ -217,7 +246,8 @@ func TestAllQuestionsAboutReplicasAgreeWithZones(t *testing.T) {
 }
 
 func TestZonesCostNoAllocations(t *testing.T) {
-	table, id := newRegion(t, 1, "aaabbbccc", "").table(), someVariable(1)
+	table := newRegion(t, 1, "aaabbbccc", "").table()
+	id := someVariable(1)
 	require.Zero(t, testing.AllocsPerRun(10, func() { table.IsReplica(id, 3, table.Members[4].ID) }))
 	require.EqualValues(t, 1, testing.AllocsPerRun(10, func() { table.Replicas(id, 3) }), "the answer")
 }
@@ -225,23 +255,29 @@ func TestZonesCostNoAllocations(t *testing.T) {
 func TestLedgersAreEvenWithinZones(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(200) {
-		zones, leaders := randomZones(rand.New(rand.NewPCG(seed, 1))), []string{"", "b"}[seed%2]
+		zones := randomZones(rand.New(rand.NewPCG(seed, 1)))
+		leaders := []string{"", "b"}[seed%2]
 		r := newRegion(t, seed, zones, leaders)
 		placed := Ledgers{Count: 12, Replicas: 3}.PlaceIn(r.table())
-		has, leads := map[string][]int{}, []int{}
+		has := map[string][]int{}
+		leads := []int{}
 		for _, m := range r.members {
 			replicas, led := 0, 0
 			for _, ids := range placed {
 				if at := slices.Index(ids, m.ID); at >= 0 {
-					replicas, led = replicas+1, led+1-min(at, 1)
+					replicas = replicas + 1
+					led = led + 1 - min(at, 1)
 				}
 			}
-			if has[m.Zone()] = append(has[m.Zone()], replicas); leaders == "" || m.Zone() == leaders {
+
+			has[m.Zone()] = append(has[m.Zone()], replicas)
+			if leaders == "" || m.Zone() == leaders {
 				leads = append(leads, led)
 			} else {
 				require.Zero(t, led, zones)
 			}
 		}
+
 		require.LessOrEqual(t, slices.Max(leads)-slices.Min(leads), 1, "%s: %v", zones, leads)
 		for _, counts := range has {
 			require.LessOrEqual(t, slices.Max(counts)-slices.Min(counts), 1, "%s: %v", zones, has)
@@ -251,16 +287,19 @@ func TestLedgersAreEvenWithinZones(t *testing.T) {
 
 func TestVotersAreSpread(t *testing.T) {
 	t.Parallel()
+
 	for _, c := range []struct{ zones, leaders, want string }{
 		{"aaaaabbc", "", "aabbc"}, {"aaaabc", "", "abc"}, {"aaaaabbb", "", "aaabb"}, {"aabc", "", "abc"}, {"abcdef", "f", "abcdf"},
 	} {
 		require.Equal(t, c.want, newRegion(t, 1, c.zones, c.leaders).elect(), c.zones)
 	}
+
 	r := newRegion(t, 1, "aaaaabbc", "b")
 	e := r.electorate()
 	e.CaughtUp = func(id SiloID) bool { return id != r.members[1].ID }
 	_, changes := e.Next()
 	require.False(t, changes, "a voter does not answer")
+
 	r.elect()
 	successor, _ := r.electorate().Successor()
 	require.Equal(t, "b", r.zonesOf([]SiloID{successor}))
@@ -275,6 +314,7 @@ func TestALostZoneKeepsItsVariables(t *testing.T) {
 		r.set("b", Dead)
 		require.Equal(t, 1, strings.Count(r.elect(), "b"), zones)
 		require.Len(t, r.voters(), 5)
+
 		if lost := r.table(); !strings.Contains(zones, "d") {
 			for v := range 200 {
 				for _, m := range lost.Replicas(someVariable(v), 3) {
@@ -282,12 +322,15 @@ func TestALostZoneKeepsItsVariables(t *testing.T) {
 				}
 			}
 		}
+
 		r.set("b", Active)
 		require.Contains(t, r.elect(), "b")
 		r.set("b", Dead)
+
 		for _, m := range r.members {
 			r.gone[m.ID] = !m.Alive()
 		}
+
 		require.NotContains(t, r.elect(), "b", "the zone was removed")
 	}
 }
@@ -295,6 +338,7 @@ func TestALostZoneKeepsItsVariables(t *testing.T) {
 // Another zone would have the majority, also for a moment after the silo has returned.
 func TestOneOfThreeVotersIsAwaited(t *testing.T) {
 	t.Parallel()
+
 	r := newRegion(t, 1, "aabc", "")
 	require.Equal(t, "abc", r.elect())
 	r.set("b", Dead)
@@ -308,6 +352,7 @@ func TestOneOfThreeVotersIsAwaited(t *testing.T) {
 // All three replicas move, each within its zone.
 func TestALedgerStaysSpreadWhileItMoves(t *testing.T) {
 	t.Parallel()
+
 	r := newRegion(t, 1, "abcabc", "")
 	ids := idsOfMembers(r.members)
 	r.servers = r.servers[:3]
@@ -315,6 +360,7 @@ func TestALedgerStaysSpreadWhileItMoves(t *testing.T) {
 		Table: r.table(), Leader: ids[0], Wanted: ids[3:], Replicas: 3, Addr: func(m Member) string { return m.Addr },
 		CaughtUp: func(SiloID) bool { return true }, Gone: func(SiloID) bool { return false },
 	}
+
 	for range 20 {
 		roster.Servers = r.servers
 		if c, ok := roster.Next(); ok {
@@ -322,13 +368,16 @@ func TestALedgerStaysSpreadWhileItMoves(t *testing.T) {
 		} else if successor, ok := roster.Successor(); ok {
 			roster.Leader = successor
 		}
+
 		require.Equal(t, "abc", string(slices.Compact([]byte(r.zonesOf(r.voters())))))
 	}
+
 	require.Equal(t, ids[3:], r.voters())
 
 	r.set("c", Dead)
 	roster.Table = r.table()
 	require.False(t, roster.AwaitsZone(), "the silo answers: it has left")
+
 	roster.CaughtUp = func(id SiloID) bool { return id != ids[5] }
 	require.True(t, roster.AwaitsZone())
 	r.members[4].State = Leaving
@@ -348,32 +397,43 @@ func TestVotersComeToRest(t *testing.T) {
 				zones += letters[at : at+1]
 			}
 		}
+
 		r := newRegion(t, seed, zones, []string{"", "a"}[seed%2])
 		livingVoters := func() []SiloID {
 			table := r.table()
-			return slices.DeleteFunc(r.voters(), func(id SiloID) bool { m, _ := table.Member(id); return !m.Alive() })
+			return slices.DeleteFunc(r.voters(), func(id SiloID) bool {
+				m, _ := table.Member(id)
+				return !m.Alive()
+			})
 		}
+
 		for range 6 {
 			living := livingVoters()
 			if 2*len(living) <= len(r.voters()) {
 				break // nobody leads
 			}
+
 			leader := living[rng.IntN(len(living))]
 			for changes := 0; ; changes++ {
 				e := r.electorate()
-				e.Leader, e.Awaited = leader, func(SiloID) bool { return seed%4 < 2 }
+				e.Leader = leader
+				e.Awaited = func(SiloID) bool { return seed%4 < 2 }
 				c, ok := e.Next()
 				if !ok {
 					break
 				}
+
 				r.apply(c)
 				require.Less(t, changes, 50, "seed %d, zones %s: the voters go on changing", seed, zones)
 				require.Greater(t, 2*len(livingVoters()), len(r.voters()), "seed %d, zones %s: after %v", seed, zones, c)
 			}
+
 			m, state := &r.members[rng.IntN(len(zones))], []State{Dead, Dead, Dead, Leaving, Active, Joining}[rng.IntN(6)]
-			if m.State = state; rng.IntN(2) == 0 {
+			m.State = state
+			if rng.IntN(2) == 0 {
 				r.set(m.Zone(), state)
 			}
+
 			r.gone[m.ID] = state == Dead && rng.IntN(4) == 0
 		}
 	}

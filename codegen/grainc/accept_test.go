@@ -26,7 +26,8 @@ func TestAnAcceptedSignatureGetsANewNumber(t *testing.T) {
 	require.Contains(t, run(1, "-accept", "bank.Account.Deposit", "-proto", "bank.proto"), "because of earlier builds")
 
 	run(0, "-accept", "bank.Account.Close,bank.Account.Deposit")
-	require.Equal(t, strings.NewReplacer("Deposit (Amount)\n", "Deposit (Amount) // retired\n", "Close ()\n", "Close ()\n\t4 Deposit (int, Amount)\n").Replace(before), e.lock())
+	require.Equal(t, strings.NewReplacer("Deposit (Amount)\n", "Deposit (Amount) // retired\n",
+		"Close ()\n", "Close ()\n\t4 Deposit (int, Amount)\n").Replace(before), e.lock())
 	require.Contains(t, read(t, e.dir, "grain_gen.go"), `Number: 4, Name: "Deposit"`)
 	run(0, "-check")
 
@@ -38,6 +39,7 @@ func TestAnAcceptedSignatureGetsANewNumber(t *testing.T) {
 
 func TestTheVerdictNamesTheCause(t *testing.T) {
 	t.Parallel()
+
 	const data, builds = "refuses this change\n", "refuses this change, because of earlier builds\n"
 	argument := []string{"Close(ctx context.Context)", "Close(ctx context.Context, n int)"}
 	cases := map[string]struct {
@@ -52,6 +54,7 @@ func TestTheVerdictNamesTheCause(t *testing.T) {
 		"sentfield":   {[]string{"balance Amount", "balance bool"}, []string{"Units int64", "Units string", "State[Amount]", "State[bool]"}, builds},
 		"mistake":     {nil, []string{"\tClose(ctx", "\t//grain:was Shut\n\tEnd(ctx", ") Close(", ") End("}, ""},
 	}
+
 	dir, _ := scratch(t)
 	for name, c := range cases {
 		e := evolveIn(t, filepath.Join(dir, name))
@@ -59,8 +62,10 @@ func TestTheVerdictNamesTheCause(t *testing.T) {
 		write(t, e.src, e.dir, "bank.go")
 		write(t, strings.NewReplacer(c.lock...).Replace(read(t, e.dir, "grain_gen.lock")), e.dir, "grain_gen.lock")
 	}
+
 	code, out, errs := command(t, dir, "-accept", "bank.Account.Close", "./...")
 	require.Equal(t, 1, code)
+
 	for name, c := range cases {
 		require.Contains(t, errs, name+"/bank.go:")
 		if verdict := name + "/grain_gen.lock: "; c.want == "" {

@@ -52,12 +52,15 @@ func newBuild(t *testing.T, a *app, generated []byte) *build {
 	b := &build{app: a, places: map[string]*place{}, exports: []string{"nil"}, decls: map[string]string{}}
 	b.declare(t, a.source())
 	delete(b.decls, "carry")
+
 	if generated == nil {
 		return b
 	}
+
 	r := &codeReader{build: b, text: string(generated), values: map[string]ast.Expr{}, keys: map[string]int{}}
 	r.file = b.declare(t, r.text)
 	r.read()
+
 	return b
 }
 
@@ -65,6 +68,7 @@ func newBuild(t *testing.T, a *app, generated []byte) *build {
 func (b *build) declare(t *testing.T, text string) *ast.File {
 	f, err := parser.ParseFile(token.NewFileSet(), "", text, parser.SkipObjectResolution)
 	require.NoError(t, err, text)
+
 	for _, d := range f.Decls {
 		switch d := d.(type) {
 		case *ast.FuncDecl:
@@ -82,6 +86,7 @@ func (b *build) declare(t *testing.T, text string) *ast.File {
 			}
 		}
 	}
+
 	delete(b.decls, "_")
 	return f
 }
@@ -108,23 +113,27 @@ func (r *codeReader) read() {
 		if v, ok := n.(*ast.ValueSpec); ok && len(v.Values) > 0 {
 			r.values[v.Names[0].Name] = v.Values[0]
 		}
+
 		f, ok := n.(*ast.FuncDecl)
 		switch {
 		case !ok || f.Recv != nil:
 		case strings.HasPrefix(f.Name.Name, "Get"):
 			ref := calls(f, "wire.NewRef")[0]
-			r.keys[unquoted(ref.Args[1])] = r.export(fmt.Sprintf("func(key %s) string { return %s }", cut(r.text, f.Type.Params.List[1].Type), cut(r.text, ref.Args[2])))
+			r.keys[unquoted(ref.Args[1])] = r.export(fmt.Sprintf("func(key %s) string { return %s }",
+				cut(r.text, f.Type.Params.List[1].Type), cut(r.text, ref.Args[2])))
 		case f.Name.Name == "GrainSchema":
 			r.schema = literalValue(f.Body.List[0].(*ast.ReturnStmt).Results[0].(*ast.UnaryExpr).X)
 		case f.Name.Name == "Grains" || f.Name.Name == "Shared":
 			lists = append(lists, f)
 		}
 	}
+
 	for _, f := range lists {
 		for _, call := range calls(f, "") {
 			r.listed(call, f)
 		}
 	}
+
 	for _, call := range calls(r.file, "crdt.Field") {
 		r.lattice(unquoted(call.Args[1]), "card", cut(r.text, call.Args[0]), call.Args[3:])
 	}
@@ -136,10 +145,12 @@ func (r *codeReader) listed(call *ast.CallExpr, in *ast.FuncDecl) {
 	if function == "wire.NewKind" {
 		r.grainKind(call)
 	}
+
 	name, _, _ := strings.Cut(function, ".")
 	if len(call.Args) > 0 && r.named(name) == nil {
 		name = cut(r.text, call.Args[0])
 	}
+
 	if function == "stream.Subscribed" {
 		kind := unquoted(calls(call, "wire.NewKind")[0].Args[0])
 		for _, handle := range calls(call, "stream.Handle") {
@@ -147,10 +158,12 @@ func (r *codeReader) listed(call *ast.CallExpr, in *ast.FuncDecl) {
 			r.places[handle.Args[2].(*ast.SelectorExpr).Sel.Name] = &place{kind: kind, address: address}
 		}
 	}
+
 	t := r.named(name)
 	if t == nil || t.called == "" || r.places[name] != nil {
 		return
 	}
+
 	switch t.sort {
 	case variableSort:
 		if strings.HasPrefix(function, "variable.") && !strings.Contains(function, "(") {
@@ -171,6 +184,7 @@ func (r *codeReader) listed(call *ast.CallExpr, in *ast.FuncDecl) {
 	case processSort:
 		r.place(name, t.called, "process")
 	}
+
 	if key := t.key.text(t.id); key != "" && r.places[name] != nil {
 		r.places[name].key = r.export("wire.MustKeyCodec[" + key + "]().Text")
 	}
@@ -185,6 +199,7 @@ func (r *codeReader) place(name, kind, address string, codecs ...ast.Expr) *plac
 	for _, codec := range codecs {
 		p.codecs = append(p.codecs, r.export(cut(r.text, codec)))
 	}
+
 	r.places[name] = p
 	return p
 }
@@ -208,6 +223,7 @@ func (r *codeReader) grainKind(call *ast.CallExpr) {
 			r.place(bind.Args[3].(*ast.UnaryExpr).X.(*ast.SelectorExpr).Sel.Name, kind, function+" "+cut(r.text, bind.Args[1]), codec)
 		}
 	}
+
 	for _, handler := range call.Args[3:] {
 		method := map[string]ast.Expr{}
 		for _, e := range r.values[cut(r.text, handler.(*ast.UnaryExpr).X)].(*ast.CompositeLit).Elts {
@@ -224,6 +240,7 @@ func calls(in ast.Node, function string) (all []*ast.CallExpr) {
 			all = append(all, call)
 		}
 	}
+
 	return all
 }
 
@@ -240,9 +257,11 @@ func literalValue(e ast.Expr) any {
 		}
 		return unquoted(e)
 	}
+
 	if name, ok := e.(*ast.Ident); ok {
 		return name.Name == "true"
 	}
+
 	var list []any
 	fields := map[string]any{}
 	for _, element := range e.(*ast.CompositeLit).Elts {
@@ -252,9 +271,11 @@ func literalValue(e ast.Expr) any {
 			list = append(list, literalValue(element))
 		}
 	}
+
 	if len(fields) > 0 {
 		return fields
 	}
+
 	return list
 }
 
@@ -263,18 +284,25 @@ func (b *build) write(to *strings.Builder) {
 	queue := []string{fmt.Sprintf("func init() { Builds[%d] = func() []any { return []any{%s} } }", b.number, strings.Join(b.exports, ", "))}
 	for seen := map[string]bool{}; len(queue) > 0; queue = queue[1:] {
 		var s scanner.Scanner
-		text, written, previous := queue[0], 0, token.ILLEGAL
+		text := queue[0]
+		written := 0
+		previous := token.ILLEGAL
 		s.Init(token.NewFileSet().AddFile("", 1, len(text)), []byte(text), nil, 0)
+
 		for pos, tok, name := s.Scan(); tok != token.EOF; pos, tok, name = s.Scan() {
 			if decl := b.decls[name]; tok == token.IDENT && previous != token.PERIOD && decl != "" {
 				end := int(pos) - 1 + len(name)
 				fmt.Fprintf(to, "%s_b%d", text[written:end], b.number)
-				if written = end; !seen[name] {
+				written = end
+
+				if !seen[name] {
 					seen[name], queue = true, append(queue, decl)
 				}
 			}
+
 			previous = tok
 		}
+
 		to.WriteString(text[written:] + "\n")
 	}
 }
@@ -282,18 +310,22 @@ func (b *build) write(to *strings.Builder) {
 // compileCodecs makes the program of testdata/codecs with some builds, and starts it.
 func compileCodecs(t *testing.T, builds []*build) *program {
 	dir, path := scratch(t)
-	main, number := "package main\n\n", 0
+	main := "package main\n\n"
+	number := 0
 	for n, some := range slices.Collect(slices.Chunk(builds, 100)) {
 		var code strings.Builder
 		for _, b := range some {
-			b.number, number = number, number+1
+			b.number = number
+			number = number + 1
 			b.write(&code)
 		}
+
 		name := fmt.Sprint("part", n)
 		head := fmt.Sprintf("package %s\n\nimport . %q\n%svar carry = Carry\n", name, path+"/shared", importsOf(code.String()))
 		write(t, head+code.String(), dir, name, "builds.go")
 		main += fmt.Sprintf("import _ %q\n", path+"/"+name)
 	}
+
 	write(t, read(t, "testdata/codecs/codecs.go"), dir, "shared", "codecs.go")
 	write(t, main+fmt.Sprintf("import %q\n\nfunc main() { codecs.Serve() }\n", path+"/shared"), dir, "main.go")
 	return serve(t, dir, "-gcflags="+path+"/...=-N -l -dwarf=false")
@@ -314,6 +346,7 @@ func serve(t *testing.T, dir string, flags ...string) *program {
 	cmd.Stderr = os.Stderr
 	in, err := cmd.StdinPipe()
 	require.NoError(t, err)
+
 	out, err := cmd.StdoutPipe()
 	require.NoError(t, err)
 	require.NoError(t, cmd.Start())
@@ -321,6 +354,7 @@ func serve(t *testing.T, dir string, flags ...string) *program {
 		require.NoError(t, in.Close())
 		require.NoError(t, cmd.Wait())
 	})
+
 	s := &program{t, json.NewEncoder(in), json.NewDecoder(out)}
 	s.answers.UseNumber()
 	return s

@@ -88,7 +88,9 @@ func (e edit) rowName() string {
 
 // rename gives another name, and says what it was if the edit is careful.
 func (d *draft) rename(n *naming, name string) {
-	if n.now, n.was = name, ""; d.careful {
+	n.now = name
+	n.was = ""
+	if d.careful {
 		n.was = n.locked
 	}
 }
@@ -112,15 +114,19 @@ func (d *draft) someField(slots bool, fits func(*member) bool) (*record, *member
 			}
 		}
 	}
+
 	if slots {
 		add(nil, d.t.slots)
 	}
+
 	for _, r := range d.reach(d.t.slots, nil) {
 		add(r, r.members)
 	}
+
 	if len(found) == 0 {
 		return nil, nil
 	}
+
 	at := d.r.IntN(len(found))
 	return owners[at], found[at]
 }
@@ -156,10 +162,12 @@ func (d *draft) removeField() bool {
 	if m == nil || len(r.members) == 1 {
 		return false
 	}
+
 	id := m.id
 	if d.careful && m.locked != "" {
 		r.dropped, d.givenUp[id] = append(r.dropped, m.locked), true
 	}
+
 	r.members = slices.DeleteFunc(r.members, func(m member) bool { return m.id == id })
 	return true
 }
@@ -169,11 +177,15 @@ func (d *draft) renameStruct() bool {
 	if r == nil {
 		return false
 	}
+
 	name := d.name("S")
+
 	// The lock file calls lattices by names that a struct may have too.
 	if like := pick(d.r, []string{"Set", "Counter", "Register"}); d.one(2) && !d.once[like] {
-		name, d.once[like] = like, true
+		name = like
+		d.once[like] = true
 	}
+
 	d.rename(&r.naming, name)
 	return true
 }
@@ -184,10 +196,12 @@ func (d *draft) resize(factor float64) bool {
 		sign, bits := integerOf(m.typ.scalar)
 		return fmt.Sprint(sign, int(float64(bits)*factor))
 	}
+
 	r, m := d.someField(true, func(m *member) bool { return slices.Contains(flatScalars, resized(m)) })
 	if m == nil {
 		return false
 	}
+
 	m.typ.scalar = resized(m)
 	d.doubtful = d.doubtful || factor < 1 && d.sharesWithStored(r)
 	return true
@@ -206,6 +220,7 @@ func (d *draft) retypeField() bool {
 	if d.someRecord() == nil || !d.makeWay(false) {
 		return false
 	}
+
 	r, m := d.someField(false, isLoose)
 	switch {
 	case m == nil:
@@ -215,6 +230,7 @@ func (d *draft) retypeField() bool {
 	default:
 		m.typ = d.otherType(m.typ, r.flat)
 	}
+
 	d.doubtful = d.doubtful || d.sharesWithStored(r)
 	return true
 }
@@ -223,9 +239,11 @@ func (d *draft) retype() bool {
 	if len(d.t.slots) == 0 || !d.makeWay(true) {
 		return false
 	}
+
 	if m := &d.t.slots[d.r.IntN(len(d.t.slots))]; !d.careful || d.cell != cellMigrate {
 		m.typ = d.otherType(m.typ, d.t.isFlat())
 	}
+
 	return true
 }
 
@@ -237,15 +255,18 @@ func (d *draft) makeWay(whole bool) bool {
 	case d.cell == cellMigrate:
 		return !d.isText() && d.migrate(whole)
 	}
+
 	beside := d.t.clone()
 	beside.id, beside.naming, beside.steps, beside.removedSteps, beside.plain = d.id(), naming{now: d.name("T")}, nil, 0, false
 	if beside.called != "" {
 		beside.called = d.name("t")
 	}
+
 	copies := map[int]int{}
 	for i := range beside.slots {
 		beside.slots[i].typ = d.copyType(beside.slots[i].typ, copies, false)
 	}
+
 	d.things, d.t = append(d.things, beside), beside
 	return true
 }
@@ -265,6 +286,7 @@ func (d *draft) migrate(wrap bool) bool {
 	} else {
 		step.to = d.copyType(slot.typ, map[int]int{}, true)
 	}
+
 	slot.typ, d.t.steps, d.last = step.to, append(d.t.steps, step), true
 	return d.t.locked != ""
 }
@@ -275,14 +297,17 @@ func (d *draft) copyType(t valueType, copies map[int]int, takesNames bool) value
 		old := d.record(t.record)
 		r := &record{id: d.id(), naming: naming{now: d.name("S")}, flat: old.flat && !takesNames, keeps: old.keeps}
 		d.records, copies[old.id] = append(d.records, r), r.id
+
 		if takesNames {
 			r.now = old.now
 			d.rename(&old.naming, d.name("Old"))
 		}
+
 		for _, m := range slices.Backward(old.members) {
 			r.members = append(r.members, member{id: m.id, naming: naming{now: m.now}, typ: d.copyType(m.typ, copies, takesNames), pinned: m.pinned})
 		}
 	}
+
 	t.record = copies[t.record]
 	return t
 }
@@ -304,10 +329,13 @@ func (d *draft) removeMigration() bool {
 	if d.t.removedSteps == len(d.t.steps) {
 		return false
 	}
+
 	d.t.removedSteps++
-	if d.t.droppedStep = d.careful; d.careful {
+	d.t.droppedStep = d.careful
+	if d.careful {
 		d.givenUp[d.t.steps[d.t.removedSteps-1].to.record] = true
 	}
+
 	return true
 }
 
@@ -316,11 +344,13 @@ func (d *draft) newKey() *keyType {
 	if d.t.grain == 0 && d.t.sort != variableSort && d.t.sort != streamSort || !d.makeWay(false) {
 		return nil
 	}
+
 	if d.careful && d.t.grain != 0 {
 		key := *d.keyOf(d.t)
 		key.parts = slices.Clone(key.parts)
 		d.t.grain = d.addGrain(key).id
 	}
+
 	return d.keyOf(d.t)
 }
 
@@ -329,11 +359,13 @@ func (d *draft) retypeKey() bool {
 	if k == nil {
 		return false
 	}
+
 	if next := map[string]string{"": "string", "string": "int64", "int64": "[16]byte"}[k.scalar]; next != "" && k.parts == nil {
 		k.scalar = next
 	} else {
 		*k = keyType{parts: append(k.parts, d.keyPart())}
 	}
+
 	return true
 }
 
@@ -357,7 +389,9 @@ func (d *draft) requote() bool {
 	if d.t.called == "" || !d.makeWay(false) {
 		return false
 	}
-	d.t.called, d.last = d.name("t"), true
+
+	d.t.called = d.name("t")
+	d.last = true
 	return true
 }
 
@@ -366,12 +400,15 @@ func (d *draft) renameGrain() bool {
 	if g == nil {
 		return false
 	}
-	if d.rename(&g.naming, d.name("G")); d.one(2) {
+
+	d.rename(&g.naming, d.name("G"))
+	if d.one(2) {
 		g.was = "" // the kind is enough
 	}
 	if d.careful {
 		g.kind = g.lockedKind
 	}
+
 	return true
 }
 
@@ -382,6 +419,7 @@ func (d *draft) renamePackage() bool {
 			g.kind = g.lockedKind
 		}
 	}
+
 	return true
 }
 
@@ -399,9 +437,11 @@ func (d *draft) remove() bool {
 	t := d.t
 	d.things = slices.DeleteFunc(d.things, func(o *thing) bool { return o == t })
 	d.doubtful = t.sort == latticeField
+
 	if !d.careful || t.locked == "" {
 		return true
 	}
+
 	d.givenUp[t.id], d.removed = true, append(d.removed, t)
 	switch g := d.grain(t.grain); {
 	case t.sort == callSort:
@@ -413,6 +453,7 @@ func (d *draft) remove() bool {
 	case t.sort != viewSort && t.sort != latticeField:
 		d.drops = append(d.drops, t.sort+" "+t.called)
 	}
+
 	return true
 }
 
@@ -421,14 +462,17 @@ func (d *draft) removeGrain() bool {
 	if g == nil {
 		return false
 	}
+
 	d.grains = slices.DeleteFunc(d.grains, func(o *grainModel) bool { return o == g })
 	d.things = slices.DeleteFunc(d.things, func(t *thing) bool {
 		d.givenUp[t.id] = d.givenUp[t.id] || d.careful && t.grain == g.id
 		return t.grain == g.id
 	})
+
 	if d.careful {
 		d.drops = append(d.drops, "kind "+g.lockedKind)
 	}
+
 	return true
 }
 
@@ -437,15 +481,23 @@ func (d *draft) revive() bool {
 	if len(d.removed) == 0 {
 		return false
 	}
+
 	t := d.removed[len(d.removed)-1].clone()
 	d.removed, d.things, d.doubtful = d.removed[:len(d.removed)-1], append(d.things, t), true
 	d.tidy()
-	if t.revivals++; t.grain != 0 {
-		t.id, t.steps, t.removedSteps, t.plain = d.id(), nil, 0, false
+	t.revivals++
+
+	if t.grain != 0 {
+		t.id = d.id()
+		t.steps = nil
+		t.removedSteps = 0
+		t.plain = false
 	}
+
 	if !d.careful && len(t.slots) > 0 {
 		t.slots[0].typ = d.otherType(t.slots[0].typ, t.isFlat())
 	}
+
 	return t.grain == 0 || d.grain(t.grain) != nil
 }
 
@@ -462,6 +514,7 @@ func (d *draft) changeSort() bool {
 		txnState: savedState, savedState: journalSort, journalSort: txnState,
 		"Set[%s]": "Register[%s]", "GSet[%s]": "RWSet[%s]", "Counter": "GCounter", "EWFlag": "DWFlag", "List[%s]": "MovableList[%s]",
 	}
+
 	switch t := d.t; {
 	case t.sort == callSort:
 		t.plain = t.locked != "" && !t.plain
@@ -472,12 +525,14 @@ func (d *draft) changeSort() bool {
 	default:
 		return false
 	}
+
 	d.doubtful = true
 	return true
 }
 
 func (d *draft) resubscribe() bool {
-	d.t.form, d.doubtful = "Sales", true
+	d.t.form = "Sales"
+	d.doubtful = true
 	return d.t.sort == subscription
 }
 
@@ -494,6 +549,7 @@ func (d *draft) swap(a, b *naming, alike bool) bool {
 	d.rename(a, nameB)
 	d.rename(b, nameA)
 	d.doubtful = true
+
 	return a != b && (d.careful || !alike)
 }
 
@@ -502,6 +558,7 @@ func (d *draft) swapFields() bool {
 	if a == nil {
 		return false
 	}
+
 	b := &r.members[d.r.IntN(len(r.members))]
 	return d.swap(&a.naming, &b.naming, storedAlike(a.typ, b.typ))
 }
@@ -512,6 +569,7 @@ func (d *draft) swapThings() bool {
 	if a.called != "" {
 		a.called, b.called, d.careful = b.called, a.called, false
 	}
+
 	return a.sort == b.sort && a.grain == b.grain && d.swap(&a.naming, &b.naming, alike)
 }
 
@@ -521,11 +579,13 @@ func (d *draft) passOnName() bool {
 	if a == nil {
 		return false
 	}
+
 	b := &r.members[d.r.IntN(len(r.members))]
 	d.tidy()
 	name := a.now
 	d.untidy = true
 	d.rename(&a.naming, d.name("F"))
 	d.rename(&b.naming, name)
+
 	return a != b && (d.careful || !storedAlike(a.typ, b.typ))
 }

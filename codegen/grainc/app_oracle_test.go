@@ -37,16 +37,19 @@ func (o *oracle) violations(old, next *build) (all []violation) {
 			all = append(all, violation{t, old.places[t.now].kind, strings.Contains(text, "orphaned"), t.sort + " " + t.now + ": " + text})
 		}
 	}
+
 	return all
 }
 
 func (o *oracle) check(old, next *build, t *thing) string {
-	address, later := o.address(old, t), next.thing(t.id)
+	address := o.address(old, t)
+	later := next.thing(t.id)
 	for _, other := range next.things {
 		if other != later && t.sort != viewSort && o.address(next, other) == address {
 			return fmt.Sprintf("%s takes what is stored at %s", other.now, address)
 		}
 	}
+
 	switch {
 	case t.sort == viewSort && (later == nil || o.address(next, later) != address):
 		return "" // it is computed anew
@@ -57,6 +60,7 @@ func (o *oracle) check(old, next *build, t *thing) string {
 	case o.address(next, later) != address:
 		return fmt.Sprintf("it is stored at %s, and looked for at %s", address, o.address(next, later))
 	}
+
 	for n := range old.places[t.now].codecs {
 		a, b := end{old, t, n}, end{next, later, n}
 		for _, large := range []bool{false, true} {
@@ -68,6 +72,7 @@ func (o *oracle) check(old, next *build, t *thing) string {
 			}
 		}
 	}
+
 	return ""
 }
 
@@ -81,6 +86,7 @@ func (o *oracle) address(b *build, t *thing) string {
 		}
 		p.address = fmt.Sprintf("%s/%s/%v/", p.kind, p.address, key.Value)
 	}
+
 	return p.address
 }
 
@@ -91,10 +97,12 @@ func sampleKey(k keyType) any {
 	if k.parts == nil {
 		return sample(k.scalar, 1)
 	}
+
 	fields := map[string]any{}
 	for _, m := range k.parts {
 		fields[tag(m.id)] = sample(m.typ.scalar, m.id)
 	}
+
 	return fields
 }
 
@@ -120,6 +128,7 @@ func (o *oracle) ask(e end, what string, v any) (r reply) {
 			delete(arguments, fmt.Sprint("A", n+1))
 		}
 	}
+
 	return r
 }
 
@@ -137,13 +146,16 @@ func (e end) reads(writer end) bool {
 
 // pass writes a value, reads it with the other build, writes it there, and reads it with the first.
 func (o *oracle) pass(from, to end, later *build, large bool) string {
-	migrates, forward := len(from.t.steps) != len(to.t.steps), to.build == later
+	migrates := len(from.t.steps) != len(to.t.steps)
+	forward := to.build == later
 	if large && migrates {
 		return "" // the test's migrations lose what does not fit
 	}
+
 	written := o.ask(from, "Value", o.sample(from, large))
 	read := o.ask(to, "Stored", written.Stored)
 	o.reads++
+
 	switch readable := to.reads(from); {
 	case !readable && forward && !later.givenUp[to.t.steps[to.t.removedSteps-1].to.record]:
 		return "its version is orphaned"
@@ -154,6 +166,7 @@ func (o *oracle) pass(from, to end, later *build, large bool) string {
 	case read.Error != "":
 		return fmt.Sprintf("%v cannot be read: %s", written.Value, read.Error)
 	}
+
 	// What was dropped and is declared again may have lost fields meanwhile.
 	c := comparer{givenUp: later.givenUp, forward: forward, mayLose: func(string) bool { return from.t.revivals != to.t.revivals }}
 	version := min(len(from.t.steps), len(to.t.steps))
@@ -163,13 +176,17 @@ func (o *oracle) pass(from, to end, later *build, large bool) string {
 	if !from.reads(to) {
 		return ""
 	}
-	again, between := o.ask(from, "Stored", read.Stored), fmt.Sprint(read.Value)
+
+	again := o.ask(from, "Stored", read.Stored)
+	between := fmt.Sprint(read.Value)
 	c.mayLose = func(field string) bool {
 		return from.t.revivals != to.t.revivals || !strings.Contains(between, field+":")
 	}
+
 	if text := c.differs(unwrap(written.Value, from.t, version), unwrap(again.Value, from.t, version)); text != "" || again.Error != "" {
 		return fmt.Sprintf("%v comes back as %v: %s%s", written.Value, again.Value, text, again.Error)
 	}
+
 	return ""
 }
 
@@ -181,6 +198,7 @@ func unwrap(v any, t *thing, steps int) any {
 			v = fields[tag(step.wraps)]
 		}
 	}
+
 	return v
 }
 
@@ -204,6 +222,7 @@ func (c comparer) differs(written, read any) string {
 					return text
 				}
 			}
+
 			return ""
 		}
 	default:
@@ -211,6 +230,7 @@ func (c comparer) differs(written, read any) string {
 			return ""
 		}
 	}
+
 	return fmt.Sprintf("%v became %v", written, read)
 }
 
@@ -229,11 +249,13 @@ func (c comparer) fieldsDiffer(written, read map[string]any) (orphan string) {
 			}
 		}
 	}
+
 	for name, value := range read {
 		if _, has := written[name]; !has && !isZero(value) {
 			return fmt.Sprintf("%s, which was not written, is %v", name, value)
 		}
 	}
+
 	return orphan
 }
 
@@ -244,6 +266,7 @@ func isZero(v any) bool {
 	case []any:
 		return !slices.ContainsFunc(v, func(e any) bool { return !isZero(e) })
 	}
+
 	return slices.Contains([]any{nil, false, "", json.Number("0"), "0001-01-01T00:00:00Z"}, v)
 }
 
@@ -252,10 +275,12 @@ func (o *oracle) sample(e end, large bool) any {
 	if !e.hasArguments() {
 		return o.value(e.app, e.t.slots[e.codec].typ, large, nil)
 	}
+
 	arguments := map[string]any{}
 	for n, m := range e.t.slots {
 		arguments[fmt.Sprint("A", n+1)] = o.value(e.app, m.typ, large, nil)
 	}
+
 	return arguments
 }
 
@@ -263,6 +288,7 @@ func (o *oracle) value(a *app, t valueType, large bool, inside []int) any {
 	if len(t.around) == 0 && t.record == 0 {
 		return o.scalar(t.scalar, large)
 	}
+
 	if len(t.around) == 0 {
 		fields := map[string]any{}
 		for _, m := range a.record(t.record).members {
@@ -270,10 +296,13 @@ func (o *oracle) value(a *app, t valueType, large bool, inside []int) any {
 				fields[tag(m.id)] = o.value(a, m.typ, large, append(inside, t.record))
 			}
 		}
+
 		return fields
 	}
+
 	outer := t.around[0]
 	t.around = t.around[1:]
+
 	switch v := o.value(a, t, large, inside); outer {
 	case "*":
 		return v
@@ -294,6 +323,7 @@ func (o *oracle) scalar(scalar string, large bool) any {
 	case sign != "":
 		return n
 	}
+
 	return map[string]any{
 		"bool": true, "string": fmt.Sprint("text", n), "[]byte": []byte{byte(n), 1}, "float32": float64(n) + 0.5, "float64": float64(n) + 0.25,
 		"time.Time": fmt.Sprintf("%d-01-02T03:04:05Z", 2000+n),

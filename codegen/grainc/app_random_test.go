@@ -11,7 +11,9 @@ var (
 	flatScalars = []string{"bool", "string", "int8", "int16", "int32", "int64", "uint16", "uint32", "uint64"}
 	allScalars  = append([]string{"float32", "float64", "[]byte", "time.Time"}, flatScalars...)
 
-	latticeForms  = []string{"Register[%s]", "Set[%s]", "TwoPhaseSet[%s]", "IVar[%s]", "RegisterMap[%s, %s]", "GMap[%s, *crdt.GSet[%s]]", "GCounter", "Text", "MovableList[%s]"}
+	latticeForms = []string{
+		"Register[%s]", "Set[%s]", "TwoPhaseSet[%s]", "IVar[%s]", "RegisterMap[%s, %s]", "GMap[%s, *crdt.GSet[%s]]", "GCounter", "Text", "MovableList[%s]",
+	}
 	variableForms = []string{
 		"Set[%s]", "GSet[%s]", "RWSet[%s]", "Register[%s]", "MVRegister[%s]", "Map[%s, %s]", "ORMap[%s, *crdt.SetStore[%s]]",
 		"Of[*crdt.TwoPhaseSet[%s]]", "Of[*crdt.Graph[%s]]", "Of[*crdt.Pair[*crdt.IVar[%s], *crdt.Set[%s]]]",
@@ -63,18 +65,22 @@ func (d *drawer) addThing(sort string) *thing {
 	case processSort:
 		slots = 0
 	}
+
 	if t.form != "" {
 		slots = strings.Count(t.form, "%s")
 	}
 	if t.grain == 0 && sort != latticeField && sort != subscription {
 		t.called = d.name("t")
 	}
+
 	for range slots {
 		t.slots = append(t.slots, member{id: d.id(), naming: naming{now: d.name("a")}, typ: d.valueType(t.isFlat(), 0)})
 	}
+
 	if sort == callSort && slots == 2 && d.one(2) {
 		t.slots[1].typ = t.slots[0].typ
 	}
+
 	d.once[sort] = true
 	d.things = slices.Insert(d.things, d.r.IntN(len(d.things)+1), t)
 	return t
@@ -100,6 +106,7 @@ func (d *drawer) keyType(optional bool) keyType {
 	case d.one(2):
 		return keyType{parts: []member{d.keyPart(), d.keyPart()}}
 	}
+
 	return keyType{scalar: pick(d.r, []string{"string", "int64", "[16]byte"})}
 }
 
@@ -109,34 +116,44 @@ func (d *drawer) keyPart() member {
 
 // valueType returns a type that is so many structs deep in a value.
 func (d *drawer) valueType(flat bool, depth int) (t valueType) {
-	scalars, around := allScalars, []string{"[]", "[2]", "*", "map[string]", "map[int32]"}
+	scalars := allScalars
+	around := []string{"[]", "[2]", "*", "map[string]", "map[int32]"}
 	if flat {
-		scalars, around = flatScalars, []string{"[2]"}
+		scalars = flatScalars
+		around = []string{"[2]"}
 	}
+
 	for len(t.around) < 2 && d.one(5) {
 		t.around = append(t.around, pick(d.r, around))
 	}
+
 	if depth == 0 && d.one(4) || depth > 0 && !d.one(5) || depth > 1 {
 		t.scalar = pick(d.r, scalars)
 		return t
 	}
+
 	var held []*record
 	for _, other := range d.things {
 		held = d.reach(other.slots, held)
 	}
+
 	held = slices.DeleteFunc(held, func(r *record) bool { return flat && !r.flat })
 	if d.shares && depth == 0 && len(held) > 0 && d.one(3) {
 		t.record = pick(d.r, held).id
 		return t
 	}
+
 	r := &record{id: d.id(), naming: naming{now: d.name("S")}, flat: flat, keeps: d.one(5)}
 	d.records, t.record = append(d.records, r), r.id
+
 	for range 2 + d.r.IntN(2) {
 		d.addMember(r, depth+1)
 	}
+
 	if !flat && d.one(8) {
 		r.members = append(r.members, member{id: d.id(), naming: naming{now: d.name("F")}, typ: valueType{around: []string{"[]"}, record: r.id}})
 	}
+
 	return t
 }
 
@@ -167,6 +184,7 @@ func integerOf(scalar string) (sign string, bits int) {
 	if !found {
 		return "", 0
 	}
+
 	bits, _ = strconv.Atoi(after)
 	return before + "int", bits
 }

@@ -42,7 +42,9 @@ const (
 	processSort  = "process"
 )
 
-var allSorts = []string{txnState, savedState, journalSort, callSort, variableSort, viewSort, streamSort, sagaSort, signalSort, latticeField, subscription, processSort}
+var allSorts = []string{
+	txnState, savedState, journalSort, callSort, variableSort, viewSort, streamSort, sagaSort, signalSort, latticeField, subscription, processSort,
+}
 
 // naming is a name in Go. Locked is that of the last accepted build, "" for something new. Was is its directive.
 type naming struct{ now, locked, was string }
@@ -111,7 +113,10 @@ type migration struct {
 	wraps    int // the id of the field that gets the whole value, 0 for none
 }
 
-func (a *app) id() int { a.lastID++; return a.lastID }
+func (a *app) id() int {
+	a.lastID++
+	return a.lastID
+}
 
 // name returns a name that nothing has had.
 func (a *app) name(prefix string) string { return fmt.Sprint(prefix, a.id()) }
@@ -147,6 +152,7 @@ func (a *app) reach(members []member, all []*record) []*record {
 			all = a.reach(a.record(m.typ.record).members, append(all, a.record(m.typ.record)))
 		}
 	}
+
 	return all
 }
 
@@ -168,20 +174,31 @@ func (t *thing) clone() *thing {
 }
 
 func (a *app) clone() *app {
-	c := &app{pkg: a.pkg, once: maps.Clone(a.once), givenUp: maps.Clone(a.givenUp), drops: slices.Clone(a.drops), removed: slices.Clone(a.removed), lastID: a.lastID}
+	c := &app{
+		pkg:     a.pkg,
+		once:    maps.Clone(a.once),
+		givenUp: maps.Clone(a.givenUp),
+		drops:   slices.Clone(a.drops),
+		removed: slices.Clone(a.removed),
+		lastID:  a.lastID,
+	}
+
 	for _, r := range a.records {
 		r := *r
 		r.members, r.dropped = slices.Clone(r.members), slices.Clone(r.dropped)
 		c.records = append(c.records, &r)
 	}
+
 	for _, g := range a.grains {
 		g := *g
 		g.key.parts, g.dropped = slices.Clone(g.key.parts), slices.Clone(g.dropped)
 		c.grains = append(c.grains, &g)
 	}
+
 	for _, t := range a.things {
 		c.things = append(c.things, t.clone())
 	}
+
 	return c
 }
 
@@ -192,9 +209,11 @@ func (a *app) eachName(do func(*naming)) {
 			do(&r.members[i].naming)
 		}
 	}
+
 	for _, g := range a.grains {
 		do(&g.naming)
 	}
+
 	for _, t := range a.things {
 		do(&t.naming)
 	}
@@ -204,7 +223,8 @@ func (a *app) eachName(do func(*naming)) {
 func (a *app) settle() {
 	a.eachName(func(n *naming) { n.locked = n.now })
 	for _, g := range a.grains {
-		if g.lockedKind = g.kind; g.kind == "" {
+		g.lockedKind = g.kind
+		if g.kind == "" {
 			g.lockedKind = a.pkg + "." + g.now
 		}
 	}
@@ -214,12 +234,15 @@ func (a *app) settle() {
 func (a *app) tidy() {
 	a.eachName(func(n *naming) { n.was = "" })
 	a.drops = nil
+
 	for _, r := range a.records {
 		r.dropped = nil
 	}
+
 	for _, g := range a.grains {
 		g.dropped = nil
 	}
+
 	for _, t := range a.things {
 		t.droppedStep = false
 	}
@@ -254,9 +277,11 @@ func (w *sourceWriter) drop(what string) { w.p("//grain:dropped %s\n", what) }
 func (a *app) source() string {
 	w := &sourceWriter{app: a}
 	w.p("func carry(to, from any) {} // the test's program has the real one\n\n%s", a.more)
+
 	for _, what := range a.drops {
 		w.drop(what)
 	}
+
 	for _, r := range a.records {
 		for _, name := range r.dropped {
 			w.drop("field " + r.now + "." + name)
@@ -264,13 +289,16 @@ func (a *app) source() string {
 		w.directive("was", r.was)
 		w.structType(r.now, r.members, r.keeps)
 	}
+
 	for _, g := range a.grains {
 		w.grainType(g)
 	}
+
 	for _, t := range a.things {
 		w.declaration(t)
 		w.migrations(t)
 	}
+
 	w.companions()
 	return "package " + a.pkg + "\n" + importsOf(w.String()) + w.String()
 }
@@ -281,12 +309,14 @@ func importsOf(source string) (lines string) {
 	for _, path := range []string{"crdt", "crdt/flow", "grains", "grains/dataflow", "grains/stream", "grains/variable", "grains/wire", "txn"} {
 		paths = append(paths, modulePath+path)
 	}
+
 	for _, path := range paths {
 		name := path[strings.LastIndexByte(path, '/')+1:] + "."
 		if strings.Count(source, name) > strings.Count(source, "data"+name) {
 			lines += fmt.Sprintf("import %q\n", path)
 		}
 	}
+
 	return lines + "\n"
 }
 
@@ -296,9 +326,11 @@ func (w *sourceWriter) structType(name string, members []member, keeps bool) {
 		w.directive("was", m.was)
 		w.p("%s %s `json:%q`", m.now, w.text(m.typ), tag(m.id))
 	}
+
 	if keeps {
 		w.p("grains.Unknown `json:\"-\"`")
 	}
+
 	w.p("}\n")
 }
 
@@ -331,16 +363,19 @@ func (w *sourceWriter) grainType(g *grainModel) {
 	for _, format := range g.dropped {
 		w.drop(fmt.Sprintf(format, g.now))
 	}
+
 	key := w.keyType(g.key, g.id)
 	w.directive("was", g.was)
 	w.directive("kind", g.kind)
 	w.p("type %s interface {\ngrains.Keyed[%s]", g.now, key)
+
 	w.each(g.id, func(t *thing) {
 		if !t.plain {
 			w.p("//grain:durable")
 		}
 		w.p("%s", w.signature(t))
 	}, callSort)
+
 	w.p("}\n\ntype impl%d struct {\ngrains.Implements[%s]", g.id, g.now)
 	w.each(g.id, func(t *thing) {
 		if t.sort == journalSort {
@@ -349,6 +384,7 @@ func (w *sourceWriter) grainType(g *grainModel) {
 		}
 		w.p("%s %s[%s]", t.now, t.sort, w.text(t.slots[0].typ))
 	}, txnState, savedState, journalSort)
+
 	w.p("}\n")
 }
 
@@ -400,9 +436,11 @@ func (w *sourceWriter) uses(t *thing) (text string) {
 			byID[m.id] += fmt.Sprintf("_, _ = %s{}.%s, %d; ", r.now, m.now, m.id)
 		}
 	}
+
 	for _, id := range slices.Sorted(maps.Keys(byID)) {
 		text += byID[id]
 	}
+
 	return text
 }
 
@@ -412,19 +450,25 @@ func (w *sourceWriter) migrations(t *thing) {
 		if t.grain != 0 {
 			of = w.grain(t.grain).now + "." + t.now
 		}
+
 		for version := range t.removedSteps {
 			w.drop(fmt.Sprintf("version %d of %s", version+1, of))
 		}
 	}
+
 	for n, step := range t.steps {
 		if n < t.removedSteps {
 			continue
 		}
-		from, to, part := w.text(step.from), w.text(step.to), ""
+
+		from := w.text(step.from)
+		to := w.text(step.to)
+		part := ""
 		if step.wraps != 0 {
 			members := w.record(step.to.record).members
 			part = "." + members[slices.IndexFunc(members, func(m member) bool { return m.id == step.wraps })].now
 		}
+
 		w.p("//grain:migrate\nfunc up%d_%d(old %s) (v %s) { carry(&v%s, old); return v }\n", t.id, n, from, to, part)
 		if step.back {
 			w.p("//grain:migrate back\nfunc down%d_%d(v %s) (old %s) { carry(&old, v%s); return old }\n", t.id, n, to, from, part)
@@ -440,11 +484,13 @@ func (w *sourceWriter) companions() {
 	if w.once[signalSort] {
 		w.p(`var Waits = txn.Saga("waits", txn.Step(wait, nil))` + "\nfunc wait(context.Context, grains.Caller, *bool) error { return nil }\n")
 	}
+
 	if w.once[latticeField] {
 		w.p(`var Cards = variable.Of[*Card]("card")` + "\n\n//crdt:lattice\ntype Card struct {\nVisits *crdt.Counter")
 		w.each(0, func(t *thing) { w.p("%s *crdt.%s", t.now, fmt.Sprintf(t.form, w.types(t)...)) }, latticeField)
 		w.p("}\n")
 	}
+
 	if w.once[subscription] {
 		w.p(`var News, Sales = stream.Of[int]("news"), stream.Of[int]("sales")` + "\n")
 		w.p("//grain:kind app.Listener\ntype Listener interface{ grains.Keyed[string] }\n\ntype listener struct{ grains.Implements[Listener] }\n")

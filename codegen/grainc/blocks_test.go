@@ -82,6 +82,7 @@ func withPipelined(methods ...string) string {
 		head := "func (g *x) " + name + "("
 		source = strings.Replace(source, head, "//grain:pipelined\n"+head, 1)
 	}
+
 	return source
 }
 

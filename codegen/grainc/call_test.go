@@ -39,20 +39,24 @@ func (e *engine) Call(ctx context.Context, to wire.ID, c wire.Invocation) error 
 	if !ok {
 		return &wire.CallError{To: to, Method: c.Method().Info().Name, Cause: wire.ErrNoSuchKind}
 	}
+
 	impl := e.active[to]
 	if impl == nil {
 		core := wire.NewCore(to, activation{e, wire.NewStreams(0, func() {})})
 		impl = kind.Grain().New(core.NewGrain())
 		e.active[to] = impl
 	}
+
 	if !e.remote {
 		return c.Run(ctx, impl)
 	}
+
 	m := kind.Grain().Method(c.Method().Info().Number)
 	reply, err := m.Serve(ctx, impl, c.AppendArgs(nil), nil)
 	if err != nil {
 		return c.DecodeError(wire.AppendError(nil, err, m.ErrorTable()))
 	}
+
 	return c.DecodeResult(reply)
 }
 
@@ -128,14 +132,17 @@ func TestCallsThroughGeneratedCode(t *testing.T) {
 // be passes, here as elsewhere.
 func TestValuesThatContainThemselves(t *testing.T) {
 	t.Parallel()
+
 	circle := guild.Charter{Parts: make([]*guild.Charter, 1)}
 	circle.Parts[0] = &circle
+
 	deep := func(levels int) (c guild.Charter) {
 		for range levels {
 			c = guild.Charter{Parts: []*guild.Charter{{Parts: c.Parts}}}
 		}
 		return c
 	}
+
 	for _, remote := range []bool{false, true} {
 		master := guild.GetMaster(wire.NewCaller(newEngine(remote, guild.Grains())), "x")
 		for _, c := range []guild.Charter{circle, deep(1001)} {
@@ -145,6 +152,7 @@ func TestValuesThatContainThemselves(t *testing.T) {
 			require.ErrorContains(t, err, "does it contain itself?")
 			require.ErrorAs(t, err, new(*wire.NestedTooDeep))
 		}
+
 		_, err := master.Found(t.Context(), deep(499))
 		require.NoError(t, err, remote)
 		_, err = master.Found(t.Context(), guild.Charter{Title: "circle"})
@@ -160,12 +168,14 @@ func (silent) Note(text string)           {}
 
 func TestLists(t *testing.T) {
 	t.Parallel()
+
 	names := func(kinds []grains.Kind) (all []string) {
 		for _, k := range kinds {
 			all = append(all, k.Name())
 		}
 		return all
 	}
+
 	shared := []string{"favorites", "recs", "shown", "total", "front", "orders", "likes", "together", "popular"}
 	require.Equal(t, shared, names(wine.Shared()))
 	require.Equal(t, append(shared, "wine.User", "wine.Cellar", "recommend"), names(wine.Grains(silent{}, silent{})))
@@ -176,6 +186,7 @@ func TestLists(t *testing.T) {
 // The graph compiles with the codecs that were generated.
 func TestGraph(t *testing.T) {
 	t.Parallel()
+
 	var nodes []flow.Bound
 	for _, k := range wine.Shared() {
 		if n := k.Node(); n != nil {
@@ -185,6 +196,7 @@ func TestGraph(t *testing.T) {
 			nodes = append(nodes, v.Source.Bound)
 		}
 	}
+
 	g, err := flow.Compile(nodes)
 	require.NoError(t, err)
 	_, err = g.New("popular")
@@ -193,11 +205,13 @@ func TestGraph(t *testing.T) {
 
 func TestKeysOfGrains(t *testing.T) {
 	t.Parallel()
+
 	c := wire.NewCaller(newEngine(true, nil))
 	a := wine.GetCellar(c, wine.Bottle{Wine: "a,b", Year: 1})
 	b := wine.GetCellar(c, wine.Bottle{Wine: `a\`, Year: 1})
 	require.Equal(t, `wine.Cellar/a\,b,1`, fmt.Sprint(a))
 	require.NotEqual(t, a.GrainID(), b.GrainID())
+
 	err := a.Take(t.Context(), 1)
 	require.True(t, errors.Is(err, grains.ErrNoSuchKind), err)
 	require.ErrorContains(t, err, `wine.Cellar/a\,b,1.Take`)

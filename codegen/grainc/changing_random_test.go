@@ -72,10 +72,12 @@ type editRun struct {
 // Without any one of its checks, grainc accepts an edit that fails this test. Without the lock file, a silo finds what misreads.
 func TestRandomEdits(t *testing.T) {
 	t.Parallel()
+
 	seed := *editSeed
 	if seed == 0 {
 		seed = rand.Uint64()
 	}
+
 	t.Logf("to repeat this: go test ./codegen/grainc -run TestRandomEdits -edits %d -edits.seed %d", *editCount, seed)
 	run := &editRun{lab: newLab(t), r: rand.New(rand.NewPCG(seed, 0)), table: readChangeTable(t), unguarded: map[string][]*trial{}}
 	run.edit()
@@ -86,19 +88,23 @@ func TestRandomEdits(t *testing.T) {
 		if tr.build != nil {
 			o.judge(t, tr)
 		}
+
 		if t.Failed() && !testing.Verbose() {
 			return
 		}
 	}
+
 	for _, g := range guards {
 		assert.True(t, slices.ContainsFunc(run.unguarded[g.says+g.sort], func(tr *trial) bool {
 			return slices.ContainsFunc(tr.before, func(old *build) bool { return len(o.violations(old, tr.build)) > 0 })
 		}), "nothing goes wrong with a %s without the check %q, in %d edits", g.sort, g.says, len(run.unguarded[g.says+g.sort]))
 	}
+
 	misread := 0
 	for _, tr := range run.unlocked {
 		misread += o.judgeUnlocked(t, tr)
 	}
+
 	assert.Positive(t, misread, "no build without its lock file has misread anything")
 	t.Logf("%s\n%d values read; %d builds without a lock file misread %d things, and a silo finds all", run.counts(), o.reads, len(run.unlocked), misread)
 }
@@ -108,14 +114,19 @@ func (o *oracle) judgeUnlocked(t *testing.T, tr *trial) (misread int) {
 	old := tr.before[len(tr.before)-1]
 	found := o.differences(old, tr.build)
 	for _, v := range o.violations(old, tr.build) {
-		// A schema has no subscriptions, and no types of methods that are not durable. A build that reads only the way back of a migration looks like an earlier one.
+		// A schema has no subscriptions, and no types of methods that are not durable. A build that reads only the way back of a
+		// migration looks like an earlier one.
 		if later := tr.app.thing(v.thing.id); v.orphaned || v.thing.sort == subscription || later != nil && (later.plain || len(later.steps) > 0) {
 			continue
 		}
+
 		misread++
 		back := o.goesBack(tr, v.thing)
-		assert.True(t, slices.ContainsFunc(found, func(d schemaDifference) bool { return d.Kind == v.kind && (d.Class != "lacks" || back) }), "a silo would start, though %s\n%s", v.text, tr)
+		assert.True(t, slices.ContainsFunc(found, func(d schemaDifference) bool {
+			return d.Kind == v.kind && (d.Class != "lacks" || back)
+		}), "a silo would start, though %s\n%s", v.text, tr)
 	}
+
 	return misread
 }
 
@@ -137,13 +148,16 @@ func (run *editRun) edit() {
 	for _, g := range guards {
 		for range 3 {
 			base, script := run.provoke(g)
-			apps, scripts = append(apps, base), append(scripts, script)
+			apps = append(apps, base)
+			scripts = append(scripts, script)
 		}
 	}
+
 	for range (*editCount + editRounds - 1) / editRounds {
 		sort := pick(run.r, allSorts)
 		apps = append(apps, randomApp(run.r, sort, sort, pick(run.r, allSorts), pick(run.r, allSorts[:5])))
 	}
+
 	histories := run.begin(apps)
 	for round := range editRounds {
 		var trials []*trial
@@ -159,17 +173,21 @@ func (run *editRun) edit() {
 			default:
 				continue
 			}
+
 			tr.history, trials = h, append(trials, tr)
 		}
+
 		run.run(trials, func(tr *trial, generate generator) {
 			if g, provoked := provokes[tr]; provoked {
 				run.withoutGuard(tr, generate, g)
 			}
+
 			run.withoutLock(tr, generate)
 			if tr.build == nil && tr.lock != "" { // a file of format 1 cannot judge all edits that follow
 				write(run.t, tr.lock, tr.dir, lock.Name)
 			}
 		})
+
 		run.trials = append(run.trials, trials...)
 	}
 }
@@ -177,13 +195,15 @@ func (run *editRun) edit() {
 // provoke returns a random app, and random edits that lead to a check.
 func (run *editRun) provoke(g guard) (base *app, script []*trial) {
 	for len(script) < len(g.edits) {
-		base, script = randomApp(run.r, g.sort), nil
+		base = randomApp(run.r, g.sort)
+		script = nil
 		if t := base.things[0]; g.edits[0] == "reorder arguments" && len(t.slots) == 2 {
 			t.slots[1].typ = t.slots[0].typ // or the types would give it away
 		}
 		if key := base.keyOf(base.things[0]); key.parts != nil {
 			key.parts[1].typ = key.parts[0].typ
 		}
+
 		a := base
 		for n, name := range g.edits {
 			a = a.clone()
@@ -192,9 +212,11 @@ func (run *editRun) provoke(g guard) (base *app, script []*trial) {
 			if run.table.apply(drawer{app: a, r: run.r}, a.things[0], e, n < len(g.edits)-1) == nil {
 				break
 			}
+
 			script = append(script, &trial{app: a, edits: []string{name + " (for a check)"}})
 		}
 	}
+
 	return base, script
 }
 
@@ -203,43 +225,56 @@ var knownToFormat1 = []string{txnState, savedState, journalSort, callSort, sagaS
 
 // randomTrial makes one to three edits.
 func (run *editRun) randomTrial(h *history, format1 bool) *trial {
-	tr, count := &trial{app: h.head().clone(), promised: true}, pick(run.r, []int{1, 1, 1, 2, 3})
+	tr := &trial{app: h.head().clone(), promised: true}
+	count := pick(run.r, []int{1, 1, 1, 2, 3})
 	if run.r.IntN(2) == 0 || h.head().untidy {
 		tr.app.tidy()
 	}
+
 	editable := func(t *thing) bool { return !format1 || slices.Contains(knownToFormat1, t.sort) }
 	if !slices.ContainsFunc(tr.app.things, editable) {
 		(&drawer{app: tr.app, r: run.r}).addThing(pick(run.r, allSorts))
-		tr.edits, count = []string{"add one"}, 0
+		tr.edits = []string{"add one"}
+		count = 0
 	}
+
 	for len(tr.edits) < count && slices.ContainsFunc(tr.app.things, editable) {
-		e, careful := pick(run.r, edits), run.r.IntN(5) < 3
+		e := pick(run.r, edits)
+		careful := run.r.IntN(5) < 3
 		if e.alone && len(tr.edits) > 0 || format1 && e.since2 {
 			continue
 		}
+
 		// Some edits fit few things, so each is tried on all.
 		for _, n := range run.r.Perm(len(tr.app.things)) {
 			a := tr.app.clone()
 			if !editable(a.things[n]) {
 				continue
 			}
+
 			d := run.table.apply(drawer{a, run.r, len(tr.edits) == 0}, a.things[n], e, careful)
 			if d == nil {
 				continue
 			}
-			tr.app, tr.promised = a, tr.promised && d.careful && !d.doubtful
+
+			tr.app = a
+			tr.promised = tr.promised && d.careful && !d.doubtful
 			tr.edits = append(tr.edits, e.name+map[bool]string{false: " (bare)"}[d.careful])
+
 			if d.last || e.alone {
 				count = 0
 			}
+
 			break
 		}
 	}
+
 	if format1 {
 		tr.lock = read(run.t, h.dir, lock.Name)
 		write(run.t, since2.ReplaceAllString(tr.lock, ""), h.dir, lock.Name)
 		tr.edits = append(tr.edits, "from format 1")
 	}
+
 	return tr
 }
 
@@ -251,8 +286,11 @@ func (run *editRun) withoutGuard(tr *trial, generate generator, g guard) {
 	if tr.build != nil {
 		return
 	}
-	says, off := regexp.MustCompile(g.says), *tr
-	if off.build = generate(&result{ignores: func(p load.Problem) bool { return says.MatchString(p.Text) }}); off.build != nil {
+
+	says := regexp.MustCompile(g.says)
+	off := *tr
+	off.build = generate(&result{ignores: func(p load.Problem) bool { return says.MatchString(p.Text) }})
+	if off.build != nil {
 		run.unguarded[g.says+g.sort] = append(run.unguarded[g.says+g.sort], &off)
 	}
 }
@@ -266,11 +304,14 @@ func (run *editRun) withoutLock(tr *trial, generate generator) {
 	if run.r.IntN(4) > 0 || hidden.MatchString(strings.Join(tr.edits, " ")) {
 		return
 	}
+
 	require.NoError(run.t, os.Rename(name, name+".lost"))
 	lost := *tr
-	if lost.build = generate(&result{}); lost.build != nil {
+	lost.build = generate(&result{})
+	if lost.build != nil {
 		run.unlocked = append(run.unlocked, &lost)
 	}
+
 	require.NoError(run.t, os.Rename(name+".lost", name))
 }
 
@@ -281,19 +322,23 @@ func (run *editRun) counts() string {
 		if strings.HasSuffix(tr.edits[0], "(for a check)") {
 			continue
 		}
+
 		names := append(slices.Clone(tr.edits), "ALL RUNS")
 		if len(slices.DeleteFunc(slices.Clone(tr.edits), func(name string) bool { return name == "from format 1" })) > 1 {
 			names = append(names, "SEQUENCES")
 		}
+
 		for _, name := range names {
 			count := counts[name]
 			count[map[bool]int{true: 1}[tr.build == nil]]++
 			counts[name] = count
 		}
 	}
+
 	text := "\nedit | accepted | refused"
 	for _, name := range slices.Sorted(maps.Keys(counts)) {
 		text += fmt.Sprintf("\n%s | %d | %d", name, counts[name][0], counts[name][1])
 	}
+
 	return text
 }

@@ -24,15 +24,18 @@ func readChangeTable(t *testing.T) changeTable {
 	text, _, _ = strings.Cut(text, "\n\n")
 	lines := strings.Split(text, "\n")
 	cells := func(line string) []string { return strings.Split(strings.Trim(line, "| "), " | ") }
-	table, heads := changeTable{}, cells(lines[0])
+	table := changeTable{}
+	heads := cells(lines[0])
 	for _, line := range lines[2:] {
 		row := cells(line)
 		require.Len(t, row, 1+len(heads), line)
 		table[row[0]] = map[string]string{}
+
 		for n, head := range heads {
 			table[row[0]][head] = row[n+1]
 		}
 	}
+
 	return table
 }
 
@@ -43,6 +46,7 @@ func (c changeTable) cell(e edit, sort string) string {
 			return c[e.rowName()][column]
 		}
 	}
+
 	return ""
 }
 
@@ -105,12 +109,15 @@ func (l *lab) begin(apps []*app) (all []*history) {
 	for _, a := range apps {
 		l.histories++
 		h := &history{dir: filepath.Join(l.dir, fmt.Sprint("p", l.histories))}
-		all, trials = append(all, h), append(trials, &trial{history: h, app: a})
+		all = append(all, h)
+		trials = append(trials, &trial{history: h, app: a})
 	}
+
 	l.run(trials, nil)
 	for _, tr := range trials {
 		require.NotNil(l.t, tr.build, "%s", tr)
 	}
+
 	return all
 }
 
@@ -119,14 +126,17 @@ type generator func(r *result) *build
 
 // run runs grainc. Before it writes a package's files, also may generate that package in other ways.
 func (l *lab) run(trials []*trial, also func(*trial, generator)) {
-	byDir, patterns := map[string]*trial{}, []string(nil)
+	byDir := map[string]*trial{}
+	var patterns []string
 	for _, tr := range trials {
 		write(l.t, tr.app.source(), tr.dir, "app.go")
 		byDir[filepath.Base(tr.dir)], patterns = tr, append(patterns, "./"+filepath.Base(tr.dir))
 	}
+
 	program, err := load.Load(l.t.Context(), l.dir, patterns)
 	require.NoError(l.t, err)
 	require.Len(l.t, program.Targets, len(trials))
+
 	for _, p := range program.Targets {
 		tr := byDir[filepath.Base(p.Path)]
 		generate := func(r *result) *build {
@@ -134,24 +144,32 @@ func (l *lab) run(trials []*trial, also func(*trial, generator)) {
 			if len(r.problems) > 0 {
 				return nil
 			}
+
 			var code []byte
 			if at := slices.IndexFunc(r.files, func(f file) bool { return filepath.Base(f.name) == load.GeneratedFile }); at >= 0 {
 				code = r.files[at].text
 			}
+
 			l.builds = append(l.builds, newBuild(l.t, tr.app, code))
 			return l.builds[len(l.builds)-1]
 		}
+
 		r := &result{}
 		tr.before, tr.build = slices.Clone(tr.builds), generate(r)
-		if tr.said = r.problems; also != nil {
+		tr.said = r.problems
+
+		if also != nil {
 			also(tr, generate)
 		}
+
 		if tr.build == nil {
 			continue
 		}
+
 		for _, f := range r.files {
 			require.NoError(l.t, f.write())
 		}
+
 		tr.app.settle()
 		tr.builds = append(tr.builds, tr.build)
 	}
@@ -163,10 +181,12 @@ func (o *oracle) judge(t *testing.T, tr *trial) {
 		for _, v := range o.violations(old, tr.build) {
 			assert.Fail(t, "an accepted edit harms stored data", "against build %d: %s\n%s", n, v.text, tr)
 		}
+
 		for _, d := range o.differences(old, tr.build) {
 			declared := (d.Class == "lacks" || d.Class == "unconverted") && len(tr.app.givenUp) > 0
 			assert.True(t, declared, "a silo would refuse an accepted edit, against build %d: %s\n%s", n, d.Text, tr)
 		}
+
 		for _, d := range o.differences(tr.build, old) {
 			assert.NotEqual(t, "misreads", d.Class, "a silo could not go back to build %d: %s\n%s", n, d.Text, tr)
 		}
@@ -183,30 +203,38 @@ var ways = map[string]string{
 // way, and accepts the edit that goes that way. Both builds then read each other's data.
 func TestTableOfChanges(t *testing.T) {
 	t.Parallel()
+
 	type cellCase struct {
 		name, cell          string
 		base, bare, careful *app
 	}
-	table, r := readChangeTable(t), rand.New(rand.NewPCG(1, 1))
+
+	table := readChangeTable(t)
+	r := rand.New(rand.NewPCG(1, 1))
 	var cases []cellCase
 	var bases []*app
 	for _, row := range slices.Sorted(maps.Keys(table)) {
 		for _, column := range slices.Sorted(maps.Keys(table[row])) {
-			cell, before := table[row][column], len(cases)
+			cell := table[row][column]
+			before := len(cases)
 			if cell == cellNone {
 				continue
 			}
+
 			require.True(t, cell == cellAllowed || ways[cell] != "", "%s, %s: no case for the cell %q", row, column, cell)
 			for _, e := range edits {
 				for _, sort := range columns[column] {
 					if e.rowName() != row {
 						continue
 					}
+
 					if base, bare, careful := table.example(r, e, sort); base != nil {
-						cases, bases = append(cases, cellCase{e.name + ", " + sort, cell, base, bare, careful}), append(bases, base)
+						cases = append(cases, cellCase{e.name + ", " + sort, cell, base, bare, careful})
+						bases = append(bases, base)
 					}
 				}
 			}
+
 			require.Greater(t, len(cases), before, "%s, %s: no case for this cell", row, column)
 		}
 	}
@@ -216,6 +244,7 @@ func TestTableOfChanges(t *testing.T) {
 	for n, h := range l.begin(bases) {
 		bare = append(bare, &trial{history: h, app: cases[n].bare, edits: []string{cases[n].name}})
 	}
+
 	l.run(bare, nil)
 	for n, tr := range bare {
 		if c := cases[n]; assert.Equal(t, c.cell == cellAllowed, tr.build != nil, "the cell says %s\n%s", c.cell, tr) && tr.build == nil {
@@ -224,19 +253,23 @@ func TestTableOfChanges(t *testing.T) {
 			if c.cell == cellRefused && !strings.Contains(said, " is gone") {
 				assert.NotRegexp(t, `//grain:|dataflow\.Move`, said, "the cell names no way\n%s", tr)
 			}
+
 			careful = append(careful, &trial{history: tr.history, app: c.careful, edits: []string{c.name, c.cell}})
 		}
 	}
+
 	l.run(careful, nil)
 	for _, tr := range careful {
 		assert.NotNil(t, tr.build, "the cell's way is refused\n%s", tr)
 	}
+
 	o := newOracle(t, 1, l.builds)
 	for _, tr := range slices.Concat(bare, careful) {
 		if tr.build != nil {
 			o.judge(t, tr)
 		}
 	}
+
 	t.Logf("%d cases, %d values read", len(cases), o.reads)
 }
 
@@ -248,19 +281,25 @@ func (c changeTable) example(r *rand.Rand, e edit, sort string) (base, bare, car
 		if len(base.reach(t.slots, nil)) == 0 || sort == variableSort && t.form != "Set[%s]" {
 			continue
 		}
+
 		base.settle()
-		bare, careful = base.clone(), base.clone()
+		bare = base.clone()
+		careful = base.clone()
 		d := c.apply(drawer{app: careful, r: r}, careful.things[0], e, true)
 		if d == nil || c.apply(drawer{app: bare, r: r}, bare.things[0], e, false) == nil {
 			continue
 		}
+
 		if d.cell == cellMove {
 			if t.key.text(t.id) != "" {
 				continue
 			}
-			careful.more = fmt.Sprintf("var move = dataflow.Move(`move`, %s, %s, func(%s) (v %s) { return v })", t.now, d.t.now, careful.text(t.slots[0].typ), careful.text(d.t.slots[0].typ))
+			careful.more = fmt.Sprintf("var move = dataflow.Move(`move`, %s, %s, func(%s) (v %s) { return v })",
+				t.now, d.t.now, careful.text(t.slots[0].typ), careful.text(d.t.slots[0].typ))
 		}
+
 		return base, bare, careful
 	}
+
 	return nil, nil, nil
 }

@@ -148,7 +148,8 @@ const least`}
 	write(t, rawJSON, dir, "raw", "p.go")
 	generate()
 	for i, c := range cases {
-		before, after := fmt.Sprint("before", i), fmt.Sprint("after", i)
+		before := fmt.Sprint("before", i)
+		after := fmt.Sprint("after", i)
 		write(t, strings.NewReplacer(c.edit...).Replace(read(t, filepath.Join(dir, before), "p.go")), dir, after, "p.go")
 		write(t, read(t, filepath.Join(dir, before), "grain_gen.lock"), dir, after, "grain_gen.lock")
 	}

@@ -48,6 +48,7 @@ func tree(t *rapid.T, name string, depth int) rich.Tree {
 	if depth == 0 {
 		return v
 	}
+
 	v.Kids = slice(t, name+".Kids", func(n string) rich.Tree { return tree(t, n, depth-1) })
 	for _, k := range slice(t, name+".Named", func(n string) string { return rapid.StringN(0, 3, 9).Draw(t, n) }) {
 		if v.Named == nil {
@@ -56,6 +57,7 @@ func tree(t *rapid.T, name string, depth int) rich.Tree {
 		kid := tree(t, name+k, 0)
 		v.Named[k] = &kid
 	}
+
 	return v
 }
 
@@ -84,6 +86,7 @@ func genEverythingOf(t *rapid.T, str func(name string) string) rich.Everything {
 		copy(h[:], rapid.SliceOfN(rapid.Byte(), 0, 32).Draw(t, n))
 		return h
 	}
+
 	bytes := func(n string) []byte {
 		return append([]byte(nil), rapid.SliceOfN(rapid.Byte(), 0, 300).Draw(t, n)...)
 	}
@@ -106,29 +109,37 @@ func genEverythingOf(t *rapid.T, str func(name string) string) rich.Everything {
 		Deep: maybe(t, "Deep", maybe(t, "Deeper", str("Deep"))), Tree: maybe(t, "Tree", tree(t, "Tree", 2)),
 		Forest: forest(t, "Forest", 3), Pair: flow.Pair[rich.Name, int]{A: rich.Name(str("Pair.A")), B: num("Pair.B")},
 	}
+
 	for i := range e.Grid {
 		for j := range e.Grid[i] {
 			e.Grid[i][j] = rapid.Int32().Draw(t, "Grid")
 		}
 		e.Two[i] = in("Two")
 	}
+
 	copy(e.Hash[:], rapid.SliceOfN(rapid.Byte(), 0, 4).Draw(t, "Hash"))
 	for _, k := range slice(t, "Map", str) {
 		if e.Map == nil {
-			e.Map, e.Keyed, e.MapOfMany = map[rich.Name]int{}, map[rich.Point]map[string]rich.Inner{}, map[int8][]string{}
+			e.Map = map[rich.Name]int{}
+			e.Keyed = map[rich.Point]map[string]rich.Inner{}
+			e.MapOfMany = map[int8][]string{}
 		}
+
 		e.Map[rich.Name(k)] = num("Map " + k)
 		e.Keyed[rich.Point{X: num("X"), Y: num("Y")}] = map[string]rich.Inner{k: in(k), "": in("")}
 		e.MapOfMany[rapid.Int8().Draw(t, "MapOfMany")] = slice(t, "MapOfMany", str)
 	}
+
 	if rapid.Bool().Draw(t, "Proto") {
 		e.Proto = durationpb.New(time.Duration(num("Proto")))
 		e.Protos = []*durationpb.Duration{nil, e.Proto, {}}
 	}
+
 	if rapid.Bool().Draw(t, "C") {
 		c := times(t, "C")
 		e.C = &c
 	}
+
 	return e
 }
 
@@ -136,11 +147,16 @@ func genEverythingOf(t *rapid.T, str func(name string) string) rich.Everything {
 func equal(t require.TestingT, want, got rich.Everything) {
 	require.True(t, proto.Equal(want.Proto, got.Proto))
 	require.Len(t, got.Protos, len(want.Protos))
+
 	for i := range want.Protos {
 		require.Equal(t, want.Protos[i] == nil, got.Protos[i] == nil)
 		require.True(t, proto.Equal(want.Protos[i], got.Protos[i]))
 	}
-	want.Proto, got.Proto, want.Protos, got.Protos = nil, nil, nil, nil
+
+	want.Proto = nil
+	got.Proto = nil
+	want.Protos = nil
+	got.Protos = nil
 	require.Equal(t, want, got)
 }
 
@@ -154,6 +170,7 @@ func TestEverythingRoundTrips(t *testing.T) {
 		equal(t, e, got)
 		require.Equal(t, b, everything.Append(nil, got), "canonical")
 		require.Equal(t, append([]byte("x"), b...), everything.Append([]byte("x"), e), "appends")
+
 		equal(t, e, everything.Clone(e))
 	})
 }
@@ -161,7 +178,9 @@ func TestEverythingRoundTrips(t *testing.T) {
 // Bytes that were stored or are on their way stay readable: the encoding of a value never changes.
 func TestEncodingStays(t *testing.T) {
 	t.Parallel()
-	number, at := -7, time.Unix(-1, 5)
+
+	number := -7
+	at := time.Unix(-1, 5)
 	b := everything.Append(nil, rich.Everything{
 		Bool: true, Int: -3, Small: 5, Uint: 1 << 40, F32: 1.5, F64: -2.25, String: "text", Bytes: []byte{1, 2}, Digest: rich.Digest{9},
 		When: time.Unix(1_800_000_000, 7), Names: rich.Names{"a", ""}, Levels: []rich.Level{1, -200}, Floats: []float64{0, 1},
@@ -179,10 +198,15 @@ func TestEncodingStays(t *testing.T) {
 
 func TestZeroIsEmpty(t *testing.T) {
 	t.Parallel()
+
 	// Arrays of what is no byte are always written in full.
 	b := everything.Append(nil, rich.Everything{})
 	numbers := map[protowire.Number]bool{}
-	require.NoError(t, wire.EachField(b, func(f wire.Field) error { numbers[f.Number] = true; return nil }))
+	require.NoError(t, wire.EachField(b, func(f wire.Field) error {
+		numbers[f.Number] = true
+		return nil
+	}))
+
 	require.Equal(t, map[protowire.Number]bool{17: true, 18: true}, numbers)
 	e, err := everything.Decode(nil)
 	require.NoError(t, err)
@@ -201,6 +225,7 @@ func TestFloatsKeepTheirBits(t *testing.T) {
 
 func TestErrorsInsideValues(t *testing.T) {
 	t.Parallel()
+
 	e, err := everything.Decode(everything.Append(nil, rich.Everything{
 		Err:  fmt.Errorf("while testing: %w", rich.ErrRich),
 		Errs: []error{nil, rich.Sad{N: 7}, &rich.Sad{N: 8}, errors.New("plain"), &rich.Wrapped{Err: rich.ErrRich}},
@@ -210,6 +235,7 @@ func TestErrorsInsideValues(t *testing.T) {
 	require.EqualError(t, e.Err, "while testing: sad")
 	require.NoError(t, e.Errs[0])
 	require.Equal(t, rich.Sad{N: 7}, e.Errs[1])
+
 	var sad *rich.Sad
 	require.ErrorAs(t, e.Errs[2], &sad)
 	require.Equal(t, 8, sad.N)
@@ -232,11 +258,13 @@ func shared(t *rapid.T, a, b reflect.Value, path string, depth int) {
 	if depth > 12 || a.Type() == reflect.TypeFor[time.Time]() || a.Kind() == reflect.Interface {
 		return
 	}
+
 	switch a.Kind() {
 	case reflect.Pointer:
 		if a.IsNil() {
 			return
 		}
+
 		require.NotEqual(t, a.Pointer(), b.Pointer(), path)
 		if _, message := a.Interface().(proto.Message); !message {
 			shared(t, a.Elem(), b.Elem(), path, depth+1)
@@ -254,6 +282,7 @@ func shared(t *rapid.T, a, b reflect.Value, path string, depth int) {
 		if a.IsNil() {
 			return
 		}
+
 		require.NotEqual(t, a.Pointer(), b.Pointer(), path)
 		for _, k := range a.MapKeys() {
 			shared(t, a.MapIndex(k), b.MapIndex(k), path+"[]", depth+1)
@@ -273,6 +302,7 @@ func TestImmutableTypesAreNotCopied(t *testing.T) {
 
 func TestUnknownFieldsAreSkipped(t *testing.T) {
 	t.Parallel()
+
 	b := protowire.AppendTag(nil, 7777, protowire.BytesType)
 	b = protowire.AppendString(b, "of a newer sender")
 	b = everything.Append(b, rich.Everything{Int: 5})
@@ -283,6 +313,7 @@ func TestUnknownFieldsAreSkipped(t *testing.T) {
 
 func TestDecodeSaysWhere(t *testing.T) {
 	t.Parallel()
+
 	field := func(n protowire.Number, m []byte) []byte {
 		return protowire.AppendBytes(protowire.AppendTag(nil, n, protowire.BytesType), m)
 	}
@@ -324,6 +355,7 @@ func TestDecodeOfDeepNesting(t *testing.T) {
 		}
 		return b
 	}
+
 	for _, n := range []protowire.Number{1, 2} { // Forest is field 1 of itself, Kids field 2 of Tree
 		outer := map[protowire.Number]protowire.Number{1: 36, 2: 35}[n]
 		b := protowire.AppendBytes(protowire.AppendTag(nil, outer, protowire.BytesType), nest(n, 500))
@@ -350,6 +382,7 @@ func mutate(t *rapid.T, b []byte) []byte {
 		if len(b) == 0 {
 			break
 		}
+
 		i := rapid.IntRange(0, len(b)-1).Draw(t, "at")
 		switch rapid.IntRange(0, 2).Draw(t, "kind") {
 		case 0:
@@ -360,6 +393,7 @@ func mutate(t *rapid.T, b []byte) []byte {
 			b = append(b[:i], b[i+1:]...)
 		}
 	}
+
 	return b
 }
 
@@ -369,6 +403,7 @@ func hostile(t require.TestingT, b []byte) {
 		require.Equal(t, rich.Everything{}, v)
 		return
 	}
+
 	once := everything.Append(nil, v)
 	again, err := everything.Decode(once)
 	require.NoError(t, err)
@@ -389,6 +424,7 @@ func TestDecodeAllocatesInProportion(t *testing.T) {
 		for range 100_000 {
 			b = protowire.AppendBytes(protowire.AppendTag(b, n, protowire.BytesType), nil)
 		}
+
 		runtime.ReadMemStats(&before)
 		_, err := everything.Decode(b)
 		runtime.ReadMemStats(&after)

@@ -39,18 +39,22 @@ func (f file) write() error {
 	if err := os.MkdirAll(filepath.Dir(f.name), 0o755); err != nil {
 		return fmt.Errorf("write %s: %w", f.name, err)
 	}
+
 	part, err := os.CreateTemp(filepath.Dir(f.name), ".grainc-*")
 	if err != nil {
 		return fmt.Errorf("write %s: %w", f.name, err)
 	}
+
 	_, err = part.Write(f.text)
 	err = errors.Join(err, part.Chmod(0o644), part.Close())
 	if err == nil {
 		err = os.Rename(part.Name(), f.name)
 	}
+
 	if err != nil {
 		return fmt.Errorf("write %s: %w", f.name, errors.Join(err, os.Remove(part.Name())))
 	}
+
 	return nil
 }
 
@@ -88,8 +92,10 @@ func (r *result) stale() []file {
 		if missing == (f.text == nil) && bytes.Equal(have, f.text) {
 			continue
 		}
+
 		all = append(all, f)
 	}
+
 	return all
 }
 
@@ -102,6 +108,7 @@ func generate(ctx context.Context, dir string, patterns []string, extra outputs)
 	if len(program.Targets) == 0 {
 		return nil, fmt.Errorf("no packages match %s", strings.Join(patterns, " "))
 	}
+
 	r := &result{accepted: extra.accepted}
 	if extra.proto != "" {
 		if len(program.Targets) != 1 {
@@ -109,14 +116,17 @@ func generate(ctx context.Context, dir string, patterns []string, extra outputs)
 		}
 		r.proto = seenFrom(dir, extra.proto)
 	}
+
 	for _, p := range program.Targets {
 		if err := r.add(program, p, dir); err != nil {
 			return nil, err
 		}
 	}
+
 	if len(r.problems) > 0 || !extra.forClients() {
 		return r, nil
 	}
+
 	return r, r.addClients(program, dir, extra)
 }
 
@@ -134,20 +144,25 @@ func (r *result) addClients(program *load.Program, dir string, extra outputs) er
 	if len(r.described) == 0 {
 		return errors.New("the packages have nothing for -ts or -openapi: name those with grains or variables")
 	}
+
 	app, err := client.New(program, r.described, extra.serve)
 	if err != nil {
 		return err
 	}
+
 	if extra.ts != "" {
 		name := seenFrom(dir, extra.ts)
 		r.files = append(r.files, file{name, app.TypeScript(previousText(name))})
 	}
+
 	if extra.openAPI == "" {
 		return nil
 	}
+
 	name := seenFrom(dir, extra.openAPI)
 	text, err := app.OpenAPI(previousText(name))
 	r.files = append(r.files, file{name, text})
+
 	return err
 }
 
@@ -202,7 +217,8 @@ func (r *result) add(program *load.Program, p *load.Package, dir string) error {
 		r.failsStrict = true
 	}
 
-	m.Accepted, m.HasProto = r.accepted, r.proto != ""
+	m.Accepted = r.accepted
+	m.HasProto = r.proto != ""
 	problems = m.Number(numbers, whole)
 	for _, line := range numbers.Diff() {
 		r.changes = append(r.changes, relative(dir, name)+": "+line)
@@ -265,6 +281,7 @@ func (r *result) addVerdict(lockFile string, problems []load.Problem) {
 			worst = max(worst, p.Breaks)
 		}
 	}
+
 	switch worst {
 	case load.BreaksData:
 		r.changes = append(r.changes, lockFile+": refuses this change")
@@ -282,9 +299,11 @@ func code(m *check.Model, numbers *lock.File) (files []file, problems []load.Pro
 		if err != nil {
 			return nil, nil, err
 		}
+
 		problems = append(problems, clashes(m, names)...)
 		files = append(files, file{filepath.Join(m.Package.Dir, load.VariantFile(n+1)), text})
 	}
+
 	return files, problems, nil
 }
 
@@ -296,11 +315,13 @@ func generatedIn(dir string) map[string]string {
 		if !load.IsGenerated(e.Name()) || filepath.Ext(e.Name()) != ".go" {
 			continue
 		}
+
 		name := filepath.Join(dir, e.Name())
 		if text, err := os.ReadFile(name); err == nil && bytes.HasPrefix(text, []byte(strings.TrimSpace(emit.Header))) {
 			all[name] = strings.ReplaceAll(string(text), "\r\n", "\n")
 		}
 	}
+
 	return all
 }
 
@@ -309,8 +330,10 @@ func deleted(name, generated string) []load.Problem {
 	if !strings.Contains(generated, "Lineage: 0x") && !strings.Contains(generated, ".WithSchema(") {
 		return nil
 	}
+
 	return []load.Problem{{Pos: token.Position{Filename: name, Line: 1, Column: 1}, Warning: true, Text: "there is no such file, but a " + load.GeneratedFile +
-		" with numbers: all are given anew, and silos and callers that run will refuse what is built from it; restore the file from version control, unless none run and nothing is stored"}}
+		" with numbers: all are given anew, and silos and callers that run will refuse what is built from it; " +
+		"restore the file from version control, unless none run and nothing is stored"}}
 }
 
 // clashes reports names that both the package and its generated file declare.
@@ -321,8 +344,13 @@ func clashes(m *check.Model, names []string) []load.Problem {
 		if o == nil || load.IsGenerated(m.Fset.Position(o.Pos()).Filename) {
 			continue
 		}
-		problems = append(problems, load.Problem{Pos: m.Fset.Position(o.Pos()), Text: name + " is a name that grainc declares in " + load.GeneratedFile + ": rename this one"})
+
+		problems = append(problems, load.Problem{
+			Pos:  m.Fset.Position(o.Pos()),
+			Text: name + " is a name that grainc declares in " + load.GeneratedFile + ": rename this one",
+		})
 	}
+
 	return problems
 }
 
@@ -331,6 +359,7 @@ func (r *result) report(dir string, problems []load.Problem) (goOn bool) {
 	if r.ignores != nil {
 		problems = slices.DeleteFunc(problems, r.ignores)
 	}
+
 	for _, p := range problems {
 		p.Pos.Filename = relative(dir, p.Pos.Filename)
 		to := &r.problems
@@ -338,10 +367,12 @@ func (r *result) report(dir string, problems []load.Problem) (goOn bool) {
 			to = &r.warnings
 			r.failsStrict = r.failsStrict || !p.Lenient
 		}
+
 		if text := p.String(); !slices.Contains(*to, text) {
 			*to = append(*to, text)
 		}
 	}
+
 	return !slices.ContainsFunc(problems, func(p load.Problem) bool { return !p.Warning })
 }
 
@@ -351,12 +382,15 @@ func relative(dir, name string) string {
 	if err != nil || name == "" {
 		return name
 	}
+
 	if real, err := filepath.EvalSymlinks(abs); err == nil {
 		abs = real
 	}
+
 	rel, err := filepath.Rel(abs, name)
 	if err != nil || strings.HasPrefix(rel, "..") {
 		return name
 	}
+
 	return rel
 }

@@ -56,14 +56,17 @@ func TestNamesInJSONOutliveRenames(t *testing.T) {
 
 func TestClientsSeeWhatIsServed(t *testing.T) {
 	t.Parallel()
+
 	dir, _ := scratch(t)
 	write(t, counter, dir, "counter.go")
 	code, _, errs := command(t, dir, "-serve", "counter.Counter.Add", "-ts", "api.ts", "-openapi", "api.json")
 	require.Zero(t, code, errs)
+
 	for _, file := range []string{"api.ts", "api.json"} {
 		require.Contains(t, read(t, dir, file), `Add"`)
 		require.NotContains(t, read(t, dir, file), "unit")
 	}
+
 	require.Contains(t, read(t, dir, "api.json"), `"#/components/parameters/Key"`, "a path with a key takes ?key=")
 	code, _, errs = command(t, dir, "-serve", "counter.*,Counter", "-ts", "api.ts")
 	require.Equal(t, 1, code)
@@ -72,6 +75,7 @@ func TestClientsSeeWhatIsServed(t *testing.T) {
 
 func TestAPackageMayHaveItsOwnGrainSchema(t *testing.T) {
 	t.Parallel()
+
 	dir, _ := scratch(t)
 	write(t, counter+"\nfunc GrainSchema() int { return 1 }\n", dir, "counter.go")
 	code, _, errs := command(t, dir, "-strict")
@@ -96,11 +100,13 @@ var (
 
 func TestWhatCanBeQueried(t *testing.T) {
 	t.Parallel()
+
 	dir, _ := scratch(t)
 	write(t, queried, dir, "shop.go")
 	code, _, errs := command(t, dir, "-serve", "tags,own", "-openapi", "api.json")
 	require.Zero(t, code, errs)
 	require.Contains(t, read(t, dir, "grain_gen.go"), "func Shared() []grains.Kind {\n\treturn wire.WithSchema(GrainSchema(), ")
+
 	api := read(t, dir, "api.json")
 	require.Contains(t, api, `"/queries/tags"`)
 	require.Contains(t, api, `"/variables/own"`)
@@ -110,11 +116,13 @@ func TestWhatCanBeQueried(t *testing.T) {
 
 func TestAGlobalVariableIsDescribedAndDropped(t *testing.T) {
 	t.Parallel()
+
 	dir, _ := scratch(t)
 	write(t, queried+`var Total = variable.Counter("total", variable.Global)`, dir, "shop.go")
 	code, _, errs := command(t, dir, "-openapi", "api.json")
 	require.Zero(t, code, errs)
 	require.Contains(t, read(t, dir, "api.json"), "Martinelli-Session")
+
 	write(t, queried+"//grain:dropped variable total\n", dir, "shop.go")
 	code, _, errs = command(t, dir)
 	require.Zero(t, code, errs)

@@ -26,7 +26,8 @@ func TestGeneratedLatticeObeysTheLaws(t *testing.T) {
 			minters := make([]crdt.Minter, crdttest.Replicas)
 			now := int64(0)
 			return func(t *rapid.T, replica int, m *club.Member) *club.Member {
-				as, d := &minters[replica], &club.Member{}
+				as := &minters[replica]
+				d := &club.Member{}
 				as.Actor = crdt.Actor(replica + 1)
 				now++
 				name := rapid.SampledFrom([]string{"a", "b", "c"}).Draw(t, "name")
@@ -41,9 +42,10 @@ func TestGeneratedLatticeObeysTheLaws(t *testing.T) {
 				case 3:
 					d.Homes = m.Homes.Set(as, club.Address{Street: name, Floors: []int{n}})
 				case 4:
-					d.Scores = m.Scores.Update(club.MemberID(name), func(s *crdt.MapStore[string, *crdt.CounterStore]) crdt.Change[*crdt.MapStore[string, *crdt.CounterStore]] {
-						return s.Update(name, func(c *crdt.CounterStore) crdt.Change[*crdt.CounterStore] { return c.Add(as, int64(n)) })
-					})
+					d.Scores = m.Scores.Update(club.MemberID(name),
+						func(s *crdt.MapStore[string, *crdt.CounterStore]) crdt.Change[*crdt.MapStore[string, *crdt.CounterStore]] {
+							return s.Update(name, func(c *crdt.CounterStore) crdt.Change[*crdt.CounterStore] { return c.Add(as, int64(n)) })
+						})
 				case 5:
 					d.Limits = m.Limits.Update(name, func(r *crdt.MaxRegister[int64]) *crdt.MaxRegister[int64] { return r.Set(int64(n)) })
 				case 6:
@@ -55,9 +57,11 @@ func TestGeneratedLatticeObeysTheLaws(t *testing.T) {
 				default:
 					d.Season = m.Season.ChangeFirst(func(r *crdt.MaxRegister[uint32]) *crdt.MaxRegister[uint32] { return r.Set(uint32(n)) })
 				}
+
 				if d.IsEmpty() {
 					return nil
 				}
+
 				return d
 			}
 		},
@@ -70,29 +74,35 @@ func TestGeneratedLatticeObeysTheLaws(t *testing.T) {
 // It is a variable like any other, in blocks too.
 func TestGeneratedLatticeIsAVariable(t *testing.T) {
 	t.Parallel()
+
 	ctx := t.Context()
 	c := graintest.Start(t, 1, club.Grains())
+
 	visit := func(m *club.Member, as *crdt.Minter) (*club.Member, error) {
 		friends := &club.Circle{Known: m.Friends.Known.AddVertex(as, "bob")}
 		best := m.Best.Clone()
 		best.Join(mustPeak(t, "7"))
 		return &club.Member{Name: m.Name.Set(crdt.DraftTime, as.Actor, "Ann"), Visits: m.Visits.Add(as.Actor, 1), Friends: friends, Best: best}, nil
 	}
+
 	ann := club.Members.At(c, "ann")
 	require.NoError(t, ann.Mutate(ctx, visit))
 	require.NoError(t, txn.Atomic(ctx, c, func(ctx context.Context) error { return ann.Mutate(ctx, visit) }))
 	require.NoError(t, txn.Atomic(ctx, c, func(ctx context.Context) error { return club.Record.On(c).Join(ctx, mustPeak(t, "3")) }))
 	require.NoError(t, club.Tabs.On(c).Update(ctx, "ann", func(n *crdt.CounterStore, as *crdt.Minter) crdt.Change[*crdt.CounterStore] { return n.Add(as, 4) }))
+
 	require.Eventually(t, func() bool {
 		m, err := ann.Value(ctx)
 		require.NoError(t, err)
 		name, _ := m.Name.Get()
 		return fmt.Sprint(name, m.Visits.Value(), m.Best) == "Ann2 7" && m.Friends.Known.HasVertex("bob")
 	}, 10*time.Second, 10*time.Millisecond)
+
 	m, err := ann.Value(ctx)
 	require.NoError(t, err)
 	require.Contains(t, m.String(), "Member{Name: Register(Ann")
 	require.Contains(t, m.String(), "Friends: a circle", "a method by hand is left alone")
+
 	text, err := m.MarshalJSON()
 	require.NoError(t, err)
 	require.Contains(t, string(text), `"Visits":`)
@@ -154,7 +164,8 @@ type Q struct { A *crdt.Counter }`,
 			"field C of the lattice S ([]string) is no lattice: use a set, *crdt.Set[string], or *crdt.Register",
 			"field D of the lattice S (map[string]int64) is no lattice: use *crdt.RegisterMap[string, int64], or *crdt.ORMap",
 			"field E of the lattice S (crdt.Set[string]) is no lattice: a lattice is a pointer, so make it *crdt.Set[string]",
-			"field F of the lattice S (*T) is no lattice: it lacks func (*T) Join(delta *T) (novelty *T); if all its fields are lattices, mark it //crdt:lattice",
+			"field F of the lattice S (*T) is no lattice: it lacks func (*T) Join(delta *T) (novelty *T); if all its fields are lattices, " +
+				"mark it //crdt:lattice",
 			"field G of the lattice S (T) is no lattice: use *crdt.Register[T]",
 			"field H of the lattice S, in crdt.Set[float64] (float64) contains a float64",
 			"field K of the lattice S, in crdt.MaxRegister[T]: T has no order that replicas could share",
@@ -259,7 +270,8 @@ var Each = variable.Of[*crdt.GMap[string, *P]]("each")
 type S struct { P *P; Q *Q; R *R; L *crdt.LexPair[*crdt.Counter, *P] }`,
 		[]string{
 			"the type of Each, in crdt.GMap[string, *P] (*P) does not say what its changes are in another's name",
-			"field P of the lattice S (*P) does not say what its changes are in another's name, so it could not be changed: add func (*P) Effect(m *crdt.Minter, own *P) (*P, error), which may return the receiver if its deltas need no identity",
+			"field P of the lattice S (*P) does not say what its changes are in another's name, so it could not be changed: " +
+				"add func (*P) Effect(m *crdt.Minter, own *P) (*P, error), which may return the receiver if its deltas need no identity",
 			"field Q of the lattice S (*Q) does not say what its changes are in another's name",
 			"field L of the lattice S, in crdt.LexPair[*crdt.Counter, *P] (*P) does not say",
 		}},
@@ -312,7 +324,8 @@ func (*Mine) String() string { return "" }
 func (*Mine) Append(b []byte) []byte { return b }
 func DecodeMine([]byte) (*Mine, error) { return nil, nil }`,
 		[]string{"A has a bounded counter", "B has a bounded counter", "C has a bounded counter", "D cannot be global, because the ledger"}},
-	{"globalrules", `import ("github.com/martinelli-go/martinelli/crdt/flow"; "github.com/martinelli-go/martinelli/grains/dataflow"; "github.com/martinelli-go/martinelli/grains/variable")
+	{"globalrules",
+		`import ("github.com/martinelli-go/martinelli/crdt/flow"; "github.com/martinelli-go/martinelli/grains/dataflow"; "github.com/martinelli-go/martinelli/grains/variable")
 var Views, Tags, Here = variable.By[string](variable.GCounter("views", variable.Global)), variable.Set[string]("tags", variable.Global), variable.Set[string]("here")
 func act(context.Context, grains.Caller, string) error { return nil }
 func same(s string) string { return s }
@@ -407,6 +420,7 @@ var B = variable.Of[*V[int]]("b")`,
 // Numbers of fields are for ever; a field may have another name, and may not go.
 func TestLatticeLock(t *testing.T) {
 	t.Parallel()
+
 	dir, _ := scratch(t)
 	const before = `package x
 
@@ -418,6 +432,7 @@ type S struct {
 	B *crdt.Set[string]
 }
 `
+
 	generates := func(source, lock string) {
 		t.Helper()
 		write(t, source, dir, "x.go")
@@ -425,8 +440,10 @@ type S struct {
 		require.Zero(t, code, errs)
 		require.Contains(t, read(t, dir, "grain_gen.lock"), lock)
 	}
+
 	refuses := func(source, want string) {
 		t.Helper()
+
 		kept := read(t, dir, "grain_gen.lock")
 		write(t, source, dir, "x.go")
 		code, _, errs := command(t, dir, ".")
@@ -434,14 +451,19 @@ type S struct {
 		require.Contains(t, errs, want)
 		require.Equal(t, kept, read(t, dir, "grain_gen.lock"))
 	}
+
 	generates(before, "lattice S\n\t2 A Counter\n\t3 B Set[string]\n")
-	refuses(strings.Replace(before, "\tA *crdt.Counter\n", "", 1), "x.go:6:6: field A of the lattice S is gone, so states that hold it could not be read: keep it, or write //grain:was A above what it is called now")
+	refuses(strings.Replace(before, "\tA *crdt.Counter\n", "", 1),
+		"x.go:6:6: field A of the lattice S is gone, so states that hold it could not be read: keep it, or write //grain:was A above what it is called now")
 	refuses(strings.Replace(before, "Set[string]", "RWSet[string]", 1), "x.go:8:2: field S.B was Set[string] and is now RWSet[string]")
-	refuses(strings.Replace(before, "Set[string]", "Set[int]", 1), "field S.B was Set[string] and is now Set[int], so what was sent or stored before could not be read: leave it as it was and add a field under another name, say B2")
+	refuses(strings.Replace(before, "Set[string]", "Set[int]", 1), "field S.B was Set[string] and is now Set[int], "+
+		"so what was sent or stored before could not be read: leave it as it was and add a field under another name, say B2")
+
 	// What is new comes last, wherever it stands, and the layout is in the order of the numbers.
 	grown := strings.Replace(before, "\tA *crdt", "\tC *crdt.GFlag\n\t//grain:was A\n\tVisits *crdt", 1)
 	generates(grown, "lattice S\n\t2 Visits Counter // was A\n\t3 B Set[string]\n\t4 C GFlag\n")
 	code := read(t, dir, "grain_gen.go")
 	require.Less(t, strings.Index(code, `crdt.Field(2, "Visits"`), strings.Index(code, `crdt.Field(4, "C"`))
+
 	generates(strings.Replace(grown, "type S struct", "//grain:was S\ntype Season struct", 1), "lattice Season\n\t2 Visits Counter // was A\n")
 }

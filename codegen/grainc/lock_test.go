@@ -69,18 +69,22 @@ func evolve(t *testing.T) *evolution {
 // evolveIn begins an evolution in a directory of a module.
 func evolveIn(t *testing.T, dir string) *evolution {
 	t.Helper()
+
 	e := &evolution{t, dir, bank}
 	first := &generatedBank
 	first.Lock()
 	defer first.Unlock()
+
 	if first.lock == "" {
 		made, _ := scratch(t)
 		(&evolution{t, made, bank}).ok()
 		first.code, first.lock = read(t, made, "grain_gen.go"), read(t, made, "grain_gen.lock")
 	}
+
 	write(t, bank, dir, "bank.go")
 	write(t, first.code, dir, "grain_gen.go")
 	write(t, first.lock, dir, "grain_gen.lock")
+
 	return e
 }
 
@@ -88,6 +92,7 @@ func evolveIn(t *testing.T, dir string) *evolution {
 // when it refuses all of them in one run. It writes nothing.
 func evolutions[C any](t *testing.T, cases map[string]C, change func(e *evolution, c C)) map[string]string {
 	t.Helper()
+
 	dir, _ := scratch(t)
 	locks := map[string]string{}
 	for name, c := range cases {
@@ -96,6 +101,7 @@ func evolutions[C any](t *testing.T, cases map[string]C, change func(e *evolutio
 		write(t, e.src, e.dir, "bank.go")
 		locks[name] = read(t, e.dir, "grain_gen.lock")
 	}
+
 	code, _, errs := command(t, dir, "./...")
 	require.Equal(t, 1, code)
 	said := map[string]string{}
@@ -104,9 +110,11 @@ func evolutions[C any](t *testing.T, cases map[string]C, change func(e *evolutio
 		require.True(t, found, "a message without a position: %s", line)
 		said[name] += rest
 	}
+
 	for name, lock := range locks {
 		require.Equal(t, lock, read(t, dir, name, "grain_gen.lock"))
 	}
+
 	return said
 }
 
@@ -144,23 +152,28 @@ func (e *evolution) refused() string {
 	require.Equal(e.t, 1, code)
 	require.Regexp(e.t, `^(Nothing is written|$)`, out, "it shows changes as if it had made them")
 	require.Equal(e.t, before, e.lock())
+
 	return errs
 }
 
 func TestLockAddAndRemove(t *testing.T) {
 	t.Parallel()
+
 	e := evolve(t)
+
 	// What is new comes after, wherever it stands; what was removed is never used again.
 	e.change("\tDeposit(ctx", "\tFreeze(ctx context.Context) error\n\tDeposit(ctx", "\tClose(ctx context.Context) error\n}", "}",
 		"Units int64", "Cents int64\n\tUnits int64", "\tOf    string\n", "",
 		"var ErrPoor", "var ErrFrozen", "\tbalance txn", "\tlimit txn.State[int]\n\tbalance txn", "\topen    txn.State[bool]\n", "",
 		"func (*account) Close", "func (*account) Freeze")
+
 	e.src += "//grain:dropped field Amount.Of\n//grain:dropped state Account.open\n"
 	lock := e.ok()
 	require.Contains(t, lock, "interface Account\n\t1 Deposit (Amount)\n\t2 Balance () Amount\n\t3 Close () // retired\n\t4 Freeze ()\n")
 	require.Contains(t, lock, "struct Amount\n\t1 Units int\n\t2 Of string // retired\n\t3 Cents int\n")
 	require.Contains(t, lock, "errors\n\t1 ErrClosed variable\n\t2 ErrPoor variable // retired\n\t3 ErrFrozen variable\n")
 	require.Contains(t, lock, "\t1 balance Amount\n\t2 open bool // retired\n\t3 limit int\n")
+
 	code := read(t, e.dir, "grain_gen.go")
 	require.Contains(t, code, `Number: 4, Name: "Freeze"`)
 	require.Contains(t, code, `append(b, 0x18), wire.ZigZag(v.Cents)`)
@@ -197,17 +210,26 @@ func TestLockRename(t *testing.T) {
 // Renames are made all at once: in a chain each keeps its own number.
 func TestLockRenameChain(t *testing.T) {
 	t.Parallel()
+
 	e := evolve(t)
-	e.change("\tClose(ctx", "\tBalance3(ctx context.Context) (Amount, error)\n\tClose(ctx", "func (*account) Close", "func (*account) Balance3(ctx context.Context) (a Amount, err error) { return }\nfunc (*account) Close",
-		"Of    string", "Of    int64", "open    txn.State[bool]", "open    txn.State[Amount]", "type account", "type Other struct {\n\tX Amount\n}\n\ntype account",
-		"\tClose(ctx context.Context) error", "\tClose(ctx context.Context, o Other) error", "Close(ctx context.Context) error {", "Close(ctx context.Context, o Other) error {")
+	e.change("\tClose(ctx", "\tBalance3(ctx context.Context) (Amount, error)\n\tClose(ctx", "func (*account) Close",
+		"func (*account) Balance3(ctx context.Context) (a Amount, err error) { return }\nfunc (*account) Close",
+		"Of    string", "Of    int64", "open    txn.State[bool]", "open    txn.State[Amount]",
+		"type account", "type Other struct {\n\tX Amount\n}\n\ntype account",
+		"\tClose(ctx context.Context) error", "\tClose(ctx context.Context, o Other) error",
+		"Close(ctx context.Context) error {", "Close(ctx context.Context, o Other) error {")
+
 	write(t, "", e.dir, "grain_gen.lock")
 	lock := e.ok()
 	require.Contains(t, lock, "interface Account\n\t1 Deposit (Amount)\n\t2 Balance () Amount\n\t3 Balance3 () Amount\n\t4 Close (Other)\n")
-	e.change("\tBalance3(ctx", "\t//grain:was Balance3\n\tBalance4(ctx", "\tBalance(ctx", "\t//grain:was Balance\n\tBalance3(ctx", ") Balance3(", ") Balance4(", ") Balance(", ") Balance3(",
+
+	e.change("\tBalance3(ctx", "\t//grain:was Balance3\n\tBalance4(ctx", "\tBalance(ctx",
+		"\t//grain:was Balance\n\tBalance3(ctx", ") Balance3(", ") Balance4(", ") Balance(", ") Balance3(",
 		"\tOf    int64", "\t//grain:was Of\n\tIn int64", "\tUnits int64", "\t//grain:was Units\n\tOf int64",
 		"\topen    txn", "\t//grain:was open\n\tclosed txn", "\tbalance txn", "\t//grain:was balance\n\topen txn",
-		"var ErrPoor", "//grain:was ErrClosed\nvar ErrPoor", "var ErrClosed = errors.New(\"closed\")\n", "//grain:was ErrPoor\nvar ErrRich = errors.New(\"rich\")\n")
+		"var ErrPoor", "//grain:was ErrClosed\nvar ErrPoor", "var ErrClosed = errors.New(\"closed\")\n",
+		"//grain:was ErrPoor\nvar ErrRich = errors.New(\"rich\")\n")
+
 	e.src = strings.ReplaceAll(e.src, "Other", "Last")
 	e.src = strings.ReplaceAll(e.src, "Amount", "Other")
 	e.change("type Last", "//grain:was Other\ntype Last", "type Other", "//grain:was Amount\ntype Other")
@@ -218,19 +240,22 @@ func TestLockRenameChain(t *testing.T) {
 	require.Contains(t, lock, "\t1 open Other\n\t2 closed Other\n")
 	require.Contains(t, lock, "errors\n\t1 ErrPoor variable\n\t2 ErrRich variable\n")
 	require.NotContains(t, lock, "Amount")
+
 	code := read(t, e.dir, "grain_gen.go")
 	require.Contains(t, code, `Number: 2, Name: "Balance3"`)
 	require.Contains(t, code, `Number: 3, Name: "Balance4"`)
 	require.Equal(t, lock, e.ok(), "the comments may stay")
 
 	// Comments that are done with do not come alive when a name goes.
-	e.change("\t//grain:was Balance3\n\tBalance4(ctx context.Context) (Other, error)\n", "", "func (*account) Balance4(ctx context.Context) (a Other, err error) { return }\n", "")
+	e.change("\t//grain:was Balance3\n\tBalance4(ctx context.Context) (Other, error)\n", "",
+		"func (*account) Balance4(ctx context.Context) (a Other, err error) { return }\n", "")
 	require.Contains(t, e.ok(), "\t2 Balance3 () Other\n\t3 Balance4 () Other // retired\n")
 }
 
 // A struct without fields has a name in shapes alone.
 func TestLockRenameEmptyStruct(t *testing.T) {
 	t.Parallel()
+
 	e := evolve(t)
 	e.change("type Amount", "type None struct{}\n\ntype Amount", "Close(ctx context.Context)", "Close2(ctx context.Context, n None)")
 	e.ok()
@@ -243,10 +268,12 @@ func TestLockRenameEmptyStruct(t *testing.T) {
 // A rename in a ring is made in two steps, through a third name.
 func TestLockRenameRing(t *testing.T) {
 	t.Parallel()
+
 	e := evolve(t)
 	swapped := e.src
 	e.change("Units int64", "//grain:was Of\n\tUnits string", "Of    string", "//grain:was Units\n\tOf    int64")
 	require.Contains(t, e.refused(), "bank.go:20:2: field Amount.Units: the //grain:was of Units and Of go round in a ring")
+
 	e.src = swapped
 	e.change("Units int64", "//grain:was Units\n\tThird int64")
 	e.ok()
@@ -259,18 +286,22 @@ func TestLockRenameRing(t *testing.T) {
 // The form of keys is locked, in files that have it.
 func TestLockKeys(t *testing.T) {
 	t.Parallel()
+
 	e := evolve(t)
 	lock := read(t, e.dir, "grain_gen.lock")
 	require.Contains(t, lock, "\tkey string\n")
+
 	e.change("Keyed[string]", "Keyed[Name]", "type Amount", "type Name string\n\ntype Amount")
 	e.ok()
 	require.Equal(t, lock, read(t, e.dir, "grain_gen.lock"), "a type of the same form")
+
 	e.change("Keyed[Name]", "Keyed[ID]", "type Name string", "type ID struct { Of string; N int64 }")
 	require.Contains(t, e.refused(), "the key of Account was string and is now (string int64), so neither callers nor what is stored would find its grains")
 	write(t, strings.Replace(lock, "\tkey string\n", "", 1), e.dir, "grain_gen.lock")
 	code, out, errs := command(t, e.dir)
 	require.Zero(t, code, errs)
 	require.Equal(t, "grain_gen.lock: interface Account: has its key here now, (string int64)\n", out)
+
 	e.change("Of string; N int64", "Of string; N string")
 	require.Contains(t, e.refused(), "the key of Account was (string int64) and is now (string string)")
 }
@@ -278,8 +309,10 @@ func TestLockKeys(t *testing.T) {
 // A directive that goes, or comes, is said; what a lock file from before had is not known.
 func TestLockTraits(t *testing.T) {
 	t.Parallel()
+
 	e := evolve(t)
 	e.change("\tBalance(ctx", "\t//grain:readonly\n\t//grain:reentrant\n\tBalance(ctx")
+
 	shown := func() string {
 		t.Helper()
 		write(t, e.src, e.dir, "bank.go")
@@ -290,6 +323,7 @@ func TestLockTraits(t *testing.T) {
 	require.Equal(t, "grain_gen.lock: interface Account: 2 Balance is readonly now\ngrain_gen.lock: interface Account: 2 Balance is reentrant now\n", shown())
 	require.Contains(t, e.lock(), "\t2 Balance () Amount // readonly reentrant\n\t3 Close ()\n")
 	require.Empty(t, shown())
+
 	e.change("\t//grain:readonly\n", "", "\tClose(ctx", "\t//grain:oneway\n\tClose(ctx")
 	require.Equal(t, "grain_gen.lock: interface Account: 2 Balance is no longer readonly\ngrain_gen.lock: interface Account: 3 Close is oneway now\n", shown())
 	write(t, "interface Account\n\t1 Deposit (Amount)\n\t2 Balance () Amount\n\t3 Close ()\n", e.dir, "grain_gen.lock")
@@ -300,6 +334,7 @@ func TestLockTraits(t *testing.T) {
 // Without the lock file numbers are given anew, which is said.
 func TestLockFileThatIsGone(t *testing.T) {
 	t.Parallel()
+
 	e := evolve(t)
 	require.NoError(t, os.Remove(filepath.Join(e.dir, "grain_gen.lock")))
 	const warning = "grain_gen.lock:1:1: warning: there is no such file, but a grain_gen.go with numbers"
@@ -307,9 +342,11 @@ func TestLockFileThatIsGone(t *testing.T) {
 	require.Equal(t, 1, code)
 	require.Contains(t, errs, warning)
 	require.NoFileExists(t, filepath.Join(e.dir, "grain_gen.lock"))
+
 	code, _, errs = command(t, e.dir)
 	require.Zero(t, code)
 	require.Contains(t, errs, warning)
+
 	code, _, errs = command(t, e.dir)
 	require.Zero(t, code)
 	require.Empty(t, errs)
@@ -319,7 +356,8 @@ func TestLockRenameInterface(t *testing.T) {
 	t.Parallel()
 	e := evolve(t)
 	e.change("type Account interface", "//grain:was Account\ntype Purse interface", "Implements[Account]", "Implements[Purse]")
-	require.Contains(t, e.refused(), "grains of Purse were of the kind bank.Account and are now of the kind bank.Purse, so what they have stored would not be found: write //grain:kind bank.Account above")
+	require.Contains(t, e.refused(), "grains of Purse were of the kind bank.Account and are now of the kind bank.Purse, "+
+		"so what they have stored would not be found: write //grain:kind bank.Account above")
 	e.change("//grain:was Account", "//grain:was Account\n//grain:kind bank.Account")
 	lock := e.ok()
 	require.Contains(t, lock, "interface Purse\n\t1 Deposit")
@@ -333,17 +371,35 @@ func TestLockRenameInterface(t *testing.T) {
 
 func TestLockRefusesChangesThatBreakTheWire(t *testing.T) {
 	t.Parallel()
+
 	type change struct{ old, new, want string }
 	cases := map[string]change{
-		"field": {"Units int64", "Units string", "field Amount.Units was int and is now string, so what was sent or stored before could not be read: leave it as it was and add a field under another name, say Units2, or write a //grain:migrate function for the whole stored value: copy each old struct from there down to this one under a new name, with //grain:was above it (or, if nothing ever was, delete its line in grain_gen.lock)"},
+		"field": {
+			"Units int64",
+			"Units string",
+			"field Amount.Units was int and is now string, so what was sent or stored before could not be read: " +
+				"leave it as it was and add a field under another name, say Units2, " +
+				"or write a //grain:migrate function for the whole stored value: " +
+				"copy each old struct from there down to this one under a new name, with //grain:was above it (or, if nothing ever was, " +
+				"delete its line in grain_gen.lock)",
+		},
 		"argument": {"Deposit(ctx context.Context, a Amount)", "Deposit(ctx context.Context, a Amount, memo string)",
 			"method Account.Deposit was (Amount) and is now (Amount, string), which breaks its callers of other builds"},
 		"result":  {"Close(ctx context.Context) error", "Close(ctx context.Context) (n int, err error)", "method Account.Close was () and is now () int"},
 		"state":   {"txn.State[bool]", "txn.State[string]", "state account.open was bool and is now string"},
 		"durable": {"txn.State[bool]", "grains.State[bool]", "state account.open was bool and is now saved bool"},
-		"error":   {`var ErrPoor = errors.New("poor")`, "type ErrPoor struct{}\n\nfunc (ErrPoor) Error() string { return `` }", "error ErrPoor was variable and is now struct"},
-		"renamed": {"\tDeposit(ctx", "\t//grain:was Depot\n\tPut(ctx", "method Account.Put: //grain:was Depot, but grain_gen.lock has no Depot there: correct the old name, or remove the comment"},
+		"error": {
+			`var ErrPoor = errors.New("poor")`,
+			"type ErrPoor struct{}\n\nfunc (ErrPoor) Error() string { return `` }",
+			"error ErrPoor was variable and is now struct",
+		},
+		"renamed": {
+			"\tDeposit(ctx",
+			"\t//grain:was Depot\n\tPut(ctx",
+			"method Account.Put: //grain:was Depot, but grain_gen.lock has no Depot there: correct the old name, or remove the comment",
+		},
 	}
+
 	said := evolutions(t, cases, func(e *evolution, c change) {
 		e.change(c.old, c.new)
 		switch c {
@@ -353,6 +409,7 @@ func TestLockRefusesChangesThatBreakTheWire(t *testing.T) {
 			e.change(") Deposit(", ") Put(")
 		}
 	})
+
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
 			require.Contains(t, said[name], c.want)
@@ -363,11 +420,13 @@ func TestLockRefusesChangesThatBreakTheWire(t *testing.T) {
 
 func TestLockAdvisesNoMigrationForAMergingMap(t *testing.T) {
 	t.Parallel()
+
 	e := evolve(t)
 	e.change("\t\"errors\"\n", "\t\"errors\"\n\t\"github.com/martinelli-go/martinelli/grains/variable\"\n",
 		"var ErrClosed", `type Task struct{ Price float64 }
 var Tasks = variable.Map[string, Task]("tasks", variable.MergeFields)
 var ErrClosed`)
+
 	e.ok()
 	e.change("Price float64", "Price string")
 	said := e.refused()
@@ -386,6 +445,7 @@ func TestLockAllowsWhatTheWireAllows(t *testing.T) {
 
 func TestLockFileThatIsDamaged(t *testing.T) {
 	t.Parallel()
+
 	type damage struct{ lock, want string }
 	cases := map[string]damage{
 		"number-given-twice": {"interface Account\n\t1 Deposit (Amount)\n\t1 Close ()\n",
@@ -407,6 +467,7 @@ func TestLockFileThatIsDamaged(t *testing.T) {
 		"number-zero": {"interface Account\n\t1 Deposit (Amount) // retired\n\t0 Close ()",
 			"is no number from 1 to"},
 	}
+
 	said := evolutions(t, cases, func(e *evolution, c damage) { write(t, c.lock, e.dir, "grain_gen.lock") })
 	for name, c := range cases {
 		require.Contains(t, said[name], c.want)
@@ -465,9 +526,11 @@ const least = 3
 // A kind cannot change between slots by hash and slots by choice. It can change how it chooses.
 func TestLockPlacement(t *testing.T) {
 	t.Parallel()
+
 	e := evolve(t)
 	e.change("type account struct", "//grain:place local\ntype account struct")
 	require.Contains(t, e.refused(), "were placed by a hash and are now placed by their first call")
+
 	write(t, "", e.dir, "grain_gen.lock")
 	e.ok()
 	e.change("place local", "place least-loaded")
@@ -478,9 +541,11 @@ func TestLockPlacement(t *testing.T) {
 
 func TestLockGroups(t *testing.T) {
 	t.Parallel()
+
 	e := evolve(t)
 	e.change("type account struct", "//grain:group key\ntype account struct")
 	require.Contains(t, e.refused(), "were placed without groups and are now placed in groups by their whole key")
+
 	write(t, "", e.dir, "grain_gen.lock")
 	e.ok()
 	e.ok()

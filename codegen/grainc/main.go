@@ -87,8 +87,10 @@ func run(ctx context.Context, dir string, args []string, stdout, stderr io.Write
 		extra.serve = append(extra.serve, strings.Split(list, ",")...)
 		return nil
 	})
+
 	accept := flags.String("accept", os.Getenv("GRAINC_ACCEPT"), "")
 	strict := flags.Bool("strict", false, "")
+
 	switch err := flags.Parse(args); {
 	case errors.Is(err, flag.ErrHelp):
 		fmt.Fprint(stdout, usage)
@@ -97,10 +99,12 @@ func run(ctx context.Context, dir string, args []string, stdout, stderr io.Write
 		fmt.Fprintf(stderr, "grainc: %s\n\n%s", err, usage)
 		return 2
 	}
+
 	if len(extra.serve) > 0 && !extra.forClients() {
 		fmt.Fprintln(stderr, "grainc: -serve limits what -ts and -openapi write: add one of them")
 		return 2
 	}
+
 	extra.accepted = strings.Split(*accept, ",")
 	patterns := flags.Args()
 	for _, p := range patterns {
@@ -109,37 +113,47 @@ func run(ctx context.Context, dir string, args []string, stdout, stderr io.Write
 			return 2
 		}
 	}
+
 	if len(patterns) == 0 {
 		patterns = []string{"."}
 	}
+
 	result, err := generate(ctx, dir, patterns, extra)
 	if err != nil {
 		fmt.Fprintln(stderr, "grainc:", err)
 		return 1
 	}
+
 	failed := len(result.problems) > 0 || *strict && result.failsStrict
 	if failed && len(result.changes) > 0 {
 		fmt.Fprintln(stdout, "Nothing is written. The code differs from its lock files in this:")
 	}
+
 	for _, line := range result.changes {
 		fmt.Fprintln(stdout, line)
 	}
+
 	for _, p := range slices.Concat(result.warnings, result.problems) {
 		fmt.Fprintln(stderr, p)
 	}
+
 	if failed {
 		return 1
 	}
+
 	stale := result.stale()
 	if *check {
 		for _, f := range stale {
 			fmt.Fprintf(stderr, "%s is not up to date: run go generate\n", relative(dir, f.name))
 		}
+
 		if len(stale) > 0 {
 			return 1
 		}
+
 		return 0
 	}
+
 	for _, f := range slices.Concat(stale, result.records, result.offers) {
 		if err := f.write(); err != nil {
 			fmt.Fprintln(stderr, "grainc:", err)
@@ -150,5 +164,6 @@ func run(ctx context.Context, dir string, args []string, stdout, stderr io.Write
 	for _, f := range result.offers {
 		fmt.Fprintf(stdout, transparencyNotice, relative(dir, f.name), lock.TransparentLine)
 	}
+
 	return 0
 }

@@ -82,6 +82,7 @@ func TestExportedNamesKeepTheirMeaning(t *testing.T) {
 
 func TestStringConstantsBecomeAUnion(t *testing.T) {
 	t.Parallel()
+
 	dir, _ := scratch(t)
 	write(t, `package team
 import "context"
@@ -102,9 +103,11 @@ const (
 type Member struct { Name Name; Role Role; Earlier []Role; Next *Role; Counts map[Role]bool; Level Level }
 type Team interface { grains.Keyed[string]; Add(ctx context.Context, m Member, as Role) error }
 `, dir, "team", "x.go")
+
 	write(t, "package zoo\n"+importVariable+"\nvar Level = variable.Set[string](\"level\")\n", dir, "zoo", "x.go")
 	code, _, errs := command(t, dir, "-ts", "api.ts", "./...")
 	require.Zero(t, code, errs)
+
 	for _, want := range []string{
 		"/** Role says what a member may do. */\n" + `export type Role = "a \"viewer\"" | "admin";`,
 		"  name: string;\n  role: Role | string;\n  earlier: (Role | string)[];\n  next: Role | string | null;\n",
@@ -115,6 +118,7 @@ type Team interface { grains.Keyed[string]; Add(ctx context.Context, m Member, a
 	} {
 		require.Contains(t, read(t, dir, "api.ts"), want)
 	}
+
 	code, _, errs = command(t, dir, "-check", "-ts", "api.ts", "./...")
 	require.Zero(t, code, errs)
 }

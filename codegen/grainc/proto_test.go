@@ -39,9 +39,11 @@ func TestProtoFilesAreUpToDate(t *testing.T) {
 
 func TestProtoIsForOnePackageWithInterfaces(t *testing.T) {
 	t.Parallel()
+
 	code, _, errs := command(t, golden, "-check", "-proto", "x.proto", "./rich", "./shop")
 	require.Equal(t, 1, code)
 	require.Contains(t, errs, "-proto describes one package, and ./rich ./shop are 2: name one")
+
 	code, _, errs = command(t, golden, "-check", "-proto", "x.proto", "./club")
 	require.Equal(t, 1, code)
 	require.Contains(t, errs, "has no grain interface to describe")
@@ -64,7 +66,9 @@ func TestProtocAccepts(t *testing.T) {
 		if os.Getenv("GRAINC_PROTOC") == "" {
 			continue
 		}
-		out, err := exec.CommandContext(t.Context(), "protoc", "-I", filepath.Join(golden, name), "--fatal_warnings", "--descriptor_set_out", os.DevNull, name+".proto").CombinedOutput()
+
+		out, err := exec.CommandContext(t.Context(), "protoc", "-I", filepath.Join(golden, name),
+			"--fatal_warnings", "--descriptor_set_out", os.DevNull, name+".proto").CombinedOutput()
 		require.NoError(t, err, string(out))
 	}
 }
@@ -87,13 +91,16 @@ func unknown(t require.TestingT, m protoreflect.Message) {
 		if f.Message() == nil {
 			return true
 		}
+
 		if !f.IsList() {
 			unknown(t, v.Message())
 			return true
 		}
+
 		for i := range v.List().Len() {
 			unknown(t, v.List().Get(i).Message())
 		}
+
 		return true
 	})
 }
@@ -101,6 +108,7 @@ func unknown(t require.TestingT, m protoreflect.Message) {
 // Another language reads what we write and writes what we read, for every type that can be encoded.
 func TestOtherLanguagesReadAndWrite(t *testing.T) {
 	t.Parallel()
+
 	file := compile(t, "rich")
 	method := file.Services().ByName("Rich").Methods().ByName("Echo")
 	rapid.Check(t, func(t *rapid.T) {
@@ -118,15 +126,18 @@ func TestOtherLanguagesReadAndWrite(t *testing.T) {
 // What another language reads is what was meant, by the names that the description gives.
 func TestOtherLanguagesUnderstand(t *testing.T) {
 	t.Parallel()
+
 	number := 9
 	b := everything.Append(nil, rich.Everything{
 		Int: -5, Small: -8, Amount: math.MaxUint16, F64: 0.5, Name: "n", Digest: rich.Digest{1}, When: time.Unix(7, 8),
 		Long: 3, Levels: []rich.Level{1, -1}, Map: map[rich.Name]int{"k": 2}, Number: &number, Err: rich.ErrRich,
 		Inners: []rich.Inner{{A: 1}, {}}, Proto: durationpb.New(time.Second), Forest: rich.Forest{nil, {nil}},
 	})
+
 	theirs, _ := cross(t, compile(t, "rich").Messages().ByName("Everything"), b)
 	text, err := protojson.MarshalOptions{UseProtoNames: true}.Marshal(theirs)
 	require.NoError(t, err)
+
 	require.JSONEq(t, `{"int": "-5", "small": "-8", "amount": "65535", "f64": 0.5, "name": "n",
 		"digest": "AQAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=", "when": {"seconds": "7", "nanoseconds": "8"}, "long": "3",
 		"grid": [{"value": ["0", "0", "0"]}, {"value": ["0", "0", "0"]}], "two": [{}, {}], "levels": ["1", "-1"], "inners": [{"a": "1"}, {}],
@@ -138,6 +149,7 @@ func TestOtherLanguagesUnderstand(t *testing.T) {
 // The numbers of a method's request are those of its arguments' encoder, and a stub's call is such a request.
 func TestOtherLanguagesCall(t *testing.T) {
 	t.Parallel()
+
 	pay := shop.TillMethods()[0]
 	request := dynamicpb.NewMessage(compile(t, "shop").Services().ByName("Till").Methods().ByName("Pay").Input())
 	require.NoError(t, protojson.Unmarshal([]byte(`{"cents": "-12", "text": "x"}`), request))
@@ -157,6 +169,7 @@ func TestOtherLanguagesCall(t *testing.T) {
 	back, err := codec.Decode(again)
 	require.NoError(t, err)
 	require.Equal(t, charter, foundMethod(t).BindArgs(wire.Of(c), back))
+
 	text, err := protojson.Marshal(theirs)
 	require.NoError(t, err)
 	require.JSONEq(t, `{"master": {"key": ""}, "members": [{"key": "0"}, {}], "parts": [{}, {"value": {}}], "title": "t"}`, string(text))
@@ -168,6 +181,7 @@ func foundMethod(t *testing.T) *wire.Method[guild.Charter, guild.Charter] {
 			return found
 		}
 	}
+
 	t.Fatal("no method Found")
 	return nil
 }
@@ -218,6 +232,7 @@ type OddTimeRequest struct{ Kept, Of int }
 	require.Contains(t, text, "message OddTimeRequest {\n  reserved 1, 2;\n  sint64 of = 3;\n  sint64 kept = 4;\n}\n")
 	require.Contains(t, text, "message Order {\n  sint64 url_of_id = 1;\n  sint64 url_of_id2 = 2;\n  sint64 url_of_id3 = 3;\n")
 	require.Contains(t, text, "message OddTimeRequest2 {\n  Time t = 1;\n  sint64 a2 = 2;\n")
-	_, err := (&protocompile.Compiler{Resolver: protocompile.WithStandardImports(&protocompile.SourceResolver{ImportPaths: []string{dir}})}).Compile(t.Context(), "sub.proto")
+	_, err := (&protocompile.Compiler{Resolver: protocompile.WithStandardImports(&protocompile.SourceResolver{ImportPaths: []string{dir}})}).Compile(
+		t.Context(), "sub.proto")
 	require.NoError(t, err, text)
 }

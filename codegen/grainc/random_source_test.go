@@ -64,11 +64,13 @@ func (p *randomPackage) newName(private bool) string {
 		if p.names[n] || slices.ContainsFunc(reserved, func(end string) bool { return strings.HasSuffix(n, end) }) || n == "Context" {
 			continue
 		}
+
 		p.names[n] = true
 		lower := strings.ToLower(n[:1]) + n[1:]
 		if private && p.one(3) && len(n) > 6 && !slices.ContainsFunc(taken, func(begin string) bool { return strings.HasPrefix(lower, begin) }) {
 			return lower
 		}
+
 		return n
 	}
 }
@@ -89,6 +91,7 @@ func (p *randomPackage) keyOf(depth int) string {
 	case len(p.keys) > 0:
 		return p.pick(p.keys...)
 	}
+
 	return "string"
 }
 
@@ -116,10 +119,12 @@ func (p *randomPackage) any(depth int, refs bool) string {
 			return ref
 		}
 	}
+
 	named := p.types
 	if refs && p.one(2) {
 		named = append(slices.Clone(named), p.refs...)
 	}
+
 	switch n := p.r.IntN(24); {
 	case n < 6 && len(named) > 0:
 		return p.pick(named...)
@@ -137,6 +142,7 @@ func (p *randomPackage) any(depth int, refs bool) string {
 	case n == 22:
 		return "*" + p.use("google.golang.org/protobuf/types/known/durationpb") + ".Duration"
 	}
+
 	return fmt.Sprintf("Pair[%s, %s]", p.any(depth+1, refs), p.keyOf(depth))
 }
 
@@ -156,6 +162,7 @@ func (p *randomPackage) reference() string {
 	if all := p.interfaces(); len(all) > 0 {
 		return p.pick(all...)
 	}
+
 	return ""
 }
 
@@ -175,6 +182,7 @@ func (p *randomPackage) foreign() {
 		}
 		return all
 	}
+
 	p.use(p.path + "/" + base.name)
 	p.types, p.keys, p.refs = qualify(base.types), qualify(base.keys), qualify(base.refs)
 	p.declare("var _ %s.%s", base.name, base.ifaces[0].name)
@@ -188,15 +196,18 @@ func (p *randomPackage) declareTypes() {
 		p.declare("type %s %s", n, p.pick("string", "int64", "[16]byte", "int8", "bool", "uint32", "[4]byte"))
 		p.keys, p.types = append(p.keys, n), append(p.types, n)
 	}
+
 	for range 3 {
 		n := p.newName(p.private())
 		var fields []string
 		for f := range 1 + p.r.IntN(3) {
 			fields = append(fields, fmt.Sprintf("\t%s%d %s", p.pick(words...), f, p.keyOf(1)))
 		}
+
 		p.declare("type %s struct {\n%s\n}", n, strings.Join(fields, "\n"))
 		p.keys, p.types = append(p.keys, n), append(p.types, n)
 	}
+
 	for range 6 {
 		n := p.newName(p.private())
 		switch p.r.IntN(5) {
@@ -211,14 +222,17 @@ func (p *randomPackage) declareTypes() {
 		default:
 			p.declare("type %s %s", n, p.pick("[]byte", "float64", "[2]"+p.any(1, false), "[]float32", "uint"))
 		}
+
 		p.types = append(p.types, n)
 	}
+
 	p.declareStructs(6, false)
 	for range 1 + p.r.IntN(3) {
 		n := "Err" + p.newName(false)
 		p.declare("// %s is known.\nvar %s = %s.New(%q)", n, n, p.use("errors"), n)
 		p.sentinels = append(p.sentinels, n)
 	}
+
 	for range 2 {
 		n := p.newName(false)
 		p.declare("type %s struct {\n%s}", n, p.fields(n, 1+p.r.IntN(3), false))
@@ -228,6 +242,7 @@ func (p *randomPackage) declareTypes() {
 		} else {
 			p.declare("func (*%s) Error() string { return %q }", n, n)
 		}
+
 		p.structs = append(p.structs, "&"+n+"{}")
 	}
 }
@@ -237,6 +252,7 @@ func (p *randomPackage) declareStructs(count int, refs bool) {
 	for range count {
 		p.later = append(p.later, p.newName(p.private()))
 	}
+
 	for len(p.later) > 0 {
 		n := p.later[0]
 		text := p.fields(n, 1+p.r.IntN(6), refs)
@@ -245,9 +261,11 @@ func (p *randomPackage) declareStructs(count int, refs bool) {
 				text += "\t" + e + "\n"
 			}
 		}
+
 		if p.one(4) {
 			text += p.pick("\t", "\tRest ") + p.use(modulePath+"grains") + ".Unknown\n"
 		}
+
 		p.declare("type %s struct {\n%s}", n, text)
 		p.later = p.later[1:]
 		if refs {
@@ -268,9 +286,11 @@ func (p *randomPackage) fields(of string, n int, refs bool) string {
 	for f := range n {
 		fmt.Fprintf(&b, "\t%s%d %s\n", p.pick(words...), f, p.any(1, refs))
 	}
+
 	if p.one(3) && len(p.later) > 0 {
 		fmt.Fprintf(&b, "\tSelf %s\n", p.pick("*", "[]", "map[string]", "map[int]*", "[][]", "**", "[2]*")+of)
 	}
+
 	return b.String()
 }
 
@@ -278,15 +298,20 @@ func (p *randomPackage) fields(of string, n int, refs bool) string {
 func (p *randomPackage) declareInterfaces(count int) {
 	for range count {
 		n := p.newName(false)
-		if p.private() && p.one(10) && p.impls && len(n) > 6 && !slices.ContainsFunc(taken, func(t string) bool { return strings.HasPrefix(strings.ToLower(n), t) }) {
+		if p.private() && p.one(10) && p.impls && len(n) > 6 && !slices.ContainsFunc(taken, func(t string) bool {
+			return strings.HasPrefix(strings.ToLower(n), t)
+		}) {
 			n = strings.ToLower(n[:1]) + n[1:]
 		}
+
 		key := p.pick("string", "int64", "[16]byte")
 		if p.one(2) {
 			key = p.declareKey()
 		}
+
 		p.ifaces = append(p.ifaces, randomInterface{name: n, key: key})
 	}
+
 	p.declareStructs(4, true)
 	for n := range p.ifaces {
 		p.declareInterface(&p.ifaces[n])
@@ -294,6 +319,7 @@ func (p *randomPackage) declareInterfaces(count int) {
 			p.implement(p.ifaces[n])
 		}
 	}
+
 	p.ifaces = append(p.ifaces, p.awkward...)
 }
 
@@ -303,6 +329,7 @@ func (p *randomPackage) declareAwkward() {
 	p.use(modulePath + "grains")
 	p.declare("type ArgsGuestBookSign struct { N int }")
 	p.names["ArgsGuestBookSign"], p.types = true, append(p.types, "ArgsGuestBookSign")
+
 	for _, i := range []randomInterface{
 		{"Guest", "string", []randomMethod{
 			{"BookSign", "ArgsGuestBookSign", "", []string{"int", "string"}}, // methodGuestBookSign, and so is the next
@@ -319,6 +346,7 @@ func (p *randomPackage) declareAwkward() {
 		for _, m := range i.methods {
 			text += m.declaration(p)
 		}
+
 		p.declare("type %s interface {\n\tgrains.Keyed[%s]\n%s}", i.name, i.key, text)
 		p.implement(i)
 		p.awkward = append(p.awkward, i)
@@ -332,23 +360,28 @@ func (p *randomPackage) declareKey() string {
 		p.declare("type %s %s", n, p.pick("string", "int64", "[16]byte"))
 		return n
 	}
+
 	text := "\tA string\n"
 	for f := range p.r.IntN(3) {
 		text += fmt.Sprintf("\tB%d %s\n", f, p.pick("string", "int64", "[16]byte"))
 	}
+
 	p.declare("type %s struct { // of a key, which never grows\n%s}", n, text)
 	return n
 }
 
 func (p *randomPackage) declareInterface(i *randomInterface) {
 	p.use("context")
-	head, used := "", map[string]bool{}
+	head := ""
+	used := map[string]bool{}
+
 	if p.one(4) {
 		head += fmt.Sprintf("//grain:version %d\n", 1+p.r.IntN(9))
 	}
 	if p.one(4) {
 		head += "//grain:reentrant\n"
 	}
+
 	keyed := p.use(modulePath+"grains") + ".Keyed[" + i.key + "]"
 	switch p.r.IntN(8) {
 	case 0: // another grain interface is embedded
@@ -365,12 +398,14 @@ func (p *randomPackage) declareInterface(i *randomInterface) {
 		p.declare("type %s interface {\n%s}", base, m.declaration(p))
 		keyed += "\n\t" + base
 	}
+
 	text := ""
 	for range p.r.IntN(5) {
 		m := p.method(used)
 		i.methods = append(i.methods, m)
 		text += m.declaration(p)
 	}
+
 	p.declare("// %s is a grain.\n//\n%stype %s interface {\n\t%s\n%s}", i.name, head, i.name, keyed, text)
 }
 
@@ -378,19 +413,23 @@ func (p *randomPackage) method(used map[string]bool) (m randomMethod) {
 	for p.one(40) {
 		m.name = "Ref" // as what a stub embeds
 	}
+
 	for m.name == "" || used[m.name] || m.name == "Key" || m.name == "GrainID" || m.name == "String" {
 		m.name = p.word()
 	}
+
 	used[m.name] = true
 	for range p.r.IntN(5) {
 		m.params = append(m.params, p.any(0, true))
 	}
+
 	switch p.r.IntN(4) {
 	case 0:
 		m.stream = p.any(0, true)
 	case 1, 2:
 		m.result = p.any(0, true)
 	}
+
 	return m
 }
 
@@ -403,6 +442,7 @@ func (m randomMethod) declaration(p *randomPackage) string {
 			text += "\t//grain:" + word + "\n"
 		}
 	}
+
 	return text + "\t" + m.signature(p, p.r.IntN(3) == 0) + "\n"
 }
 
@@ -418,6 +458,7 @@ func (m randomMethod) signature(p *randomPackage, blank bool) string {
 		}
 		params = append(params, name+" "+typ)
 	}
+
 	return m.name + "(" + strings.Join(params, ", ") + ") " + m.results(p)
 }
 
@@ -428,6 +469,7 @@ func (m randomMethod) results(p *randomPackage) string {
 	case m.result != "":
 		return "(" + m.result + ", error)"
 	}
+
 	return "error"
 }
 
@@ -438,23 +480,29 @@ func (p *randomPackage) implement(i randomInterface) {
 	if p.one(3) {
 		text = fmt.Sprintf("\tstate %s.State[%s]\n", p.use(modulePath+"txn"), p.any(1, false))
 	}
+
 	idle := ""
 	if p.one(3) {
 		idle = p.pick("//grain:idle 5m\n", "//grain:idle 1h30m\n", "//grain:idle 1s\n")
 	}
+
 	p.declare("%stype %s struct {\n\tgrains.Implements[%s]\n%s}", idle, n, i.name, text)
 	trip := p.use(modulePath + "codegen/internal/roundtrip")
 	for _, m := range i.methods {
-		params, args := []string{"ctx " + p.use("context") + ".Context"}, []string{"ctx", fmt.Sprintf("%q", m.name), "g.Key()"}
+		params := []string{"ctx " + p.use("context") + ".Context"}
+		args := []string{"ctx", fmt.Sprintf("%q", m.name), "g.Key()"}
 		for k, typ := range m.params {
-			params, args = append(params, fmt.Sprintf("x%d %s", k, typ)), append(args, fmt.Sprintf("x%d", k))
+			params = append(params, fmt.Sprintf("x%d %s", k, typ))
+			args = append(args, fmt.Sprintf("x%d", k))
 		}
+
 		body := "Do"
 		if m.stream != "" {
 			body = "Stream[" + m.stream + "]"
 		} else if m.result != "" {
 			body = "Give[" + m.result + "]"
 		}
+
 		p.declare("func (g *%s) %s(%s) %s { return %s.%s(%s) }", n, m.name, strings.Join(params, ", "), m.results(p), trip, body, strings.Join(args, ", "))
 	}
 }

@@ -32,11 +32,14 @@ func TestRandomInterfaces(t *testing.T) {
 	if testing.Short() {
 		t.Skip("generating for random interfaces, and compiling that, takes a while: run without -short")
 	}
+
 	t.Parallel()
+
 	seed := *randomSeed
 	if seed == 0 {
 		seed = rand.Uint64()
 	}
+
 	dir, path := scratch(t)
 	t.Cleanup(func() {
 		if t.Failed() {
@@ -46,36 +49,44 @@ func TestRandomInterfaces(t *testing.T) {
 			require.NoError(t, os.CopyFS(filepath.Join("testdata", "random-"+filepath.Base(dir)), os.DirFS(dir)))
 		}
 	})
+
 	counts := []int{8, 8, 8}
 	if *randomLong {
 		counts = []int{16, 17, 17, 17, 17, 16}
 	}
+
 	w := newWorld(seed, path, counts...)
 	for _, p := range w.pkgs {
 		p.write(t, dir, p.inOrder())
 	}
+
 	generate := func(flags ...string) {
 		t.Helper()
 		code, _, errs := command(t, dir, append(flags, "./...")...)
 		require.Empty(t, errs)
 		require.Zero(t, code)
 	}
+
 	generate("-ts", "api.ts", "-openapi", "api.json")
-	code, lock := w.generated(t, dir, "grain_gen.go"), w.generated(t, dir, "grain_gen.lock")
+	code := w.generated(t, dir, "grain_gen.go")
+	lock := w.generated(t, dir, "grain_gen.lock")
 	write(t, w.driver(seed, 40, detour(t, dir)), dir, "random_test.go")
 	test := exec.CommandContext(t.Context(), "go", "test", "-vet=off", "-count=1", "-v", ".")
 	test.Dir = dir
 	out, err := test.CombinedOutput()
 	require.NoError(t, err, string(out))
+
 	t.Log(string(out))
 
 	status, _, errs := command(t, dir, "-check", "-ts", "api.ts", "-openapi", "api.json", "./...")
 	require.Empty(t, errs)
 	require.Zero(t, status)
+
 	for _, p := range w.pkgs {
 		require.NoError(t, os.Remove(filepath.Join(dir, p.name, "grain_gen.go")))
 		w.described(t, dir, p)
 	}
+
 	require.Equal(t, code, w.generated(t, dir, "grain_gen.go"))
 	require.Equal(t, lock, w.generated(t, dir, "grain_gen.lock"))
 
@@ -83,14 +94,17 @@ func TestRandomInterfaces(t *testing.T) {
 	for _, p := range w.pkgs {
 		p.write(t, dir, w.r.Perm(len(p.decls)))
 	}
+
 	generate()
 	require.Equal(t, lock, w.generated(t, dir, "grain_gen.lock"))
+
 	for _, p := range w.pkgs {
 		for n, d := range p.decls {
 			p.decls[n] = plainStruct.ReplaceAllString(d, "$0\n\tNewer string")
 		}
 		p.write(t, dir, p.inOrder())
 	}
+
 	generate()
 	grown := w.generated(t, dir, "grain_gen.lock")
 	for _, p := range w.pkgs {
@@ -109,16 +123,19 @@ func detour(t *testing.T, dir string) string {
 		t.Log("The values do not pass through TypeScript: make test-web installs what that needs.")
 		return ""
 	}
+
 	const config = `{"extends": %q, "include": ["api.ts"], "compilerOptions": {"types": [], "noUnusedLocals": true, "declaration": true}}`
 	write(t, fmt.Sprintf(config, filepath.Join(web, "tsconfig.json")), dir, "tsconfig.json")
 	const main = `import * as api from "./api"; import { detour } from %q; void detour(api, "api.json");`
 	write(t, fmt.Sprintf(main, filepath.Join(web, "test", "detour.ts")), dir, "main.ts")
+
 	for _, args := range [][]string{{"tsc"}, {"esbuild", "--bundle", "--platform=node", "--outfile=detour.cjs", "main.ts"}} {
 		tool := exec.CommandContext(t.Context(), filepath.Join(tools, args[0]), args[1:]...)
 		tool.Dir = dir
 		out, err := tool.CombinedOutput()
 		require.NoError(t, err, string(out))
 	}
+
 	return "detour.cjs"
 }
 
@@ -128,6 +145,7 @@ func (w *world) described(t *testing.T, dir string, p *randomPackage) {
 	code, _, errs := command(t, filepath.Join(dir, p.name), "-proto", file)
 	require.Empty(t, errs)
 	require.Zero(t, code)
+
 	c := protocompile.Compiler{Resolver: protocompile.WithStandardImports(&protocompile.SourceResolver{ImportPaths: []string{filepath.Join(dir, p.name)}})}
 	_, err := c.Compile(t.Context(), file)
 	require.NoError(t, err)

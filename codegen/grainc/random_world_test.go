@@ -26,9 +26,11 @@ func newWorld(seed uint64, path string, counts ...int) *world {
 		} else {
 			p.declareAwkward()
 		}
+
 		p.declareTypes()
 		p.declareInterfaces(count)
 	}
+
 	return w
 }
 
@@ -46,24 +48,30 @@ func (p *randomPackage) source(order []int) string {
 			paths = append(paths, path)
 		}
 	}
+
 	slices.Sort(paths)
 	for _, path := range paths {
 		fmt.Fprintf(&b, "\t%q\n", path)
 	}
+
 	b.WriteString(")\n\n")
 	for _, n := range order {
 		b.WriteString(p.decls[n] + "\n\n")
 	}
+
 	return b.String()
 }
 
 // driver is a test of all packages: it gives what was generated to package roundtrip. Detour is a script for Node.js, or "".
 func (w *world) driver(seed uint64, values int, detour string) string {
 	var b, refs strings.Builder
-	fmt.Fprintf(&b, "package random\n\nimport (\n\t\"slices\"\n\t\"testing\"\n\n\t%q\n\t%q\n", modulePath+"codegen/internal/roundtrip", modulePath+"grains/wire")
+	fmt.Fprintf(&b, "package random\n\nimport (\n\t\"slices\"\n\t\"testing\"\n\n\t%q\n\t%q\n",
+		modulePath+"codegen/internal/roundtrip", modulePath+"grains/wire")
+
 	for _, p := range w.pkgs {
 		fmt.Fprintf(&b, "\t%q\n", w.path+"/"+p.name)
 	}
+
 	b.WriteString(")\n\n")
 	for _, p := range w.pkgs {
 		var handlers, own []string
@@ -74,30 +82,40 @@ func (w *world) driver(seed uint64, values int, detour string) string {
 				handlers = append(handlers, p.name+"."+i+"Methods()")
 			}
 		}
+
 		qualify := func(names []string) string {
 			var all []string
 			for _, n := range names {
 				and, rest := "", n
 				if n[0] == '&' {
-					and, rest = "&", n[1:]
+					and = "&"
+					rest = n[1:]
 				}
+
 				all = append(all, and+p.name+"."+rest)
 			}
+
 			return strings.Join(all, ", ")
 		}
+
 		kinds := "nil"
 		if p.impls {
 			kinds = p.name + ".Grains()"
 		}
-		fmt.Fprintf(&b, "var try_%s = roundtrip.Package{\n\tName: %q,\n\tHandlers: slices.Concat([]wire.Handler(nil), %s),\n\tKinds: %s,\n\tRefs: []roundtrip.Ref{%s},\n\tSentinels: []error{%s},\n\tStructs: []error{%s},\n\tSchema: %[1]s.GrainSchema(),\n}\n\n",
+
+		fmt.Fprintf(&b, "var try_%s = roundtrip.Package{\n\tName: %q,\n\tHandlers: slices.Concat([]wire.Handler(nil), %s),\n\tKinds: "+
+			"%s,\n\tRefs: []roundtrip.Ref{%s},\n\tSentinels: []error{%s},\n\tStructs: []error{%s},\n\tSchema: %[1]s.GrainSchema(),\n}\n\n",
 			p.name, p.name, strings.Join(handlers, ", "), kinds, strings.Join(own, ", "), qualify(p.sentinels), qualify(p.structs))
 		fmt.Fprintf(&refs, "try_%s.Refs, ", p.name)
 	}
+
 	fmt.Fprintf(&b, "func TestRandom(t *testing.T) {\n\trefs := slices.Concat(%s)\n", strings.TrimSuffix(refs.String(), ", "))
 	fmt.Fprintf(&b, startDetour, detour)
+
 	for _, p := range w.pkgs {
 		fmt.Fprintf(&b, "\ttry_%s.Detour = detour\n\tif err := try_%[1]s.Run(%d, %d, refs); err != nil {\n\t\tt.Error(err)\n\t}\n", p.name, seed, values)
 	}
+
 	b.WriteString("}\n")
 	return b.String()
 }

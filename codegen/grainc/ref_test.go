@@ -15,7 +15,9 @@ import (
 
 func TestReferencesCompareAndPrint(t *testing.T) {
 	t.Parallel()
-	c, other := wire.NewCaller(newEngine(true, nil)), wire.NewCaller(newEngine(true, nil))
+
+	c := wire.NewCaller(newEngine(true, nil))
+	other := wire.NewCaller(newEngine(true, nil))
 	alice := wine.GetUser(c, "alice")
 	require.Equal(t, "wine.User/alice", fmt.Sprint(alice))
 	require.True(t, alice == wine.GetUser(c, "alice"))
@@ -26,24 +28,43 @@ func TestReferencesCompareAndPrint(t *testing.T) {
 
 func TestReferencesParse(t *testing.T) {
 	t.Parallel()
+
 	c := wire.NewCaller(newEngine(true, nil))
 	user, err := wine.ParseUser(c, "wine.User/a/b")
 	require.NoError(t, err)
 	require.True(t, user == wine.GetUser(c, "a/b"))
+
 	bottle := wine.GetCellar(c, wine.Bottle{Wine: `a,\b`, Year: -1})
 	cellar, err := wine.ParseCellar(c, fmt.Sprint(bottle))
 	require.NoError(t, err)
 	require.True(t, cellar == bottle)
+
 	vault := guild.GetVault(c, guild.Seal{1, 2})
 	again, err := guild.ParseVault(c, fmt.Sprint(vault))
 	require.NoError(t, err)
 	require.True(t, again == vault)
+
 	for text, parse := range map[string]func(text string) error{
-		"wine.Cellar/a":    func(s string) error { _, err := wine.ParseUser(c, s); return err },
-		"wine.Cellar/a,b":  func(s string) error { _, err := wine.ParseCellar(c, s); return err },
-		"guild.Member/007": func(s string) error { _, err := guild.ParseMember(c, s); return err },
-		"guild.Vault/00":   func(s string) error { _, err := guild.ParseVault(c, s); return err },
-		"":                 func(s string) error { _, err := guild.ParseMember(c, s); return err },
+		"wine.Cellar/a": func(s string) error {
+			_, err := wine.ParseUser(c, s)
+			return err
+		},
+		"wine.Cellar/a,b": func(s string) error {
+			_, err := wine.ParseCellar(c, s)
+			return err
+		},
+		"guild.Member/007": func(s string) error {
+			_, err := guild.ParseMember(c, s)
+			return err
+		},
+		"guild.Vault/00": func(s string) error {
+			_, err := guild.ParseVault(c, s)
+			return err
+		},
+		"": func(s string) error {
+			_, err := guild.ParseMember(c, s)
+			return err
+		},
 	} {
 		var bad *wire.RefError
 		require.ErrorAs(t, parse(text), &bad, text)
@@ -92,7 +113,8 @@ func TestReferencesTravel(t *testing.T) {
 			for n, err := range smiths.Count(t.Context(), 3, 1000) {
 				require.NoError(t, err)
 				require.Len(t, n.Marks, n.N%3)
-				if sum += n.N; n.N == 500 {
+				sum += n.N
+				if n.N == 500 {
 					break
 				}
 			}
@@ -111,6 +133,7 @@ func TestReferencesTravel(t *testing.T) {
 
 func TestReferencesOfOtherPackages(t *testing.T) {
 	t.Parallel()
+
 	c := wire.NewCaller(newEngine(true, nil))
 	anna := guild.GetMember(c, 7)
 	enter := hall.HallMethods()[0].(*wire.Method[guild.Member, guild.Master])
@@ -119,6 +142,7 @@ func TestReferencesOfOtherPackages(t *testing.T) {
 	_, err = got.Work(t.Context(), nil)
 	require.ErrorIs(t, err, wire.ErrUnbound)
 	require.True(t, anna == enter.BindArgs(wire.Of(c), got))
+
 	_, err = hall.GetHall(c, "north").Enter(t.Context(), anna)
 	require.True(t, errors.Is(err, wire.ErrNoSuchKind))
 }

@@ -51,7 +51,10 @@ type Z interface { grains.Keyed[string]; Odd(chan int, grpc.ServerStreamingServe
 	{"nocontext", `type X interface { grains.Keyed[string]; F(n int) error }`,
 		[]string{"method X.F must take a context first: F(ctx context.Context, …)"}},
 	{"noerror", `type X interface { grains.Keyed[string]; F(ctx context.Context) int; G(ctx context.Context) }`,
-		[]string{"method X.F must return an error last, since every call can fail: (int, error)", "method X.G must return an error last, since every call can fail: add the result error"}},
+		[]string{
+			"method X.F must return an error last, since every call can fail: (int, error)",
+			"method X.G must return an error last, since every call can fail: add the result error",
+		}},
 	{"tworesults", `type X interface { grains.Keyed[string]; F(ctx context.Context) (int, int, error) }`,
 		[]string{"method X.F returns 2 values and an error: return one struct of them and an error"}},
 	{"resultorder", `type X interface { grains.Keyed[string]; F(ctx context.Context) (error, int) }`,
@@ -69,7 +72,8 @@ func (*c) Key(context.Context) (string, error) { return "", nil }`,
 		[]string{
 			"7:11: method Key of a has the name of the method Key, which grainc writes for it and which returns the key of the grain: remove it, or rename it",
 			"field Key of b has the name of the method Key, which grainc writes for it and which returns the key of the grain: rename it",
-			"method Z.Key has the name of the method Key, which grainc writes for implementations and which returns the key of the grain: rename it, say to ZKey",
+			"method Z.Key has the name of the method Key, which grainc writes for implementations and which returns the key of the grain: " +
+				"rename it, say to ZKey",
 		}},
 	{"handsover", `type X interface { grains.Keyed[string]; F(ctx context.Context) error }
 type a struct { grains.Implements[X] }
@@ -89,7 +93,8 @@ func (*d) F(context.Context) error { return nil }
 func (d) TakeOver(ctx context.Context, memory []byte) error { return nil }`,
 		[]string{
 			"method HandOver(ctx context.Context) []byte of a would never be called: it should be func (*a) HandOver(ctx context.Context) ([]byte, error)",
-			"method Takeover(ctx context.Context, memory []byte) error of a would never be called: it should be func (*a) TakeOver(ctx context.Context, memory []byte) error",
+			"method Takeover(ctx context.Context, memory []byte) error of a would never be called: " +
+				"it should be func (*a) TakeOver(ctx context.Context, memory []byte) error",
 			"b has HandOver and no TakeOver, so neither would be called: add func (*b) TakeOver(ctx context.Context, memory []byte) error",
 			"method TakeOver of d gets a copy of the grain: it should be func (*d) TakeOver(ctx context.Context, memory []byte) error",
 			"d has TakeOver and no HandOver, so neither would be called: add func (*d) HandOver(ctx context.Context) ([]byte, error)",
@@ -115,7 +120,8 @@ func (*a) F(context.Context, map[X]int, interface { grains.Keyed[string] }) erro
 var V = variable.Register[X]("v")`,
 		[]string{
 			"argument a of X.F: the key of map[X]int contains a reference to a grain, which is for whom it was given to: use its key (string)",
-			"argument b of X.F: a reference to a grain is of a declared interface without type parameters, and interface{grains.Keyed[string]} is none: declare it under a name of its own",
+			"argument b of X.F: a reference to a grain is of a declared interface without type parameters, " +
+				"and interface{grains.Keyed[string]} is none: declare it under a name of its own",
 			"error E holds a reference to a grain (X), which only calls and states can hold: keep its key (string), and call GetX with that",
 			"the value of V holds a reference to a grain (X)",
 		}},
@@ -189,7 +195,11 @@ type N interface { grains.Observer; grains.Keyed[string]; Said(ctx context.Conte
 	//grain:timeout 90
 	//grain:tries 0
 	B(ctx context.Context) error
-}`, []string{"//grain:timeout belongs directly above a method with //grain:durable", "//grain:timeout 90: write a duration", "//grain:tries 0: write a whole number"}},
+}`, []string{
+		"//grain:timeout belongs directly above a method with //grain:durable",
+		"//grain:timeout 90: write a duration",
+		"//grain:tries 0: write a whole number",
+	}},
 	{"worker", `import "iter"
 import "github.com/martinelli-go/martinelli/txn"
 type X interface {
@@ -217,7 +227,8 @@ type c struct { grains.Implements[Z] }
 func (*c) F(context.Context) error { return nil }
 //grain:worker 2
 type V interface { grains.Keyed[string]; F(ctx context.Context) error }`, []string{
-		"field s of a is saved, and a is a //grain:worker: its activations run at the same time, on all silos, and would overwrite each other's: remove //grain:worker, or move it to a grain that the worker calls",
+		"field s of a is saved, and a is a //grain:worker: its activations run at the same time, on all silos, " +
+			"and would overwrite each other's: remove //grain:worker, or move it to a grain that the worker calls",
 		"field d of a is saved",
 		"method X.A returns an iterator, and a is a //grain:worker",
 		"method X.B is called by what the grain has stored, and a is a //grain:worker", "method X.C is called by",
@@ -360,7 +371,8 @@ type s struct{
 }`,
 		[]string{
 			"//grain:version 0: a version is a whole number from 1 on: //grain:version 2",
-			"method X.A is //grain:oneway and returns a result (int): nobody waits for it, so nobody would get it; return an error alone, or remove the directive",
+			"method X.A is //grain:oneway and returns a result (int): nobody waits for it, so nobody would get it; return an error alone, " +
+				"or remove the directive",
 			"method X.B is both //grain:oneway and //grain:readonly: what nobody waits for and what changes nothing does nothing; remove one",
 			"method X.G is both //grain:oneway and //grain:idempotent: what nobody waits for is sent once, and never again; remove one",
 			"//grain:readonly is written twice: remove one",
@@ -458,7 +470,8 @@ func (*y) M(context.Context) error { return nil }`,
 			"//grains:readonly is a plain comment to grainc: write //grain:readonly",
 			"/*grain:readonly*/ is a plain comment to grainc: write //grain:readonly",
 			"//grain:readOnly is a plain comment to grainc: write //grain:readonly",
-			"//grain:foo is not known: the words are readonly, reentrant, oneway, ordered, idempotent, reminder, durable, version, kind, idle, worker, place, group, subscribe, timeout, tries, indexed, was",
+			"//grain:foo is not known: the words are readonly, reentrant, oneway, ordered, idempotent, reminder, durable, version, kind, " +
+				"idle, worker, place, group, subscribe, timeout, tries, indexed, was",
 			"//grain:one-way is not known: did you mean //grain:oneway?",
 			"// grain:idempotent is a plain comment to grainc: write //grain:idempotent",
 			"//Grain:Version 3 is a plain comment to grainc: write //grain:version 3",
@@ -521,7 +534,11 @@ type X interface { grains.Keyed[K]; F(ctx context.Context) error }
 type Y interface { grains.Keyed[int32]; F(ctx context.Context) error }
 type H struct { a string }
 type Z interface { grains.Keyed[H]; F(ctx context.Context) error }`,
-		[]string{"the key of X (K) contains a float64 (field F): a key is a string, an int64, a [16]byte", "the key of Y (int32) is a int32, not an int64", "the key of Z (H) has the field a, which is not exported"}},
+		[]string{
+			"the key of X (K) contains a float64 (field F): a key is a string, an int64, a [16]byte",
+			"the key of Y (int32) is a int32, not an int64",
+			"the key of Z (H) has the field a, which is not exported",
+		}},
 	{"twoimpls", `type X interface { grains.Keyed[string]; F(ctx context.Context) error }
 type a struct { grains.Implements[X] }
 func (*a) F(context.Context) error { return nil }
@@ -531,7 +548,10 @@ func (*b) F(context.Context) error { return nil }`,
 	{"lacking", `type X interface { grains.Keyed[string]; F(ctx context.Context) error; G(ctx context.Context, n int) (string, error) }
 type a struct { grains.Implements[X] }
 func (*a) F(context.Context, int) error { return nil }`,
-		[]string{"a lacks method G of X: add func (*a) G(ctx context.Context, n int) (string, error)", "method F of a does not fit X: it should be func (*a) F(ctx context.Context) error"}},
+		[]string{
+			"a lacks method G of X: add func (*a) G(ctx context.Context, n int) (string, error)",
+			"method F of a does not fit X: it should be func (*a) F(ctx context.Context) error",
+		}},
 	{"nograin", `type X interface { F(ctx context.Context) error }
 type a struct { grains.Implements[X] }
 func (*a) F(context.Context) error { return nil }`,
@@ -543,7 +563,10 @@ func (*a) F(context.Context) error { return nil }`,
 	{"implements", `type X interface { grains.Keyed[string]; F(ctx context.Context) error }
 type a struct { *grains.Implements[X] }
 type b struct { grain grains.Implements[X] }`,
-		[]string{"a holds a grains.Implements that is not embedded by value, so it implements no grain: write grains.Implements[X], without a name", "b holds a grains.Implements"}},
+		[]string{
+			"a holds a grains.Implements that is not embedded by value, so it implements no grain: write grains.Implements[X], without a name",
+			"b holds a grains.Implements",
+		}},
 	{"twokeys", `type X interface { grains.Keyed[string]; Y }
 type Y interface { grains.Keyed[int64]; F(ctx context.Context) error }`,
 		[]string{"grain interface X has keys of two types, string and int64: embed one grains.Keyed"}},
@@ -560,7 +583,10 @@ type X interface { grains.Keyed[string]; F(ctx context.Context) error }
 type inner struct { s txn.State[int] }
 type a struct { grains.Implements[X]; in inner; all []txn.State[int] }
 func (*a) F(context.Context) error { return nil }`,
-		[]string{"field in of a holds a txn.State inside of another type, where no silo would find it: make the txn.State a field of a itself", "field all of a holds"}},
+		[]string{
+			"field in of a holds a txn.State inside of another type, where no silo would find it: make the txn.State a field of a itself",
+			"field all of a holds",
+		}},
 	{"hiddensaved", `type X interface { grains.Keyed[string]; F(ctx context.Context) error }
 type a struct { grains.Implements[X]; all map[string]*grains.State[int] }
 func (*a) F(context.Context) error { return nil }`,
@@ -628,7 +654,12 @@ type S struct{}
 func f() {}
 //grain:was
 var v int`,
-		[]string{"//grain:readonyl is not known: did you mean //grain:readonly?", "//grain:readonly belongs directly above a method of a grain interface", "//grain:was belongs directly above what has a number", "//grain:was needs the old name"}},
+		[]string{
+			"//grain:readonyl is not known: did you mean //grain:readonly?",
+			"//grain:readonly belongs directly above a method of a grain interface",
+			"//grain:was belongs directly above what has a number",
+			"//grain:was needs the old name",
+		}},
 	{"typeerror", `type X interface { grains.Keyed[string]; F(ctx context.Context) error }
 var _ = GetX(nil, 7)
 func f() { undefinedThing() }`,
@@ -650,7 +681,14 @@ var B = variable.By[string](variable.Set[P]("b"))
 var C = variable.Set[*int]("c")
 var D = variable.Set[any]("d")
 var E = variable.By[bool](variable.Counter("e"))`,
-		[]string{"an element of A (float64) contains a float64", "an element of B (P) contains a time.Time, whose == compares location and clock reading (At): keep t.Unix(), or t.UnixMicro(), which hold for the zero time too", "an element of C (*int) contains a pointer, which compares by address: use the value", "an element of D (any) contains an interface", "the key of E (bool) is no key: a key is a string"}},
+		[]string{
+			"an element of A (float64) contains a float64",
+			"an element of B (P) contains a time.Time, whose == compares location and clock reading (At): keep t.Unix(), or t.UnixMicro(), " +
+				"which hold for the zero time too",
+			"an element of C (*int) contains a pointer, which compares by address: use the value",
+			"an element of D (any) contains an interface",
+			"the key of E (bool) is no key: a key is a string",
+		}},
 	{"names", `import "github.com/martinelli-go/martinelli/grains/variable"
 var name = "x"
 var A = variable.Counter("a")
@@ -661,7 +699,14 @@ var _ = variable.Counter("e")
 var F variable.Var[*variable.CounterHandle]
 var G = make()
 func make() variable.Var[*variable.CounterHandle] { return A }`,
-		[]string{"A and B both have the name \"a\": names are unique in a cluster", "the name of C must be a constant", "D has an empty name", "assigned to _ cannot be hosted: give it a name", "F is not declared by a call of its own", "G must be declared by a direct call of package variable, flow, dataflow, stream, presence or files"}},
+		[]string{
+			"A and B both have the name \"a\": names are unique in a cluster",
+			"the name of C must be a constant",
+			"D has an empty name",
+			"assigned to _ cannot be hosted: give it a name",
+			"F is not declared by a call of its own",
+			"G must be declared by a direct call of package variable, flow, dataflow, stream, presence or files",
+		}},
 	{"stores", `import "github.com/martinelli-go/martinelli/grains/files"
 var A = files.Of("a/b", files.Limits{})
 var B = files.By[bool](files.Of("b", files.Limits{}))
@@ -685,7 +730,13 @@ func over(m int) func(int) bool { return func(n int) bool { return n > m } }
 type T int
 func (t T) less(n int) bool { return n < int(t) }
 var F = flow.Filter("f", B, T(7).less)`,
-		[]string{"a function of B uses the variable least: functions of a graph are pure", "a function of C (in bigger) uses the variable least", "this input of D is a node without a variable, so it could not be hosted: declare a package-level variable for it", "a function of D is neither a function literal nor a declared function", "a function of F is a method of a value, which it captures"}},
+		[]string{
+			"a function of B uses the variable least: functions of a graph are pure",
+			"a function of C (in bigger) uses the variable least",
+			"this input of D is a node without a variable, so it could not be hosted: declare a package-level variable for it",
+			"a function of D is neither a function literal nor a declared function",
+			"a function of F is a method of a value, which it captures",
+		}},
 	{"floatnode", `import "time"
 import "github.com/martinelli-go/martinelli/grains/variable"
 import "github.com/martinelli-go/martinelli/crdt/flow"
@@ -704,7 +755,12 @@ var H = flow.Join("h", flow.From(A), zone, flow.From(A), zone) // accepted: the 
 type Order struct { Items []*string }
 var I = flow.Map("i", flow.From(A), func(int) Order { return Order{} })
 var J = flow.Join("j", flow.From(A), func(int) *string { return nil }, I, func(o Order) *string { return o.Items[0] })`,
-		[]string{"a key of B (float64) contains a float64", "a key of E (*string) contains a pointer", "a key of G ([1]Expense) contains a pointer", "a key of J (*string) contains a pointer"}},
+		[]string{
+			"a key of B (float64) contains a float64",
+			"a key of E (*string) contains a pointer",
+			"a key of G ([1]Expense) contains a pointer",
+			"a key of J (*string) contains a pointer",
+		}},
 	{"records", `import "time"
 import "github.com/martinelli-go/martinelli/grains/variable"
 import "github.com/martinelli-go/martinelli/grains/rules"
@@ -764,7 +820,8 @@ var F = variable.Set[S]("f")`,
 	{"latticegone", `import "github.com/martinelli-go/martinelli/crdt"
 //crdt:lattice
 type L struct { B *crdt.Counter }`,
-		[]string{"field A of the lattice L is gone, so states that hold it could not be read: keep it, or write //grain:was A above what it is called now (or, if nothing was ever stored or sent, delete its line in grain_gen.lock)"}},
+		[]string{"field A of the lattice L is gone, so states that hold it could not be read: keep it, " +
+			"or write //grain:was A above what it is called now (or, if nothing was ever stored or sent, delete its line in grain_gen.lock)"}},
 	{"unknown", `type X interface { grains.Keyed[string]; F(ctx context.Context, a []grains.Unknown, s S) error }
 type S struct { grains.Unknown; Rest grains.Unknown }`,
 		[]string{
@@ -816,7 +873,8 @@ var D = txn.Saga("d", txn.Call(pay, nil))
 var G = txn.Signal[int]("g")
 var H = txn.Saga("h", txn.Call(pay, nil).Pivot(), txn.Step(ship, nil))`,
 		[]string{
-			"saga a: version1 was (call pay) and is now (call pay, step ship), so what was sent or stored before could not be read: give the new steps .Version(2)",
+			"saga a: version1 was (call pay) and is now (call pay, step ship), so what was sent or stored before could not be read: " +
+				"give the new steps .Version(2)",
 			"saga c: version1 was (call pay) and is now (step pay)", "saga d: data was int and is now string",
 			"signal g: value was string and is now int", `if pay is the renamed charge, add .Named("charge") to it; else give the new steps .Version(2)`,
 		}},
@@ -832,10 +890,12 @@ var D = txn.Saga("extended", payStep.BackTo("pay", again))
 var E = txn.Saga("reduced", payStep.Retry(1, 1))
 var F = txn.Saga("raised", payStep).Version(2).Finishes(1, payStep.BackTo("pay", again).RateLimit(1, 1).PauseOnFailure())`,
 		[]string{
-			"saga added: version1 was (call pay) and is now (call pay, back to pay), so what was sent or stored before could not be read: give the new steps .Version(2)",
+			"saga added: version1 was (call pay) and is now (call pay, back to pay), so what was sent or stored before could not be read: " +
+				"give the new steps .Version(2)",
 			"saga removed: version1 was (call pay, back to pay) and is now (call pay),",
 			"is now (call pay, step ship, back to ship), so what was sent or stored before could not be read: give the new steps .Version(2)",
-			"saga extended: version1 was (call pay) and is now (call pay, back to pay)", "saga reduced: version1 was (call pay, back to pay) and is now (call pay),",
+			"saga extended: version1 was (call pay) and is now (call pay, back to pay)",
+			"saga reduced: version1 was (call pay, back to pay) and is now (call pay),",
 		}},
 	{"sagachildren", `import "github.com/martinelli-go/martinelli/txn"
 func next(*string, int) (string, bool) { return "", false }
@@ -881,39 +941,49 @@ var rewrite = flag.Bool("rewrite", false, "write testdata/refusals.txt anew")
 // What is refused is refused in the words, and at the positions, of the transcript.
 func TestRefusals(t *testing.T) {
 	t.Parallel()
+
 	got := refuses(t, slices.Concat(refusals, latticeRefusals, warnings, changes, storedChanges))
 	const transcript = "testdata/refusals.txt"
 	if *rewrite {
 		require.NoError(t, os.WriteFile(transcript, []byte(got), 0o644))
 	}
+
 	require.Equal(t, read(t, transcript), got, "run go test ./codegen/grainc -run TestRefusals -rewrite and look at the difference")
 }
 
 // refuses runs grainc over all the packages, and returns what it says of each.
 func refuses(t *testing.T, refusals []refusal) string {
 	t.Helper()
+
 	dir, path := scratch(t)
 	var args []string
 	for _, r := range refusals {
-		imports, body := "", strings.ReplaceAll(r.source, "SCRATCH", path)
+		imports := ""
+		body := strings.ReplaceAll(r.source, "SCRATCH", path)
 		for strings.HasPrefix(body, "import") {
 			line, rest, _ := strings.Cut(body, "\n")
-			imports, body = imports+line+"\n", rest
+			imports = imports + line + "\n"
+			body = rest
 		}
+
 		for _, always := range []string{"context", "github.com/martinelli-go/martinelli/grains"} {
 			if name := always[strings.LastIndexByte(always, '/')+1:]; strings.Contains(body, name+".") {
 				imports += "import \"" + always + "\"\n"
 			}
 		}
+
 		write(t, "package x\n"+imports+body+"\n", dir, r.name, "x.go")
 		for name, text := range otherFiles[r.name] {
 			write(t, text, dir, r.name, name)
 		}
+
 		if text := lockFiles[r.name]; text != "" {
 			write(t, text, dir, r.name, "grain_gen.lock")
 		}
+
 		args = append(args, "./"+r.name)
 	}
+
 	code, _, errs := command(t, dir, args...)
 	require.Equal(t, 1, code)
 	lines := map[string][]string{}
@@ -923,6 +993,7 @@ func refuses(t *testing.T, refusals []refusal) string {
 		require.NotEmpty(t, rest, "a message without a position: %s", line)
 		lines[name] = append(lines[name], strings.TrimSpace(rest))
 	}
+
 	var transcript strings.Builder
 	for _, r := range refusals {
 		t.Run(r.name, func(t *testing.T) {
@@ -930,14 +1001,17 @@ func refuses(t *testing.T, refusals []refusal) string {
 			for _, want := range r.want {
 				require.Contains(t, all, want)
 			}
+
 			if r.name != "typeerror" {
 				require.Len(t, lines[r.name], len(r.want), "no more than these:\n%s", all)
 			}
 		})
+
 		fmt.Fprintf(&transcript, "%s\n", r.name)
 		for _, line := range lines[r.name] {
 			fmt.Fprintf(&transcript, "\t%s\n", strings.ReplaceAll(line, path, "SCRATCH"))
 		}
 	}
+
 	return transcript.String()
 }

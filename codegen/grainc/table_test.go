@@ -111,33 +111,40 @@ var rows = map[string][]string{
 // The tables of the documentation list all that is refused or warned of, and nothing else.
 func TestTablesAreComplete(t *testing.T) {
 	t.Parallel()
+
 	doc := read(t, "doc.go")
 	_, tables, found := strings.Cut(doc, "// # What it refuses\n")
 	require.True(t, found)
+
 	shown := map[string]bool{}
 	for line := range strings.Lines(tables) {
 		row, isRow := strings.CutPrefix(strings.TrimRight(line, "\n"), "//\t")
 		if !isRow || strings.HasPrefix(row, " ") {
 			continue
 		}
+
 		var names []string
 		for begins := range rows {
 			if strings.HasPrefix(row, begins) {
 				names = append(names, begins)
 			}
 		}
+
 		require.Len(t, names, 1, "row %q of doc.go is to be shown by packages, in rows", row)
 		require.False(t, shown[names[0]], row)
 		shown[names[0]] = true
 	}
+
 	var cases, listed []string
 	for begins, names := range rows {
 		require.True(t, shown[begins], "doc.go has no row that begins %q", begins)
 		listed = append(listed, names...)
 	}
+
 	for _, r := range slices.Concat(refusals, latticeRefusals, warnings, changes) {
 		cases = append(cases, r.name)
 	}
+
 	slices.Sort(listed)
 	require.ElementsMatch(t, cases, slices.Compact(listed))
 }

@@ -71,10 +71,12 @@ func (*account) Audit(ctx context.Context) error { return nil }
 
 func TestDirectivesBecomeTraits(t *testing.T) {
 	t.Parallel()
+
 	dir, _ := scratch(t)
 	write(t, service, dir, "bank.go")
 	code, _, errs := command(t, dir)
 	require.Zero(t, code, errs)
+
 	text := regexp.MustCompile(`\s+`).ReplaceAllString(read(t, dir, "grain_gen.go"), " ")
 	for method, traits := range map[string]string{
 		`"Balance", Of: &interfaceAccount`: "ReadOnly: true, Reentrant: true",
@@ -86,9 +88,11 @@ func TestDirectivesBecomeTraits(t *testing.T) {
 	} {
 		require.Contains(t, text, "Name: "+method+", Traits: wire.Traits{"+traits+"}")
 	}
+
 	require.Contains(t, text, `Name: "Deposit", Of: &interfaceAccount, Args:`)
 	require.Contains(t, text, `wire.KindOptions{IdleAfter: 300000000000 /* 5m0s */}`)
-	require.Regexp(t, `interfaceAccount = wire.Interface\{Kind: "\w+.Account", Version: 3, Fingerprint: 0x[0-9a-f]{16}, Lineage: 0x[0-9a-f]{16}, Transparent: true}`, text)
+	require.Regexp(t,
+		`interfaceAccount = wire.Interface\{Kind: "\w+.Account", Version: 3, Fingerprint: 0x[0-9a-f]{16}, Lineage: 0x[0-9a-f]{16}, Transparent: true}`, text)
 	require.Contains(t, read(t, dir, "grain_gen.lock"), "\tversion 3\n")
 }
 
@@ -96,6 +100,7 @@ func TestDirectivesBecomeTraits(t *testing.T) {
 // what was compiled of them.
 func TestDirectivesOfOtherPackages(t *testing.T) {
 	t.Parallel()
+
 	dir, path := scratch(t)
 	write(t, "package base\n\nimport \"context\"\n\ntype Base interface {\n\t//grain:readonly\n\tPing(ctx context.Context) error\n}\n\n"+
 		"type Part struct {\n\t//grain:was Old\n\tNew int\n}\n", dir, "base", "base.go")
@@ -143,28 +148,47 @@ func printed(t *testing.T, dir string) (fingerprint, lineage string) {
 // stays.
 func TestFingerprintsOfInterfaces(t *testing.T) {
 	t.Parallel()
+
 	dir, _ := scratch(t)
 	first, lineage := print(t, dir, service)
 	require.Equal(t, first, lineage)
+
 	lock := read(t, dir, "grain_gen.lock")
 	cases := map[string]struct {
 		same bool
 		edit []string
 	}{
-		"comment":            {true, []string{"// Account is one.", "// Account is one of many."}},
-		"order of methods":   {true, []string{"\t//grain:idempotent\n\tClose(ctx context.Context) error\n", "", "\t//grain:oneway\n", "\t//grain:idempotent\n\tClose(ctx context.Context) error\n\t//grain:oneway\n"}},
-		"order of fields":    {true, []string{"\tUnits int64\n\tOf    string\n", "\tOf string\n\tUnits int64\n"}},
-		"scalar's type":      {true, []string{"Units int64", "Units Cents", "type Amount struct", "type Cents int\n\ntype Amount struct"}},
-		"name of a struct":   {true, []string{"type Amount struct", "//grain:was Amount\ntype Sum struct", "a Amount", "a Sum", "(Amount", "(Sum"}},
-		"name of a field":    {true, []string{"\tUnits int64", "\t//grain:was Units\n\tCents int64"}},
-		"idle time":          {true, []string{"idle 5m", "idle 6m"}},
-		"version":            {true, []string{"version 3", "version 4"}},
-		"name of a method":   {false, []string{"\tDeposit(ctx", "\t//grain:was Deposit\n\tPut(ctx", ") Deposit(", ") Put("}},
-		"trait":              {false, []string{"\t//grain:idempotent\n", ""}},
-		"added method":       {false, []string{"\tDeposit(ctx", "\tFreeze(ctx context.Context) error\n\tDeposit(ctx", "func (*account) Close", "func (*account) Freeze(ctx context.Context) error { return nil }\nfunc (*account) Close"}},
+		"comment": {true, []string{"// Account is one.", "// Account is one of many."}},
+		"order of methods": {
+			true,
+			[]string{
+				"\t//grain:idempotent\n\tClose(ctx context.Context) error\n",
+				"",
+				"\t//grain:oneway\n",
+				"\t//grain:idempotent\n\tClose(ctx context.Context) error\n\t//grain:oneway\n",
+			},
+		},
+		"order of fields":  {true, []string{"\tUnits int64\n\tOf    string\n", "\tOf string\n\tUnits int64\n"}},
+		"scalar's type":    {true, []string{"Units int64", "Units Cents", "type Amount struct", "type Cents int\n\ntype Amount struct"}},
+		"name of a struct": {true, []string{"type Amount struct", "//grain:was Amount\ntype Sum struct", "a Amount", "a Sum", "(Amount", "(Sum"}},
+		"name of a field":  {true, []string{"\tUnits int64", "\t//grain:was Units\n\tCents int64"}},
+		"idle time":        {true, []string{"idle 5m", "idle 6m"}},
+		"version":          {true, []string{"version 3", "version 4"}},
+		"name of a method": {false, []string{"\tDeposit(ctx", "\t//grain:was Deposit\n\tPut(ctx", ") Deposit(", ") Put("}},
+		"trait":            {false, []string{"\t//grain:idempotent\n", ""}},
+		"added method": {
+			false,
+			[]string{
+				"\tDeposit(ctx",
+				"\tFreeze(ctx context.Context) error\n\tDeposit(ctx",
+				"func (*account) Close",
+				"func (*account) Freeze(ctx context.Context) error { return nil }\nfunc (*account) Close",
+			},
+		},
 		"added field":        {false, []string{"\tUnits int64", "\tUnits int64\n\tAt int64"}},
 		"added field inside": {false, []string{"\tName    string", "\tName string\n\tNick string"}},
 	}
+
 	// Each is a package of its own; one run generates all.
 	all, _ := scratch(t)
 	of := func(name string) string {
@@ -176,11 +200,14 @@ func TestFingerprintsOfInterfaces(t *testing.T) {
 			require.Contains(t, src, c.edit[i])
 			src = strings.ReplaceAll(src, c.edit[i], c.edit[i+1])
 		}
+
 		write(t, src, of(name), "bank.go")
 		write(t, lock, of(name), "grain_gen.lock")
 	}
+
 	code, _, errs := command(t, all, "./...")
 	require.Zero(t, code, errs)
+
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
 			got, stays := printed(t, of(name))
@@ -188,10 +215,12 @@ func TestFingerprintsOfInterfaces(t *testing.T) {
 			require.Equal(t, lineage, stays)
 		})
 	}
+
 	// A lock file of before there were lineages begins one; a new lock file another.
 	write(t, regexp.MustCompile("\tlineage .*\n").ReplaceAllString(lock, ""), dir, "grain_gen.lock")
 	_, begun := print(t, dir, service)
 	require.Equal(t, lineage, begun)
+
 	write(t, "", dir, "grain_gen.lock")
 	changed := strings.Replace(service, "Keyed[string]", "Keyed[int64]", 1)
 	got, begun := print(t, dir, changed)
@@ -222,7 +251,8 @@ grain_gen.lock: interface Account: 4 Deposit is now called Put
 	for _, args := range [][]string{{"-check"}, nil} {
 		_, out, errs = command(t, dir, args...)
 		require.NotContains(t, errs, "bank.go")
-		require.Equal(t, strings.ReplaceAll(want, ": 3 Close", ": - 3 Close")+`grain_gen.lock: interface Account: 4 Deposit (Amount, *Party) is now written (Amount, *Person)
+		require.Equal(t, strings.ReplaceAll(want, ": 3 Close",
+			": - 3 Close")+`grain_gen.lock: interface Account: 4 Deposit (Amount, *Party) is now written (Amount, *Person)
 grain_gen.lock: interface Account: + 6 Freeze ()
 grain_gen.lock: struct Amount: - 2 Of string: removed; its number is not used again
 grain_gen.lock: struct Person: was called struct Party

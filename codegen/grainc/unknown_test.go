@@ -13,6 +13,7 @@ import (
 // An old build that reads what a new one wrote, changes what it knows and writes it back, loses nothing.
 func TestUnknownFieldsAreKept(t *testing.T) {
 	t.Parallel()
+
 	store := guild.VaultMethods()[1].(*wire.Method[guild.Kept, guild.Wide])
 	var part func(t *rapid.T, depth int) guild.WidePart
 	part = func(t *rapid.T, depth int) guild.WidePart {
@@ -22,11 +23,13 @@ func TestUnknownFieldsAreKept(t *testing.T) {
 		}
 		return p
 	}
+
 	rapid.Check(t, func(t *rapid.T) {
 		wide := guild.Wide{
 			N: rapid.Int().Draw(t, "N"), Part: part(t, 3), Text: rapid.String().Draw(t, "Text"), Float: rapid.Float32().Draw(t, "Float"),
 			Exact: rapid.Float64().Draw(t, "Exact"), Some: rapid.SliceOfN(rapid.Int(), 1, 5).Draw(t, "Some"),
 		}
+
 		b := store.Result.Append(nil, wide)
 		old, err := store.Args.Decode(b)
 		require.NoError(t, err)
@@ -41,6 +44,7 @@ func TestUnknownFieldsAreKept(t *testing.T) {
 		wide.N = copied.N
 		require.Equal(t, wide, again)
 	})
+
 	kept, err := store.Args.Decode(nil)
 	require.NoError(t, err)
 	require.Equal(t, guild.Kept{}, kept)

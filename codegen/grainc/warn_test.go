@@ -21,7 +21,8 @@ var E = txn.Saga("e", payStep.Pivot(), wait.Timeout(5).Timeout(0))
 var F = txn.Saga("f", wait.Timeout(6), payStep.Pivot())
 var H = txn.Saga("h", wait.Timeout(7).Pivot(), payStep.Timeout(8))`,
 		want: []string{
-			"9:83: warning: this Timeout is ignored, because a run cannot fail after its pivot, so the Await waits without limit: add .Else(…) to go on without the signal, or .PauseOnFailure()",
+			"9:83: warning: this Timeout is ignored, because a run cannot fail after its pivot, so the Await waits without limit: " +
+				"add .Else(…) to go on without the signal, or .PauseOnFailure()",
 			"10:53: warning: this Timeout is ignored",
 		}},
 	{name: "childtimeouts", source: `import "github.com/martinelli-go/martinelli/txn"
@@ -30,7 +31,8 @@ func next(*string, int) (string, bool) { return "", false }
 var Child = txn.Saga("child", txn.Call(pay, nil).Timeout(1)).Timeout(2)
 var A = txn.Saga("a", txn.Children(Child, 1, next, nil).Timeout(3))
 var B = txn.Saga("b", txn.Children(Child, 1, next, nil)).Timeout(4)`,
-		want: []string{"8:65: warning: this Timeout does not limit the children, only each transaction that starts and collects them: to limit each child, put .Timeout(…) on the child's saga"}},
+		want: []string{"8:65: warning: this Timeout does not limit the children, only each transaction that starts and collects them: " +
+			"to limit each child, put .Timeout(…) on the child's saga"}},
 	{name: "foreignrounds", source: `import "github.com/martinelli-go/martinelli/txn"
 var G, H = txn.Signal[int]("g"), txn.Signal[int]("h")
 func note(context.Context, grains.Caller, *int, int) error { return nil }
@@ -64,10 +66,12 @@ func all(outer context.Context, c grains.Caller, h holder) error {
 		return txn.Atomic(ctx, c, later)
 	})
 }`, want: []string{
-		"10:67: warning: outer comes from outside of the block of txn.Atomic in which it is passed on, so what gets it is no part of the block: pass ctx, which the block's function is given",
+		"10:67: warning: outer comes from outside of the block of txn.Atomic in which it is passed on, " +
+			"so what gets it is no part of the block: pass ctx, which the block's function is given",
 		"warning: outer comes from", "warning: h.ctx comes from", "warning: root comes from", "warning: context.Background() comes from",
 		"16:58: warning: outer comes from",
-		"warning: ctx comes from outside of the block of txn.AtomicValue in which it is passed on, so what gets it is no part of the block: give the parameter of the block's function a name, and pass that",
+		"warning: ctx comes from outside of the block of txn.AtomicValue in which it is passed on, " +
+			"so what gets it is no part of the block: give the parameter of the block's function a name, and pass that",
 	}},
 	{name: "readonlywrites", source: `import "github.com/martinelli-go/martinelli/grains/variable"
 import "github.com/martinelli-go/martinelli/txn"
@@ -199,11 +203,14 @@ var H = flow.SumBy("h", unique, same, same)
 var I = flow.SumBy("i", flow.From(Set), same, same)
 var J = flow.CountBy("j", flow.All(flow.From(List)), same)
 var K = flow.CountBy("k", meant, first)`, want: []string{
-		"warning: the SumBy A counts equal elements once, and the Map halves may give it equal ones: write flow.All(some) to count every contribution, or flow.Once(some) if once is meant",
+		"warning: the SumBy A counts equal elements once, and the Map halves may give it equal ones: " +
+			"write flow.All(some) to count every contribution, or flow.Once(some) if once is meant",
 		"warning: the CountBy B counts equal elements once, and the Union both may",
 		"warning: the AverageBy C counts equal elements once, and the list List may",
-		"warning: the FoldBy D counts equal elements once, and the Map halves may give it equal ones: if each is to count in D, keep an id in the elements; then write flow.Once(halves) in D",
-		"warning: the Join pairs counts equal elements once, and the Map halves may give it equal ones: if each is to count in E, keep an id in the elements; then write flow.Once(some) in pairs",
+		"warning: the FoldBy D counts equal elements once, and the Map halves may give it equal ones: if each is to count in D, " +
+			"keep an id in the elements; then write flow.Once(halves) in D",
+		"warning: the Join pairs counts equal elements once, and the Map halves may give it equal ones: if each is to count in E, " +
+			"keep an id in the elements; then write flow.Once(some) in pairs",
 	}},
 	{name: "newpointers", source: `import "time"
 import "github.com/martinelli-go/martinelli/crdt/flow"
@@ -234,7 +241,8 @@ var G = flow.Join("g", flow.From(Sales), name, flow.From(Sales), name)`, want: [
 var B = variable.Register[bool]("b")
 //grain:migrate
 func isSet(uint) bool { return false }`, want: []string{
-		"warning: A is declared in builds that lack its migration named (//go:build !js), so they would not compile: every silo and device must convert its values, so move named and its types into the file of A",
+		"warning: A is declared in builds that lack its migration named (//go:build !js), so they would not compile: " +
+			"every silo and device must convert its values, so move named and its types into the file of A",
 		"warning: B is declared in builds that lack its migration count (//go:build !js)",
 	}},
 	{name: "misplacedall", source: `import "github.com/martinelli-go/martinelli/crdt/flow"
@@ -353,7 +361,8 @@ func (*a) F(context.Context, S) (int, error) { return 0, nil }
 func (*a) G(context.Context) error { return nil }
 var ErrBad = errors.New("bad")`,
 		want: []string{
-			"method X.F was (S) and is now (S) int, so what was sent or stored before could not be read: leave it as it was and add a method under another name, say F2 (or, if nothing ever was, delete its line in grain_gen.lock)",
+			"method X.F was (S) and is now (S) int, so what was sent or stored before could not be read: " +
+				"leave it as it was and add a method under another name, say F2 (or, if nothing ever was, delete its line in grain_gen.lock)",
 			"method X.G: //grain:was Gone, but grain_gen.lock has no Gone there: correct the old name, or remove the comment",
 			"field S.A was int and is now string", "state a.s was int and is now string", "error ErrBad was struct and is now variable",
 		}},
@@ -388,10 +397,13 @@ type S struct {
 var ErrA = errors.New("a")
 var ErrOld = errors.New("old")`,
 		want: []string{
-			"method X.A: the //grain:was of A and B go round in a ring, which reads the same before and after: give one of them a third name, run grainc, and rename it once more",
+			"method X.A: the //grain:was of A and B go round in a ring, which reads the same before and after: " +
+				"give one of them a third name, run grainc, and rename it once more",
 			"method X.B: the //grain:was of B and A go round in a ring",
-			"method Y.B: //grain:was A, but A is still there, and a number has one name: remove the comment; or, if this A is something new, leave it out, run grainc, and add it then",
-			"method V.B: //grain:was A, but grain_gen.lock has both: if the comment is done with, remove it; if this is A, and the old B is gone, remove that first, without renaming, run grainc, and rename then",
+			"method Y.B: //grain:was A, but A is still there, and a number has one name: remove the comment; or, " +
+				"if this A is something new, leave it out, run grainc, and add it then",
+			"method V.B: //grain:was A, but grain_gen.lock has both: if the comment is done with, remove it; if this is A, " +
+				"and the old B is gone, remove that first, without renaming, run grainc, and rename then",
 			"interface Z: //grain:was Gone, but grain_gen.lock has no Gone there",
 			"field S.D: //grain:was B, as above C, and a number has one name: remove the comment from one of them",
 			"error ErrA: //grain:was ErrOld, but ErrOld is still there",
@@ -400,9 +412,14 @@ var ErrOld = errors.New("old")`,
 type S struct { A int "json:\"b\""; C int "json:\"d\"" }`,
 		want: []string{`warning: field A of struct S was "a" in JSON and is now "b"`}},
 	{name: "places", source: `type X interface { grains.Keyed[string]; F(ctx context.Context, to, from int) error; G(ctx context.Context, a, b int) error }`,
-		want: []string{"warning: parameters of method F of interface X have changed places", "warning: parameters a and b of method G of interface X both have new names"}},
+		want: []string{
+			"warning: parameters of method F of interface X have changed places",
+			"warning: parameters a and b of method G of interface X both have new names",
+		}},
 	{name: "keys", source: `type X interface { grains.Keyed[int64]; F(ctx context.Context) error }`,
-		want: []string{"the key of X was string and is now int64, so neither callers nor what is stored would find its grains: keep the key, and declare another interface for grains with the new one (or, if there never were any, delete the section of X in grain_gen.lock)"}},
+		want: []string{"the key of X was string and is now int64, so neither callers nor what is stored would find its grains: " +
+			"keep the key, and declare another interface for grains with the new one (or, if there never were any, " +
+			"delete the section of X in grain_gen.lock)"}},
 	{name: "placement", source: `type X interface { grains.Keyed[string]; F(ctx context.Context) error }
 //grain:place local
 type x struct { grains.Implements[X] }
@@ -418,29 +435,39 @@ func (*x) F(context.Context) error { return nil }`,
 type Z interface { grains.Keyed[string]; G(ctx context.Context) error }
 type New struct { A int; Next []New }
 type Two struct { A, B int }`,
-		want: []string{"method X.F was (&Y, Old) One and is now (&Z, New) Two, so what was sent or stored before could not be read: leave it as it was and add a method under another name, say F2"}},
+		want: []string{"method X.F was (&Y, Old) One and is now (&Z, New) Two, so what was sent or stored before could not be read: " +
+			"leave it as it was and add a method under another name, say F2"}},
 	{name: "renamedtype", source: `type X interface { grains.Keyed[string]; F(ctx context.Context, y Z, a *New) error }
 type Z interface { grains.Keyed[string]; G(ctx context.Context) error }
 type New struct { A int; Next []New }`,
-		want: []string{"method X.F was (&Y, *Old) and is now (&Z, *New), so what was sent or stored before could not be read: if New is what was called Old, write //grain:was Old directly above it, if Z is what was called Y, write //grain:was Y directly above it; else leave it as it was and add a method under another name, say F2"}},
+		want: []string{"method X.F was (&Y, *Old) and is now (&Z, *New), so what was sent or stored before could not be read: " +
+			"if New is what was called Old, write //grain:was Old directly above it, if Z is what was called Y, " +
+			"write //grain:was Y directly above it; else leave it as it was and add a method under another name, say F2"}},
 	{name: "renamedinterface", source: `//grain:was Y
 type X interface { grains.Keyed[string]; F(ctx context.Context, x X) error }`,
-		want: []string{"warning: grains of X were of the kind x.Y and are now of the kind x.X, so builds that run would call other grains: write //grain:kind x.Y above the interface"}},
+		want: []string{"warning: grains of X were of the kind x.Y and are now of the kind x.X, so builds that run would call other grains: " +
+			"write //grain:kind x.Y above the interface"}},
 }
 
 // lockFiles are those of some of the packages.
 var lockFiles = map[string]string{
-	"renames":   "errors\n\t1 ErrOld variable\n\ninterface X\n\t1 A ()\n\t2 B ()\n\ninterface Y\n\t1 A ()\n\ninterface V\n\t1 A ()\n\t2 B ()\n\nstruct S\n\t1 B int\n",
+	"renames": "errors\n\t1 ErrOld variable\n\ninterface X\n\t1 A ()\n\t2 B ()\n\ninterface Y\n\t1 A ()\n\ninterface V\n\t1 A ()\n\t2 B " +
+		"()\n\nstruct S\n\t1 B int\n",
 	"jsonname":  "struct S\n\t1 A int\n",
 	"places":    "interface X\n\tkey string\n\t1 F (int, int) // json from to\n\t2 G (int, int) // json from to\n",
 	"placement": "interface X\n\tkey string\n\t1 F ()\n",
 	"regroups":  "group x.X\n\t1 field 1\n",
-	"sagasteps": "saga a\n\t1 data string\n\t2 version1 (call pay)\n\nsaga b\n\t1 data string\n\t2 version1 (call pay)\n\nsaga c\n\t1 data string\n\t2 version1 (call pay)\n\nsaga d\n\t1 data int\n\t2 version1 (call pay)\n\nsaga h\n\t1 data string\n\t2 version1 (call charge, step ship)\n\nsignal g\n\t1 value string\n",
-	"sagaloops": "saga added\n\t1 data string\n\t2 version1 (call pay)\nsaga removed\n\t1 data string\n\t2 version1 (call pay, back to pay)\nsaga retargeted\n\t1 data string\n\t2 version1 (call pay, step ship, back to pay)\n" +
-		"saga extended\n\t1 data string\n\t2 version1 (call pay)\nsaga reduced\n\t1 data string\n\t2 version1 (call pay, back to pay)\nsaga raised\n\t1 data string\n\t2 version1 (call pay, back to pay)\n",
-	"sagachildren":     "saga a\n\t1 data string\n\t2 version1 (children old)\nsaga b\n\t1 data string\n\t2 version1 (children old)\n",
-	"keys":             "interface X\n\tkey string\n\t1 F ()\n",
-	"renamedtypes":     "interface X\n\tkey string\n\t1 F (&Y, Old) One\n\ninterface Y\n\t1 G ()\n\nstruct Old\n\t1 A int\n\t2 Next []Old\n\nstruct One\n\t1 A int\n\t2 B int\n\nstruct Other\n\t1 A int\n\t2 B int\n",
+	"sagasteps": "saga a\n\t1 data string\n\t2 version1 (call pay)\n\nsaga b\n\t1 data string\n\t2 version1 (call pay)\n\nsaga c\n\t1 data " +
+		"string\n\t2 version1 (call pay)\n\nsaga d\n\t1 data int\n\t2 version1 (call pay)\n\nsaga h\n\t1 data string\n\t2 version1 (call " +
+		"charge, step ship)\n\nsignal g\n\t1 value string\n",
+	"sagaloops": "saga added\n\t1 data string\n\t2 version1 (call pay)\nsaga removed\n\t1 data string\n\t2 version1 (call pay, " +
+		"back to pay)\nsaga retargeted\n\t1 data string\n\t2 version1 (call pay, step ship, back to pay)\n" +
+		"saga extended\n\t1 data string\n\t2 version1 (call pay)\nsaga reduced\n\t1 data string\n\t2 version1 (call pay, " +
+		"back to pay)\nsaga raised\n\t1 data string\n\t2 version1 (call pay, back to pay)\n",
+	"sagachildren": "saga a\n\t1 data string\n\t2 version1 (children old)\nsaga b\n\t1 data string\n\t2 version1 (children old)\n",
+	"keys":         "interface X\n\tkey string\n\t1 F ()\n",
+	"renamedtypes": "interface X\n\tkey string\n\t1 F (&Y, Old) One\n\ninterface Y\n\t1 G ()\n\nstruct Old\n\t1 A int\n\t2 Next " +
+		"[]Old\n\nstruct One\n\t1 A int\n\t2 B int\n\nstruct Other\n\t1 A int\n\t2 B int\n",
 	"renamedtype":      "interface X\n\tkey string\n\t1 F (&Y, *Old)\n\ninterface Y\n\t1 G ()\n\nstruct Old\n\t1 A int\n\t2 Next []Old\n",
 	"renamedinterface": "interface Y\n\tkey string\n\t1 F (&Y)\n",
 	"latticegone":      "lattice L\n\t2 A Counter\n\t3 B Counter\n",

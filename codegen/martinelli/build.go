@@ -20,7 +20,8 @@ type buildCommand struct {
 
 // setTarget parses --target. The flag exists because "go tool" would apply GOOS and GOARCH to this command itself.
 func (c *buildCommand) setTarget(target string) error {
-	if c.goos, c.goarch, _ = strings.Cut(target, "/"); c.goos == "" || c.goarch == "" {
+	c.goos, c.goarch, _ = strings.Cut(target, "/")
+	if c.goos == "" || c.goarch == "" {
 		return errors.New(`write it like linux/arm64: "go tool dist list" has all`)
 	}
 	return nil
@@ -31,7 +32,9 @@ func (c *buildCommand) run(ctx context.Context, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	goos, goarch := cmp.Or(c.goos, os.Getenv("GOOS"), runtime.GOOS), cmp.Or(c.goarch, os.Getenv("GOARCH"), runtime.GOARCH)
+
+	goos := cmp.Or(c.goos, os.Getenv("GOOS"), runtime.GOOS)
+	goarch := cmp.Or(c.goarch, os.Getenv("GOARCH"), runtime.GOARCH)
 	file, err := filepath.Abs(cmp.Or(c.file, p.path("bin", executable(p.name, goos))))
 	if err != nil {
 		return err
@@ -39,6 +42,7 @@ func (c *buildCommand) run(ctx context.Context, out io.Writer) error {
 	if err := p.run(ctx, ".", "go", "generate", "./..."); err != nil {
 		return err
 	}
+
 	if p.hasPage() {
 		if err := p.installPage(ctx); err != nil {
 			return err
@@ -47,15 +51,18 @@ func (c *buildCommand) run(ctx context.Context, out io.Writer) error {
 			return err
 		}
 	}
+
 	fmt.Fprintf(out, "compiling for %s/%s...\n", goos, goarch)
 	compile := p.command(ctx, ".", "go", "build", "-o", file, ".")
 	compile.Env = append(compile.Env, "GOOS="+goos, "GOARCH="+goarch)
 	if c.goos != "" && os.Getenv("CGO_ENABLED") == "" { // the other machine may have another C library
 		compile.Env = append(compile.Env, "CGO_ENABLED=0")
 	}
+
 	if err := compile.Run(); err != nil {
 		return fmt.Errorf("go build: %w", err)
 	}
+
 	fmt.Fprintln(out, "built", file)
 	return nil
 }

@@ -32,6 +32,7 @@ func needNode() error {
 			return fmt.Errorf("there is no %s. For the page, install Node.js 26 or later. martinelli new --no-web needs none", program)
 		}
 	}
+
 	return nil
 }
 
@@ -44,27 +45,33 @@ func (p project) installPage(ctx context.Context) error {
 	if err := p.npmInstall(ctx); err != nil {
 		return err
 	}
+
 	dependency, err := p.clientDependency()
 	if err != nil {
 		return err
 	}
+
 	old := ownArchive.FindStringSubmatch(dependency)
 	if dependency != "" && old == nil {
 		return nil
 	}
+
 	// Unlike "go list -m", this downloads the module.
 	dir, err := p.ask(ctx, "list", "-find", "-f", "{{.Module.Dir}}", framework+"/grains")
 	if err != nil || dir == "" { // a vendored module lacks the client, so the archive stays
 		return err
 	}
+
 	sources, err := readFiles(os.DirFS(filepath.Join(dir, "cluster", "web")), clientSources...)
 	if err != nil {
 		return err
 	}
+
 	archive := fmt.Sprintf("martinelli-%x.tgz", sources.hash()[:6])
 	if dependency == "file:"+archive {
 		return nil
 	}
+
 	fmt.Fprintln(p.out, "compiling @martinelli/client...")
 	if err := p.packClient(ctx, sources, archive); err != nil {
 		return err
@@ -72,6 +79,7 @@ func (p project) installPage(ctx context.Context) error {
 	if err := p.npmInstall(ctx, "./"+archive); err != nil || old == nil {
 		return err
 	}
+
 	return os.Remove(p.path("web", old[1]))
 }
 
@@ -81,13 +89,16 @@ func (p project) npmInstall(ctx context.Context, packages ...string) error {
 	if last, err := os.ReadFile(stamp); err == nil && len(packages) == 0 && bytes.Equal(last, p.npmState()) {
 		return nil
 	}
+
 	_ = os.Remove(stamp)
 	if err := p.run(ctx, "web", "npm", append([]string{"install", "--include=dev", "--no-audit", "--no-fund", "--loglevel=warn"}, packages...)...); err != nil {
 		return err
 	}
+
 	if exists(p.path("web", "package-lock.json")) { // Otherwise the page may belong to a workspace, whose files are elsewhere.
 		_ = os.WriteFile(stamp, p.npmState(), 0o644) // Without the stamp, npm only runs again.
 	}
+
 	return nil
 }
 
@@ -97,10 +108,12 @@ func (p project) npmState() []byte {
 	for _, name := range []string{"package.json", "package-lock.json", ".npmrc", "node_modules/.package-lock.json"} {
 		state[name], _ = os.ReadFile(p.path("web", name)) // it may be missing
 	}
+
 	installed, _ := fs.Glob(os.DirFS(p.path("web")), "node_modules/[^.]*/*")
 	for _, name := range installed {
 		state[name] = nil
 	}
+
 	return state.hash()
 }
 
@@ -110,6 +123,7 @@ func (p project) clientDependency() (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	var manifest struct{ Dependencies map[string]string }
 	err = json.Unmarshal(text, &manifest)
 	return manifest.Dependencies["@martinelli/client"], err
@@ -123,14 +137,17 @@ func (p project) packClient(ctx context.Context, sources files, archive string) 
 		return err
 	}
 	defer os.RemoveAll(p.path(scratch))
+
 	if err := p.run(ctx, scratch, "node", "../node_modules/typescript/bin/tsc", "-p", "tsconfig.build.json", "--noCheck"); err != nil {
 		return err
 	}
+
 	pack := p.command(ctx, scratch, "npm", "pack", "--ignore-scripts", "--loglevel=warn")
 	pack.Stdout = nil
 	name, err := pack.Output()
 	if err != nil {
 		return fmt.Errorf("npm pack: %w", err)
 	}
+
 	return os.Rename(p.path(scratch, strings.TrimSpace(string(name))), p.path("web", archive))
 }

@@ -18,6 +18,7 @@ func TestNpmRunsOnlyAfterAChange(t *testing.T) {
 	t.Setenv("TOOLS", w.tools)
 	p := project{dir: w.dir, out: io.Discard}
 	require.NoError(t, files{"package-lock.json": nil, "node_modules/@types/node/a.ts": nil, "node_modules/vite/a.js": nil}.write(p.path("web")))
+
 	runs := func(packages ...string) bool {
 		calls := filepath.Join(w.tools, "calls")
 		require.NoError(t, os.RemoveAll(calls))
@@ -28,11 +29,13 @@ func TestNpmRunsOnlyAfterAChange(t *testing.T) {
 	require.NoError(t, files{"main.tsx": nil, "node_modules/.vite/a.js": nil}.write(p.path("web")))
 	require.False(t, runs())
 	require.True(t, runs("react"))
+
 	for _, name := range strings.Fields("package.json package-lock.json .npmrc node_modules/.package-lock.json") {
 		require.NoError(t, files{name: []byte("changed")}.write(p.path("web")))
 		require.True(t, runs(), name)
 		require.False(t, runs(), name)
 	}
+
 	for _, name := range strings.Fields("node_modules/@types/node node_modules/vite node_modules") {
 		require.NoError(t, os.RemoveAll(p.path("web", name)))
 		require.True(t, runs(), name)

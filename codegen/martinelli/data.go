@@ -58,6 +58,7 @@ func (s *session) recordUse(dir string) error {
 	if err != nil {
 		return err
 	}
+
 	return os.WriteFile(s.path(usesFile), text, 0o600)
 }
 
@@ -67,19 +68,24 @@ func (s *session) dataDirs() []string {
 	if s.emptied != "" {
 		return []string{s.emptied}
 	}
-	uses, locks := s.uses(), s.lockHash()
+
+	uses := s.uses()
+	locks := s.lockHash()
 	var dirs []string
 	add := func(dir string) {
 		if !slices.Contains(dirs, dir) {
 			dirs = append(dirs, dir)
 		}
 	}
+
 	if at := slices.IndexFunc(uses, func(u use) bool { return u.Locks == locks }); at >= 0 {
 		add(uses[at].Dir)
 	}
+
 	for _, u := range uses {
 		add(u.Dir)
 	}
+
 	add(dataDir)
 	entries, _ := os.ReadDir(s.path(devDir)) // the server reports a directory that cannot be read
 	for _, entry := range entries {
@@ -87,6 +93,7 @@ func (s *session) dataDirs() []string {
 			add(dir)
 		}
 	}
+
 	for n := 2; ; n++ {
 		if dir := fmt.Sprint(dataDir, "-", n); !slices.Contains(dirs, dir) {
 			return append(dirs, dir)
@@ -102,7 +109,8 @@ func (s *session) startWithData(ctx context.Context, program string) (err error)
 			return err
 		}
 
-		if err = s.startServer(ctx, program, dir); err == nil {
+		err = s.startServer(ctx, program, dir)
+		if err == nil {
 			s.announceData(dir, isNew, tried > 0)
 			return nil
 		}
@@ -130,7 +138,8 @@ func (s *session) isOwnConflict(refusal error) bool {
 func (s *session) announceData(dir string, isNew, afterMisfit bool) {
 	switch shown := filepath.FromSlash(dir); {
 	case afterMisfit && isNew:
-		s.say("using the new, empty data directory %s. The other data was written with other lock files, such as those of another branch, and returns with them", shown)
+		s.say("using the new, empty data directory %s. The other data was written with other lock files, such as those of another branch, "+
+			"and returns with them", shown)
 		if len(s.seed) == 0 {
 			s.say("to fill each new directory, start dev with --seed")
 		}

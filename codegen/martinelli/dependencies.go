@@ -72,5 +72,6 @@ func (in inputs) hasEditedDependency(earlier inputs) bool {
 			return true
 		}
 	}
+
 	return false
 }

@@ -70,24 +70,31 @@ func (c *devCommand) run(ctx context.Context, out io.Writer) error {
 	if err != nil {
 		return err
 	}
+
 	lock, err := p.lock()
 	if err != nil {
 		return err
 	}
 	defer lock.Close()
+
 	s := &session{project: p, terminal: openTerminal(), seed: strings.Fields(c.seed)}
-	if s.proxy, err = openProxy(c.addr, p); err != nil {
+	s.proxy, err = openProxy(c.addr, p)
+	if err != nil {
 		return err
 	}
 	defer s.proxy.close()
-	if s.group, err = process.NewGroup(); err != nil {
+
+	s.group, err = process.NewGroup()
+	if err != nil {
 		return err
 	}
 	defer s.group.Close()
 	defer s.stopServer()
+
 	if err := s.serve(ctx, c.fresh); ctx.Err() == nil {
 		return err
 	}
+
 	return nil
 }
 
@@ -96,6 +103,7 @@ func (p project) lock() (io.Closer, error) {
 	if err := os.MkdirAll(p.path(devDir), 0o700); err != nil {
 		return nil, err
 	}
+
 	f, err := os.Create(p.path(devDir, "lock"))
 	if err != nil {
 		return nil, err
@@ -103,6 +111,7 @@ func (p project) lock() (io.Closer, error) {
 	if err := process.Lock(f); err != nil {
 		return nil, errors.Join(fmt.Errorf("another martinelli dev runs in %s (%w). Stop that one first", p.dir, err), f.Close())
 	}
+
 	return f, nil
 }
 
@@ -117,11 +126,13 @@ func (s *session) serve(ctx context.Context, fresh bool) error {
 			return err
 		}
 	}
+
 	w, err := watch(s.dir)
 	if err != nil {
 		return err
 	}
 	defer w.close()
+
 	s.watcher = w
 
 	s.say("building. The first time, this takes some minutes")
@@ -131,6 +142,7 @@ func (s *session) serve(ctx context.Context, fresh bool) error {
 	} else {
 		err = s.rebuild(ctx)
 	}
+
 	for err == nil {
 		select {
 		case <-ctx.Done():
@@ -154,13 +166,15 @@ func (s *session) serve(ctx context.Context, fresh bool) error {
 			err = s.showTypeCheck(errors)
 		case <-s.typeCheckEnded:
 			s.typeCheckEnded = nil
-			if err = s.showTypeCheck(""); ctx.Err() == nil {
+			err = s.showTypeCheck("")
+			if ctx.Err() == nil {
 				s.say("the TypeScript compiler has ended. Start dev again to see the page's type errors")
 			}
 		case line := <-s.terminal.lines:
 			err = s.answer(ctx, line)
 		}
 	}
+
 	return err
 }
 
@@ -176,8 +190,10 @@ func (s *session) rebuild(ctx context.Context) error {
 	if err := s.vite.showEdit(); err != nil {
 		return err
 	}
+
 	problem := s.update(ctx)
 	s.conflict, _ = errors.AsType[*conflict](problem)
+
 	switch {
 	case ctx.Err() != nil:
 		return ctx.Err()
@@ -189,11 +205,13 @@ func (s *session) rebuild(ctx context.Context) error {
 	if err := s.showGoodBuild(); err != nil {
 		return err
 	}
+
 	s.say("ready after %.1f s", time.Since(began).Seconds())
 	if !s.greeted {
 		s.greeted = true
 		s.greet()
 	}
+
 	return nil
 }
 
@@ -216,10 +234,12 @@ func (s *session) update(ctx context.Context) error {
 	if err := s.generate(ctx); err != nil {
 		return err
 	}
+
 	program := s.spareProgram()
 	if _, err := s.runGo(ctx, slices.Concat([]string{"build", "-o", program}, s.quickLink(ctx), []string{"."})...); err != nil {
 		return err
 	}
+
 	return s.replaceServer(ctx, program)
 }
 
@@ -267,6 +287,7 @@ func (s *session) runGo(ctx context.Context, args ...string) (string, error) {
 	if !p.State().Success() {
 		return "", fmt.Errorf("go %s has failed:\n%s", args[0], strings.TrimSpace(said.String()))
 	}
+
 	return said.String(), nil
 }
 
@@ -280,11 +301,13 @@ func (s *session) report(problem error) error {
 	if s.conflict != nil {
 		text += s.conflict.advice(s.terminal.ask()) + "\n\n"
 	}
+
 	if s.server != nil {
 		text += "The last good build goes on."
 	} else {
 		text += "No server runs. The next change of a Go file starts one."
 	}
+
 	err := s.vite.showProblem(text)
 	s.say("%s", text)
 	return err
@@ -298,6 +321,7 @@ func (s *session) greet() {
 		fmt.Fprintf(s.out, "  API        %s/api/\n", s.proxy.url)
 		fmt.Fprintf(s.out, "  a token    %s%s?name=ada\n", s.proxy.url, tokenPath)
 	}
+
 	fmt.Fprintf(s.out, "  live page  %s%s  (the dashboard: data, calls, requests and background work)\n\n", s.proxy.url, livePath)
 }
 

@@ -34,6 +34,7 @@ func (w *world) old(name string) string {
 
 func TestDevServesAllAtOneAddress(t *testing.T) {
 	t.Parallel()
+
 	w := newWorld(t)
 	w.env = append(w.env, "JOIN=127.0.0.1:1", "BACKUPS=backups", "MINE=kept", "GOOS=plan9")
 	dev := w.dev()
@@ -41,14 +42,24 @@ func TestDevServesAllAtOneAddress(t *testing.T) {
 	require.Equal(t, "vite /main.tsx", dev.get("/main.tsx"))
 	require.Equal(t, "monitor /live/values.html", dev.get(livePath+"values.html"))
 	require.Contains(t, dev.get(issuerPath+"/.well-known/openid-configuration"), `"`+dev.get("/env/OIDC_ISSUER")+`"`)
+
 	token := strings.Split(dev.get(tokenPath+"?name=ada&email=ada@example.com"), ".")
 	require.Len(t, token, 3)
 	claims, err := base64.RawURLEncoding.DecodeString(token[1])
 	require.NoError(t, err)
 	require.Contains(t, string(claims), `"email":"ada@example.com"`)
-	for name, value := range map[string]string{"JOIN": "", "BACKUPS": "", "MINE": "kept", "LIVE_VALUES": "true", "LIVE_REQUESTS": "true", "LIVE_CHANGES": "true"} {
+
+	for name, value := range map[string]string{
+		"JOIN":          "",
+		"BACKUPS":       "",
+		"MINE":          "kept",
+		"LIVE_VALUES":   "true",
+		"LIVE_REQUESTS": "true",
+		"LIVE_CHANGES":  "true",
+	} {
 		require.Equal(t, value, dev.get("/env/"+name), name)
 	}
+
 	require.Contains(t, w.calls(), "go build GOFLAGS=-mine GOOS=\n")
 
 	request, err := http.NewRequest(http.MethodGet, dev.url+tokenPath+"?name=ada", nil)
@@ -57,6 +68,7 @@ func TestDevServesAllAtOneAddress(t *testing.T) {
 	answer, err := http.DefaultClient.Do(request)
 	require.NoError(t, err)
 	defer answer.Body.Close()
+
 	require.Equal(t, http.StatusForbidden, answer.StatusCode)
 }
 
@@ -92,6 +104,7 @@ func TestDevKeepsTheLastGoodBuild(t *testing.T) {
 
 func TestASaveDuringABuildIsNotLost(t *testing.T) {
 	t.Parallel()
+
 	w := newWorld(t)
 	slow := filepath.Join(w.tools, "slow")
 	require.NoError(t, syscall.Mkfifo(slow, 0o600))
@@ -100,6 +113,7 @@ func TestASaveDuringABuildIsNotLost(t *testing.T) {
 	w.read(slow) // the build has read main.go
 	w.save("two")
 	require.NoError(t, os.WriteFile(slow, nil, 0))
+
 	dev.says("ready")
 	dev.says("ready")
 	require.Equal(t, "two after [one;slow;]", dev.get("/api/word"))
@@ -122,6 +136,7 @@ func TestTheFlagFreshKeepsTheOldDataAndLock(t *testing.T) {
 
 func TestAnEditOfARefusingLockStartsABuild(t *testing.T) {
 	t.Parallel()
+
 	w := newWorld(t)
 	dev := w.dev()
 	w.save("refused")
@@ -140,9 +155,11 @@ func (w *world) devInTerminal() (*running, *os.File) {
 	require.NoError(t, unix.IoctlSetPointerInt(int(keyboard.Fd()), unix.TIOCSPTLCK, 0))
 	number, err := unix.IoctlGetInt(int(keyboard.Fd()), unix.TIOCGPTN)
 	require.NoError(t, err)
+
 	tty, err := os.OpenFile(fmt.Sprint("/dev/pts/", number), os.O_RDWR|syscall.O_NOCTTY, 0)
 	require.NoError(t, err)
 	defer tty.Close()
+
 	cmd := w.command("dev", "--http", "127.0.0.1:0")
 	cmd.Stdin = tty
 	return w.start(cmd), keyboard
@@ -150,10 +167,12 @@ func (w *world) devInTerminal() (*running, *os.File) {
 
 func TestATerminalIsOfferedAFreshDirectory(t *testing.T) {
 	t.Parallel()
+
 	w := newWorld(t)
 	dev, keyboard := w.devInTerminal()
 	w.save("misfit")
 	require.Contains(t, dev.says("The last good build goes on"), `type "fresh"`)
+
 	fmt.Fprint(keyboard, "\nyes\nfresh\n")
 	dev.says("ready")
 	require.Equal(t, "misfit after []", dev.get("/api/word"))
@@ -175,17 +194,21 @@ func TestDevLeavesNoProcess(t *testing.T) {
 
 func TestDevEndsWithTheGoCommand(t *testing.T) {
 	t.Parallel()
+
 	w := newWorld(t)
 	cmd := exec.Command("sh", "-c", `mkdir "$TOOLS/exe" && cp "$SELF" "$TOOLS/exe/martinelli" && "$TOOLS/exe/martinelli" dev --http 127.0.0.1:0; exit`)
-	cmd.Dir, cmd.Env = w.dir, w.env
+	cmd.Dir = w.dir
+	cmd.Env = w.env
 	require.Error(t, w.start(cmd).end(os.Kill))
 }
 
 func TestDevRefuses(t *testing.T) {
 	t.Parallel()
+
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	defer taken.Close()
+
 	w := newWorld(t)
 	refuses := func(addr, why string) {
 		t.Helper()
@@ -193,6 +216,7 @@ func TestDevRefuses(t *testing.T) {
 		require.Error(t, err)
 		require.Contains(t, string(said), why)
 	}
+
 	refuses(taken.Addr().String(), "choose another with --http")
 	refuses(":no-port", "no loopback address")
 	w.dev()

@@ -29,6 +29,7 @@ func TestMain(m *testing.M) {
 	case "vite":
 		panic(http.ListenAndServe(os.Getenv("ADDR"), http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, "vite ", r.URL.Path) })))
 	}
+
 	os.Exit(m.Run())
 }
 
@@ -40,6 +41,7 @@ func fakeServer(word string) {
 		fmt.Println("this build does not fit: it has no migration from it")
 		os.Exit(exitWrongBuild)
 	}
+
 	// The word of a branch is like "on-a". "on-a-merged" fits the data of that branch too.
 	for ran := range strings.SplitSeq(string(before), ";") {
 		if strings.HasPrefix(word, "on-") && strings.HasPrefix(ran, "on-") && word[:4] != ran[:4] {
@@ -47,17 +49,21 @@ func fakeServer(word string) {
 			os.Exit(exitWrongBuild)
 		}
 	}
+
 	if err := (files{"builds": append(before, word+";"...)}).write(os.Getenv("DATA")); err != nil {
 		panic(err)
 	}
+
 	mux := http.NewServeMux()
 	mux.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusMisdirectedRequest) })
 	mux.HandleFunc("/api/word", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintf(w, "%s after [%s]", word, before) })
 	mux.HandleFunc("/api/panic", func(http.ResponseWriter, *http.Request) { go panic("a bug") })
 	mux.HandleFunc("/env/{name}", func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, os.Getenv(r.PathValue("name"))) })
 	go http.ListenAndServe(os.Getenv("HTTP"), mux)
+
 	for fakeGet("http://"+os.Getenv("HTTP")+"/api/word") == "" {
 	}
+
 	panic(http.ListenAndServe(os.Getenv("MONITOR"), http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, "monitor ", r.URL.Path) })))
 }
 
@@ -67,6 +73,7 @@ func fakeGet(url string) string {
 		return ""
 	}
 	defer answer.Body.Close()
+
 	body, _ := io.ReadAll(answer.Body)
 	return string(body)
 }
@@ -122,14 +129,17 @@ func newWorld(t *testing.T) *world {
 		install.Stdin = strings.NewReader(string(text))
 		require.NoError(t, install.Run())
 	}
+
 	for _, name := range clientSources {
 		require.NoError(t, files{name: nil}.write(filepath.Join(w.clone, "cluster/web")))
 	}
+
 	w.env = append(os.Environ(), "ROLE=command", "SELF="+self, "TOOLS="+w.tools, "FRAMEWORK="+w.clone, "GOFLAGS=-mine", "PATH="+w.tools+":"+os.Getenv("PATH"))
 	w.write("go.mod", "module example.com/shop/v2\n")
 	w.write("list/list.go", "package list\n")
 	w.write("web/package.json", "{}")
 	w.save("one")
+
 	return w
 }
 
@@ -141,6 +151,7 @@ func (w *world) read(name string) string {
 	if !filepath.IsAbs(name) {
 		name = filepath.Join(w.dir, name)
 	}
+
 	text, err := os.ReadFile(name)
 	require.NoError(w.t, err)
 	return string(text)
@@ -157,7 +168,8 @@ func (w *world) calls() string { return w.read(filepath.Join(w.tools, "calls")) 
 func (w *world) command(args ...string) *exec.Cmd {
 	self, _ := os.Executable()
 	cmd := exec.Command(self, args...)
-	cmd.Dir, cmd.Env = w.dir, w.env
+	cmd.Dir = w.dir
+	cmd.Env = w.env
 	return cmd
 }
 
@@ -186,15 +198,20 @@ func (w *world) start(cmd *exec.Cmd) *running {
 		w.t.Cleanup(func() { _ = from.Close() })
 		return from, to
 	}
+
 	output, stdout := pipe()
 	alive, inherited := pipe()
 	defer stdout.Close()
 	defer inherited.Close()
-	cmd.Stdout, cmd.Stderr, cmd.ExtraFiles = stdout, stdout, []*os.File{inherited}
+
+	cmd.Stdout = stdout
+	cmd.Stderr = stdout
+	cmd.ExtraFiles = []*os.File{inherited}
 	require.NoError(w.t, cmd.Start())
 	r := &running{t: w.t, cmd: cmd, output: bufio.NewReader(output), alive: alive}
 	w.t.Cleanup(func() { r.end(os.Kill) })
 	r.url = regexp.MustCompile(`(http://\S+)` + livePath).FindStringSubmatch(r.says(livePath))[1]
+
 	return r
 }
 
@@ -206,6 +223,7 @@ func (r *running) says(text string) (said string) {
 		said += line
 		require.NoError(r.t, err, "dev has not said %q, but:\n%s", text, said)
 	}
+
 	return said
 }
 

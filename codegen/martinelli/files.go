@@ -27,6 +27,7 @@ func readFiles(from fs.FS, names ...string) (files, error) {
 			return nil, err
 		}
 	}
+
 	return all, nil
 }
 
@@ -48,5 +49,6 @@ func (f files) write(dir string) error {
 			return err
 		}
 	}
+
 	return nil
 }

@@ -29,6 +29,7 @@ func TestATerminalAcceptsSignaturesOnce(t *testing.T) {
 
 func TestRefusalsDoNotBlameDataThatIsSafe(t *testing.T) {
 	t.Parallel()
+
 	w := newWorld(t)
 	dev := w.dev()
 	for word, advice := range map[string]string{"signature": "go tool grainc -accept list.A.F,list.A.G ./...", "sent": "of earlier builds could not work"} {
@@ -83,6 +84,7 @@ func TestEachBranchKeepsItsData(t *testing.T) {
 
 func TestADeletedLockFileIsNoBranch(t *testing.T) {
 	t.Parallel()
+
 	w := newWorld(t)
 	w.save("on-a")
 	dev := w.dev()

@@ -43,15 +43,19 @@ var (
 func lockConflict(failure error) error {
 	c := &conflict{error: failure}
 	for _, match := range refusingLock.FindAllStringSubmatch(failure.Error(), -1) {
-		c.locks, c.hasData = append(c.locks, match[1]), c.hasData || match[2] == ""
+		c.locks = append(c.locks, match[1])
+		c.hasData = c.hasData || match[2] == ""
 	}
+
 	for _, match := range changedMethod.FindAllStringSubmatch(failure.Error(), -1) {
 		c.methods = append(c.methods, match[1])
 	}
+
 	generator := failedGenerator.FindStringSubmatch(failure.Error())
 	if c.locks == nil && c.methods == nil || generator == nil {
 		return failure
 	}
+
 	c.dir = filepath.Dir(generator[1])
 	return c
 }
@@ -67,10 +71,12 @@ func (c *conflict) advice(hasTerminal bool) string {
 		return `Servers and clients of earlier builds could not work with this change. Stored data is not affected.
 Undo it, or follow the advice above. If no such build is deployed, you can edit the lock file as it says.`
 	}
+
 	how := "run this in another terminal: go tool grainc -accept " + strings.Join(c.methods, ",") + " ./..."
 	if hasTerminal {
 		how = `type "accept" and Enter in the terminal of dev.`
 	}
+
 	return fmt.Sprintf(`The signature of %s has changed. Stored data is not affected, but callers of earlier builds are:
 - Go clients, and silos during a rolling upgrade, get ErrNoSuchMethod.
 - Pages that are still open, and other HTTP clients, get an error if their arguments no longer fit, and otherwise the new result.
@@ -78,7 +84,8 @@ To keep them working, undo the change and add another method. To accept it, %s`,
 }
 
 func (c *conflict) dataAdvice(hasTerminal bool) string {
-	how, moved := "start dev again with --fresh", "The old data moves"
+	how := "start dev again with --fresh"
+	moved := "The old data moves"
 	if hasTerminal {
 		how = `type "fresh" and Enter in the terminal of dev`
 	}
@@ -148,6 +155,7 @@ func (s *session) answer(ctx context.Context, line string) error {
 		s.accepted = c.methods
 		return s.rebuild(ctx)
 	}
+
 	return nil
 }
 
@@ -156,21 +164,25 @@ func (s *session) startFresh(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
+
 	s.stopServer()
 	old, err := os.MkdirTemp(s.path(devDir), time.Now().Format("old-2006-01-02-150405-"))
 	if err != nil {
 		return err
 	}
+
 	s.emptied = s.dataDirs()[0]
 	if err := os.Rename(s.path(s.emptied), filepath.Join(old, "data")); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
+
 	for _, lock := range s.refusingLocks() {
 		kept := filepath.Join(old, lock)
 		if err := errors.Join(os.MkdirAll(filepath.Dir(kept), 0o755), os.Rename(s.path(lock), kept)); err != nil {
 			return err
 		}
 	}
+
 	s.say("beginning with a fresh directory. The old one is in %s", old)
 	return s.rebuild(ctx)
 }
@@ -181,6 +193,7 @@ func (s *session) refusingLocks() (paths []string) {
 	if s.conflict == nil {
 		return nil
 	}
+
 	for _, lock := range s.conflict.locks {
 		if !filepath.IsAbs(lock) {
 			lock = s.path(s.conflict.dir, lock)
@@ -189,6 +202,7 @@ func (s *session) refusingLocks() (paths []string) {
 			paths = append(paths, path)
 		}
 	}
+
 	return paths
 }
 
@@ -210,5 +224,6 @@ func (t *terminal) ask() bool {
 			}
 		}()
 	}
+
 	return t.isOpen
 }

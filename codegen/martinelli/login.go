@@ -16,6 +16,7 @@ func mountLogin(mux *http.ServeMux, url string, p project) error {
 	if err != nil {
 		return err
 	}
+
 	mux.Handle(issuerPath+"/", provider)
 	mux.HandleFunc("GET "+tokenPath, func(w http.ResponseWriter, r *http.Request) {
 		user := logintest.User{Name: r.FormValue("name"), Email: r.FormValue("email"), Roles: r.Form["role"]}
@@ -23,7 +24,9 @@ func mountLogin(mux *http.ServeMux, url string, p project) error {
 			http.Error(w, "add a name, and perhaps an address and roles: ?name=ada&email=ada@example.com&role=admin", http.StatusBadRequest)
 			return
 		}
+
 		fmt.Fprint(w, provider.Token(audience, user))
 	})
+
 	return nil
 }

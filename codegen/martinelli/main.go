@@ -65,10 +65,12 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 		fmt.Fprintf(stderr, "martinelli: %v\n\n%s", err, usage)
 		return 2
 	}
+
 	if err := c.run(ctx, stdout); err != nil {
 		fmt.Fprintln(stderr, "martinelli:", err)
 		return 1
 	}
+
 	return 0
 }
 
@@ -80,19 +82,25 @@ func parse(args []string) (subcommand, error) {
 	if len(args) == 0 {
 		return nil, errors.New("name a command")
 	}
+
 	flags := flag.NewFlagSet(args[0], flag.ContinueOnError)
 	flags.SetOutput(io.Discard)
+
 	switch args[0] {
 	case "new":
 		c := new(newCommand)
 		flags.StringVar(&c.module, "module", "", "")
 		flags.BoolVar(&c.noWeb, "no-web", false, "")
+
 		if err := flags.Parse(args[1:]); err != nil {
 			return nil, err
 		}
-		if c.dir = flags.Arg(0); c.dir == "" {
+
+		c.dir = flags.Arg(0)
+		if c.dir == "" {
 			return nil, errors.New("name the directory of the new application")
 		}
+
 		return c, onlyFlags(flags, flags.Args()[1:])
 	case "dev":
 		c := new(devCommand)
@@ -116,6 +124,7 @@ func parse(args []string) (subcommand, error) {
 	case "help", "-h", "-help", "--help":
 		return nil, flag.ErrHelp
 	}
+
 	return nil, fmt.Errorf("there is no command %q", args[0])
 }
 
@@ -126,5 +135,6 @@ func onlyFlags(flags *flag.FlagSet, args []string) error {
 	if flags.NArg() > 0 {
 		return fmt.Errorf("%s does not expect %q", flags.Name(), flags.Arg(0))
 	}
+
 	return nil
 }

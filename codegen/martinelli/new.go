@@ -54,18 +54,22 @@ func (c *newCommand) run(ctx context.Context, out io.Writer) error {
 	if err != nil {
 		return err
 	}
+
 	p := project{dir: dir, name: filepath.Base(dir), out: out}
 	if unversioned, _, ok := module.SplitPathVersion(c.module); ok && module.CheckImportPath(c.module) == nil {
 		p.name = path.Base(unversioned) // as dev and build name the program
 	}
+
 	c.module = cmp.Or(c.module, "example.com/"+p.name)
 	if err := c.check(p); err != nil {
 		return err
 	}
+
 	all, err := c.files(p.name)
 	if err != nil {
 		return err
 	}
+
 	from, err := ownOrigin(ctx)
 	if err != nil {
 		return err
@@ -73,21 +77,26 @@ func (c *newCommand) run(ctx context.Context, out io.Writer) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
+
 	all["go.mod"] = c.goMod(from, dir)
 	if err := all.write(dir); err != nil {
 		return err
 	}
+
 	fmt.Fprintln(out, "installing packages...")
 	err = p.run(ctx, ".", "go", "mod", "tidy")
 	if err == nil && !c.noWeb {
 		err = p.installPage(ctx)
 	}
+
 	if err != nil {
 		return fmt.Errorf("%w. The files are in %s: fix the cause, and run go mod tidy and go tool martinelli dev there", err, c.dir)
 	}
+
 	if from.clone != "" {
 		fmt.Fprintln(out, "\ngo.mod names the clone by its path. Before others build the application, run go tool martinelli vendor in it.")
 	}
+
 	fmt.Fprintf(out, "\n%s is ready, and its README.md says how to change it. Go to %s, and run:\n\n  go tool martinelli dev\n", p.name, c.dir)
 	return nil
 }
@@ -102,6 +111,7 @@ func (c *newCommand) check(p project) error {
 	if _, _, ok := module.SplitPathVersion(c.module); !ok || strings.Contains(c.module+"/", "/vendor/") || c.module == framework {
 		return fmt.Errorf("the module path %q is reserved. Choose another name, or set --module", c.module)
 	}
+
 	switch entries, err := os.ReadDir(p.dir); {
 	case len(entries) > 0:
 		return fmt.Errorf("%s is not empty. Name a new directory", c.dir)
@@ -110,6 +120,7 @@ func (c *newCommand) check(p project) error {
 	case c.noWeb:
 		return nil
 	}
+
 	return needNode()
 }
 
@@ -119,6 +130,7 @@ func (c *newCommand) files(name string) (files, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	// The generated lists of names have paths that are relative to the module.
 	fill := strings.NewReplacer(templatePath, c.module, strings.TrimPrefix(templatePath, framework+"/")+"/", "", "APP_NAME", name)
 	all := files{}
@@ -131,15 +143,19 @@ func (c *newCommand) files(name string) (files, error) {
 
 		text = []byte(fill.Replace(string(text)))
 		if path.Ext(file) == ".go" { // The module's path decides the order of the imports.
-			if text, err = format.Source(text); err != nil {
+			text, err = format.Source(text)
+			if err != nil {
 				return nil, fmt.Errorf("format %s: %w", file, err)
 			}
 		}
+
 		all[file] = text
 	}
+
 	unit := unitsName.ReplaceAllLiteral(all[unitFile], []byte(name))
 	delete(all, unitFile)
 	all["deploy/"+name+".service"] = unit
+
 	return all, nil
 }
 
@@ -148,15 +164,18 @@ func (c *newCommand) goMod(from origin, dir string) []byte {
 	if from.clone != "" {
 		text = fmt.Appendf(text, "replace %s => %s\n\n", framework, modfile.AutoQuote(seenFrom(dir, from.clone)))
 	}
+
 	tools := []string{"cluster/siloctl", "codegen/grainc", "codegen/martinelli"}
 	if !c.noWeb {
 		text = append(text, "// Some npm packages contain Go files.\nignore node_modules\n\n"...)
 		tools = append(tools, "codegen/wasmc")
 	}
+
 	text = append(text, "tool (\n"...)
 	for _, tool := range tools {
 		text = fmt.Appendf(text, "\t%s/%s\n", framework, tool)
 	}
+
 	return append(text, ")\n"...)
 }
 
@@ -169,6 +188,7 @@ func seenFrom(dir, clone string) string {
 	if os.SameFile(there, wanted) {
 		return beside
 	}
+
 	return filepath.ToSlash(clone)
 }
 
@@ -182,9 +202,11 @@ func ownOrigin(ctx context.Context) (origin, error) {
 	if _, source, _, _ := runtime.Caller(0); filepath.IsAbs(source) && exists(source) { // not so with -trimpath
 		return origin{clone: filepath.Join(source, "..", "..", "..")}, nil
 	}
+
 	clone, err := project{dir: ".", out: io.Discard}.ask(ctx, "list", "-m", "-f", "{{.Dir}}", framework)
 	if err != nil || clone == "" {
 		return origin{}, errors.New("the clone that this command was built from is not here. Run go run ./codegen/martinelli in that clone")
 	}
+
 	return origin{clone: clone}, nil
 }

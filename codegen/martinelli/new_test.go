@@ -17,6 +17,7 @@ import (
 
 func TestTheTemplateIsSmall(t *testing.T) {
 	t.Parallel()
+
 	all, err := (&newCommand{module: "example.com/shop"}).files("shop")
 	require.NoError(t, err)
 	lines := 0
@@ -25,6 +26,7 @@ func TestTheTemplateIsSmall(t *testing.T) {
 			lines += bytes.Count(text, []byte("\n"))
 		}
 	}
+
 	t.Log(lines, "lines")
 	require.LessOrEqual(t, lines, 500)
 	require.NotEmpty(t, all["main.go"])
@@ -41,6 +43,7 @@ func TestTheFilesBelongToTheNewModule(t *testing.T) {
 		require.Contains(t, string(all["deploy/shop.service"]), "ExecStart=/usr/local/bin/shop\n")
 		require.Equal(t, noWeb, all["web/dist/.gitkeep"] == nil)
 		require.Equal(t, noWeb, !bytes.Contains(all["Dockerfile"], []byte("node")))
+
 		for name, text := range all {
 			require.NotRegexp(t, "APP_NAME|martinelli/template|martinelli/service", string(text), name)
 			require.False(t, noWeb && strings.HasPrefix(name, "web/"), name)
@@ -50,9 +53,13 @@ func TestTheFilesBelongToTheNewModule(t *testing.T) {
 
 func TestGoModNamesTheOrigin(t *testing.T) {
 	t.Parallel()
+
 	parent := t.TempDir()
-	dir, beside, far := filepath.Join(parent, "shop"), filepath.Join(parent, "my clone"), t.TempDir()
+	dir := filepath.Join(parent, "shop")
+	beside := filepath.Join(parent, "my clone")
+	far := t.TempDir()
 	require.NoError(t, os.Mkdir(beside, 0o700))
+
 	for from, replacement := range map[origin]string{{version: "v0.3.0"}: "", {clone: beside}: "../my clone", {clone: far}: filepath.ToSlash(far)} {
 		mod, err := modfile.Parse("go.mod", (&newCommand{module: "example.com/shop"}).goMod(from, dir), nil)
 		require.NoError(t, err)
@@ -67,9 +74,11 @@ func TestGoModNamesTheOrigin(t *testing.T) {
 
 func TestWhatIsRefusedChangesNothing(t *testing.T) {
 	t.Parallel()
+
 	parent := t.TempDir()
 	before := files{"full/.keep": []byte("mine"), "file": []byte("mine")}
 	require.NoError(t, before.write(parent))
+
 	for line, why := range map[string]string{
 		"new @full":                       "is not empty",
 		"new @file":                       "Name a new directory",
@@ -92,9 +101,11 @@ func TestWhatIsRefusedChangesNothing(t *testing.T) {
 		for i, arg := range args {
 			args[i] = strings.Replace(arg, "@", parent+string(filepath.Separator), 1)
 		}
+
 		require.NotZero(t, run(t.Context(), args, &said, &said), line)
 		require.Contains(t, said.String(), why, line)
 	}
+
 	after, err := readFiles(os.DirFS(parent), ".")
 	require.NoError(t, err)
 	require.Equal(t, before, after)

@@ -35,11 +35,13 @@ func (in inputs) nodeHash() []byte {
 			n.parse(name, in.generated[name] != nil)
 		}
 	}
+
 	for _, p := range n.packages {
 		if p.hasGrains {
 			n.link(p)
 		}
 	}
+
 	for _, p := range n.packages {
 		for _, f := range p.files {
 			if p.linked {
@@ -47,6 +49,7 @@ func (in inputs) nodeHash() []byte {
 			}
 		}
 	}
+
 	return n.used.hash()
 }
 
@@ -86,15 +89,19 @@ func (n *nodeSources) parse(name string, generated bool) {
 	if tree.Name.Name == "main" {
 		return
 	}
+
 	importPath := path.Join(modfile.ModulePath(n.module["go.mod"]), path.Dir(name))
 	p := n.packages[importPath]
 	if p == nil {
 		p = &goPackage{byName: map[string][]*declaration{}}
 		n.packages[importPath] = p
 	}
+
 	f := &goFile{File: tree, name: name, pkg: p, qualifiers: qualifiers(tree)}
 	f.generated = generated && strings.HasPrefix(path.Base(name), "grain_gen.")
-	p.files, p.hasGrains = append(p.files, f), p.hasGrains || f.generated
+	p.files = append(p.files, f)
+	p.hasGrains = p.hasGrains || f.generated
+
 	for _, d := range tree.Decls {
 		switch d := d.(type) {
 		case *ast.FuncDecl:
@@ -108,11 +115,13 @@ func (n *nodeSources) parse(name string, generated bool) {
 func (f *goFile) add(node ast.Node, isRoot bool, names ...string) {
 	d := &declaration{Node: node, file: f}
 	f.declarations = append(f.declarations, d)
+
 	for _, name := range names {
 		if name != "_" {
 			f.pkg.byName[name] = append(f.pkg.byName[name], d)
 		}
 	}
+
 	if isRoot {
 		f.pkg.roots = append(f.pkg.roots, d)
 	}
@@ -137,16 +146,19 @@ func (f *goFile) addGroup(group *ast.GenDecl) {
 			if i, ok := spec.Type.(*ast.InterfaceType); ok && embeds(i.Methods, "Keyed") {
 				i.Methods.List = slices.DeleteFunc(i.Methods.List, func(m *ast.Field) bool { return m.Names != nil })
 			}
+
 			names := []string{spec.Name.Name}
 			if spec.Assign.IsValid() { // Methods that are declared on an alias belong to its target.
 				names = append(names, typeName(spec.Type))
 			}
+
 			f.add(spec, false, names...)
 		case *ast.ValueSpec:
 			var names []string
 			for _, name := range spec.Names {
 				names = append(names, name.Name)
 			}
+
 			if group.Tok == token.CONST {
 				constants = append(constants, names...)
 			} else { // An initializer may have effects, but those of grainc have none.
@@ -154,6 +166,7 @@ func (f *goFile) addGroup(group *ast.GenDecl) {
 			}
 		}
 	}
+
 	if constants != nil { // The value of one may depend on those before it.
 		f.add(group, false, constants...)
 	}
@@ -167,6 +180,7 @@ func (f *goFile) addSchema(schema *ast.FuncDecl) {
 		if !ok {
 			continue
 		}
+
 		literal.Elts = slices.DeleteFunc(literal.Elts, func(element ast.Expr) bool {
 			switch element := element.(type) {
 			case *ast.KeyValueExpr:
@@ -178,9 +192,11 @@ func (f *goFile) addSchema(schema *ast.FuncDecl) {
 			case *ast.CompositeLit:
 				return typeName(literal.Type) == "KindSchema" && slices.ContainsFunc(element.Elts, saysGrain)
 			}
+
 			return false
 		})
 	}
+
 	f.add(schema, true, schema.Name.Name)
 }
 
@@ -194,10 +210,12 @@ func (n *nodeSources) link(p *goPackage) {
 	if p.linked {
 		return
 	}
+
 	p.linked = true
 	for _, d := range p.roots {
 		n.reach(d)
 	}
+
 	for _, f := range p.files {
 		for _, imported := range n.imports(f) {
 			n.link(imported)
@@ -212,6 +230,7 @@ func (n *nodeSources) imports(f *goFile) (packages []*goPackage) {
 			packages = append(packages, n.packages[importPath])
 		}
 	}
+
 	return packages
 }
 
@@ -219,6 +238,7 @@ func (n *nodeSources) reach(d *declaration) {
 	if d.reached || d.isGrainMethod() {
 		return
 	}
+
 	d.reached = true
 	scopes := append(n.imports(d.file), d.file.pkg)
 	for node := range ast.Preorder(d.Node) {
@@ -229,6 +249,7 @@ func (n *nodeSources) reach(d *declaration) {
 		case *ast.BasicLit:
 			name = node.Value
 		}
+
 		for _, p := range scopes {
 			for _, named := range p.byName[name] {
 				n.reach(named)
@@ -243,11 +264,13 @@ func (d *declaration) isGrainMethod() bool {
 	if !ok || method.Recv.NumFields() == 0 || method.Type.Params.NumFields() == 0 || typeName(method.Type.Params.List[0].Type) != "Context" {
 		return false
 	}
+
 	return d.file.generated || slices.ContainsFunc(d.file.pkg.byName[typeName(method.Recv.List[0].Type)], func(receiver *declaration) bool {
 		spec, ok := receiver.Node.(*ast.TypeSpec)
 		if !ok {
 			return false
 		}
+
 		s, ok := spec.Type.(*ast.StructType)
 		return ok && embeds(s.Fields, "Implements")
 	})
@@ -267,6 +290,7 @@ func (n *nodeSources) describe(f *goFile) {
 			text.WriteByte('\n')
 		}
 	}
+
 	for _, spec := range f.Imports {
 		name := importName(spec)
 		// An import that is not found by its name is there for its effects, or its package has an unusual name.
@@ -274,14 +298,17 @@ func (n *nodeSources) describe(f *goFile) {
 			fmt.Fprintln(&text, "import", name, spec.Path.Value)
 		}
 	}
+
 	if text.Len() == 0 {
 		return
 	}
+
 	found := bytes.Join(directives.FindAll(n.module[f.name], -1), nil)
 	n.used[f.name] = append(text.Bytes(), found...)
 	if !bytes.Contains(found, []byte("//go:embed")) {
 		return
 	}
+
 	dir, _ := path.Split(f.name)
 	for name, content := range n.module {
 		if strings.HasPrefix(name, dir) && path.Ext(name) != ".go" {
@@ -298,6 +325,7 @@ func qualifiers(code ast.Node) map[string]bool {
 			names[types.ExprString(selector.X)] = true
 		}
 	}
+
 	return names
 }
 

@@ -83,6 +83,7 @@ var (
 
 func TestWhichEditsBuildTheOfflineNode(t *testing.T) {
 	t.Parallel()
+
 	hash := func(module map[string]string) []byte {
 		dir := t.TempDir()
 		for name, text := range module {
@@ -90,6 +91,7 @@ func TestWhichEditsBuildTheOfflineNode(t *testing.T) {
 		}
 		return readInputs(dir, nil, func(string) {}).nodeHash()
 	}
+
 	before := hash(shop)
 	const list, generated, prices = "list/list.go", "list/grain_gen.go", "prices/prices.go"
 	for _, c := range []struct {

@@ -35,20 +35,24 @@ func findProject(out io.Writer) (project, error) {
 	if err != nil {
 		return project{}, err
 	}
+
 	for !exists(filepath.Join(dir, "go.mod")) {
 		if dir == filepath.Dir(dir) {
 			return project{}, errors.New("there is no go.mod here or above. " + advice)
 		}
 		dir = filepath.Dir(dir)
 	}
+
 	text, err := os.ReadFile(filepath.Join(dir, "go.mod"))
 	if err != nil {
 		return project{}, err
 	}
+
 	// Files that do not parse are for the compiler to report.
 	if root, _ := build.ImportDir(dir, 0); !root.IsCommand() && len(root.InvalidGoFiles) == 0 {
 		return project{}, fmt.Errorf("%s has no package main. %s", dir, advice)
 	}
+
 	unversioned, _, _ := module.SplitPathVersion(modfile.ModulePath(text))
 	return project{dir: dir, name: path.Base(unversioned), out: out}, nil
 }
@@ -61,10 +65,13 @@ func (p project) hasPage() bool { return exists(p.path("web", "package.json")) }
 // machine.
 func (p project) command(ctx context.Context, dir, name string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, name, args...)
-	cmd.Dir, cmd.Stdout, cmd.Stderr = p.path(dir), p.out, p.out
+	cmd.Dir = p.path(dir)
+	cmd.Stdout = p.out
+	cmd.Stderr = p.out
 	cmd.Env = slices.DeleteFunc(cmd.Environ(), func(setting string) bool {
 		return strings.HasPrefix(setting, "GOOS=") || strings.HasPrefix(setting, "GOARCH=")
 	})
+
 	return cmd
 }
 
@@ -84,6 +91,7 @@ func (p project) ask(ctx context.Context, args ...string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("go %s: %w", strings.Join(args, " "), err)
 	}
+
 	return strings.TrimSpace(string(answer)), nil
 }
 

@@ -43,22 +43,27 @@ func openProxy(addr string, proj project) (_ *proxy, err error) {
 	if host, _, err := net.SplitHostPort(addr); err != nil || !isLoopback(host) {
 		return nil, fmt.Errorf("--http: %q is no loopback address with a port, and anybody can sign in to dev. Write it like 127.0.0.1:8080", addr)
 	}
+
 	l, err := net.Listen("tcp", addr)
 	if err != nil {
 		return nil, fmt.Errorf("%w. Stop the program that has this port, or choose another with --http", err)
 	}
+
 	p := &proxy{url: "http://" + l.Addr().String()}
 	if err := p.choosePorts(); err != nil {
 		return nil, errors.Join(err, l.Close())
 	}
+
 	mux := http.NewServeMux()
 	if err := mountLogin(mux, p.url, proj); err != nil {
 		return nil, errors.Join(err, l.Close())
 	}
+
 	mux.Handle(livePath, p.afterRestart(http.StripPrefix(ownPath, proxyTo(p.monitor, "the server"))))
 	mux.Handle("/", p.afterRestart(p.application(proj.hasPage())))
 	p.listening = &http.Server{Handler: onlyLocal(mux), ReadHeaderTimeout: 10 * time.Second, ErrorLog: log.New(proj.out, "martinelli: ", 0)}
 	go p.listening.Serve(l) // until close
+
 	return p, nil
 }
 
@@ -73,17 +78,21 @@ func (p *proxy) choosePorts() (err error) {
 		first := lowest + rand.IntN(highest-lowest)
 		for port := first; port < first+count; port++ {
 			var l net.Listener
-			if l, err = net.Listen("tcp", fmt.Sprint("127.0.0.1:", port)); err != nil {
+			l, err = net.Listen("tcp", fmt.Sprint("127.0.0.1:", port))
+			if err != nil {
 				break
 			}
+
 			addrs = append(addrs, l.Addr().String())
 			_ = l.Close()
 		}
+
 		if err == nil {
 			p.http, p.monitor, p.vite, p.silo = addrs[0], addrs[1], addrs[2], addrs[3]
 			return nil
 		}
 	}
+
 	return fmt.Errorf("find free ports: %w", err)
 }
 
@@ -118,10 +127,12 @@ func (p *proxy) afterRestart(h http.Handler) http.Handler {
 // application returns the handler for all paths but dev's own. It asks the server first, since only the server knows its
 // routes.
 func (p *proxy) application(hasPage bool) http.Handler {
-	server, vite := proxyTo(p.http, "the server"), proxyTo(p.vite, "Vite")
+	server := proxyTo(p.http, "the server")
+	vite := proxyTo(p.vite, "Vite")
 	if !hasPage {
 		return server
 	}
+
 	unavailable := server.ErrorHandler
 	server.ModifyResponse = func(answer *http.Response) error {
 		if answer.StatusCode == http.StatusMisdirectedRequest {
@@ -129,6 +140,7 @@ func (p *proxy) application(hasPage bool) http.Handler {
 		}
 		return nil
 	}
+
 	// Without a server the page still loads, and shows why there is none.
 	server.ErrorHandler = func(w http.ResponseWriter, r *http.Request, err error) {
 		if first, _, _ := strings.Cut(r.URL.Path[1:], "/"); first == "api" || first == "edge" || first == "login" {
@@ -139,6 +151,7 @@ func (p *proxy) application(hasPage bool) http.Handler {
 			vite.ServeHTTP(w, r)
 		}
 	}
+
 	return server
 }
 

@@ -40,6 +40,7 @@ func (s search) run(ctx context.Context, asked int) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
+
 	if failed == nil {
 		fmt.Fprintf(s.out, "ok    %s: %d of %[2]d seeds passed in %v\n", s.test, passed, time.Since(began).Round(100*time.Millisecond))
 		if faultless > 0 {
@@ -47,16 +48,19 @@ func (s search) run(ctx context.Context, asked int) error {
 		}
 		return nil
 	}
+
 	fmt.Fprintf(s.out, "FAIL  %s: seed %d: %v\n%s\n", s.test, failed.seed, failed.err, failed.output)
 	if failed.timedOut {
 		fmt.Fprintf(s.out, "The seed did not end within %v. Look for an endless loop in the stacks above, or raise --timeout.\n", s.options.timeout)
 	} else if strings.Contains(failed.output, replay.OutOfMemory) {
 		fmt.Fprintln(s.out, "Exact replay collects no garbage. Shorten the program, or raise --memory.")
 	}
+
 	fmt.Fprintf(s.out, "running seed %d again...\n", failed.seed)
 	if again := s.try(ctx, failed.seed); ctx.Err() == nil {
 		fmt.Fprintln(s.out, s.verdict(*failed, again))
 	}
+
 	fmt.Fprintln(s.out, "To replay it:", s.replayCommand(failed.seed))
 	return fmt.Errorf("%s failed with seed %d", s.test, failed.seed)
 }
@@ -66,12 +70,16 @@ func (s search) run(ctx context.Context, asked int) error {
 func (s search) firstFailure(ctx context.Context, asked int) (passed, faultless int, failed *outcome) {
 	var running sync.WaitGroup
 	defer running.Wait()
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	first, fixed := 0, s.options.seeds
 	if s.options.seed >= 0 {
-		first, fixed = s.options.seed, 1
+		first = s.options.seed
+		fixed = 1
 	}
+
 	outcomes := make(chan outcome, s.options.parallel) // has room for all that run
 	progress := time.Tick(progressEvery)
 	started, total := 0, cmp.Or(fixed, asked, 1)
@@ -80,6 +88,7 @@ func (s search) firstFailure(ctx context.Context, asked int) (passed, faultless 
 			seed := first + started
 			running.Go(func() { outcomes <- s.try(ctx, seed) })
 		}
+
 		select {
 		case <-progress:
 			fmt.Fprintf(s.out, "      %s: %d of %d seeds passed\n", s.test, passed, total)
@@ -92,15 +101,18 @@ func (s search) firstFailure(ctx context.Context, asked int) (passed, faultless 
 			if strings.Contains(o.output, replay.NoFaults) {
 				faultless++
 			}
+
 			total = cmp.Or(fixed, max(total, o.asked)) // a later call of Explore may ask for more than the first
 		}
 	}
+
 	return passed, faultless, nil
 }
 
 func (s search) try(ctx context.Context, seed int) outcome {
 	ctx, cancel := context.WithTimeout(ctx, s.options.timeout)
 	defer cancel()
+
 	cmd := replay.Command(ctx, s.pkg.binary, "-test.run="+s.pattern(), "-test.paniconexit0")
 	cmd.Dir = s.pkg.dir
 	temp := filepath.Dir(s.pkg.binary) // a process that crashes does not remove its files
@@ -111,6 +123,7 @@ func (s search) try(ctx context.Context, seed int) outcome {
 	if err == nil && !explored {
 		err = fmt.Errorf("%s did not call graintest.Explore when it ran alone", s.test)
 	}
+
 	return outcome{seed: seed, asked: asked, output: rest, err: err, timedOut: ctx.Err() != nil}
 }
 
@@ -131,6 +144,7 @@ func (s search) verdict(first, second outcome) string {
 	case same && !first.timedOut && strings.Contains(first.output, replay.StepsPrefix):
 		return "The failure repeated exactly."
 	}
+
 	return "The seed failed again."
 }
 
@@ -147,5 +161,6 @@ func (s search) replayCommand(seed int) string {
 	if s.options.timeout != defaultSeedTimeout {
 		command += fmt.Sprint(" --timeout ", s.options.timeout)
 	}
+
 	return command + " " + s.pkg.path
 }

@@ -12,6 +12,7 @@ import (
 
 func TestTheVerdictOnASecondRun(t *testing.T) {
 	t.Parallel()
+
 	failure := func(output string) outcome { return outcome{output: output, err: errors.New("exit status 1")} }
 	const steps = replay.StepsPrefix
 	for _, c := range []struct {

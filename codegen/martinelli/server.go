@@ -49,6 +49,7 @@ func (s *server) failure(what string) error {
 	if state.ExitCode() == exitWrongBuild {
 		return &conflict{error: err, hasData: true}
 	}
+
 	return err
 }
 
@@ -65,6 +66,7 @@ func (s *session) spareProgram() string {
 // returns the error. Requests wait meanwhile.
 func (s *session) replaceServer(ctx context.Context, program string) error {
 	defer s.proxy.pause()()
+
 	last := s.server
 	s.stopServer()
 	err := s.startWithData(ctx, program)
@@ -77,6 +79,7 @@ func (s *session) replaceServer(ctx context.Context, program string) error {
 	if again := s.startServer(ctx, last.program, last.data); again != nil {
 		return errors.Join(err, fmt.Errorf("\nWith the last good build, %w", again))
 	}
+
 	return err
 }
 
@@ -84,13 +87,17 @@ func (s *session) replaceServer(ctx context.Context, program string) error {
 // would otherwise serve the offline node of the other branch until the next one is built.
 func (s *session) followData(ctx context.Context) error {
 	changed := s.data != "" && s.data != s.server.data
-	s.data, s.emptied, s.lostLock = s.server.data, "", false
+	s.data = s.server.data
+	s.emptied = ""
+	s.lostLock = false
+
 	if changed && s.vite != nil {
 		s.vite.Stop(stopTime)
 		if err := s.startVite(ctx); err != nil {
 			return err
 		}
 	}
+
 	return s.recordUse(s.data)
 }
 
@@ -100,13 +107,16 @@ func (s *session) startServer(ctx context.Context, program, data string) (err er
 	cmd.Env = append(cmd.Env, s.proxy.serverSettings(s.path(data))...)
 	cmd.Stdout = io.MultiWriter(&next.log, s.out)
 	cmd.Stderr = cmd.Stdout
-	if next.Process, err = s.group.Start(cmd); err != nil {
+	next.Process, err = s.group.Start(cmd)
+	if err != nil {
 		return err
 	}
+
 	if err := awaitAnswer(ctx, next.Process, "http://"+s.proxy.monitor+"/readyz"); err != nil {
 		next.Stop(stopTime)
 		return next.failure(err.Error())
 	}
+
 	s.server = next
 	return nil
 }
@@ -122,10 +132,12 @@ func (s *session) stopServer() {
 func awaitAnswer(ctx context.Context, p *process.Process, url string) error {
 	ctx, cancel := context.WithTimeout(ctx, startTime)
 	defer cancel()
+
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return err
 	}
+
 	request.Close = true
 	for {
 		if answer, err := http.DefaultClient.Do(request); err == nil {
@@ -134,6 +146,7 @@ func awaitAnswer(ctx context.Context, p *process.Process, url string) error {
 				return nil
 			}
 		}
+
 		select {
 		case <-p.Ended():
 			return errors.New("has not started")

@@ -39,6 +39,7 @@ func (c *testCommand) parse(flags *flag.FlagSet, args []string) error {
 	flags.IntVar(&c.parallel, "parallel", min(runtime.GOMAXPROCS(0), 4), "")
 	flags.IntVar(&c.memory, "memory", replay.DefaultMemory, "")
 	flags.DurationVar(&c.timeout, "timeout", defaultSeedTimeout, "")
+
 	for { // flags may follow packages, as with go test
 		if err := flags.Parse(args); err != nil {
 			return err
@@ -46,11 +47,14 @@ func (c *testCommand) parse(flags *flag.FlagSet, args []string) error {
 		if flags.NArg() == 0 {
 			break
 		}
+
 		c.packages, args = append(c.packages, flags.Arg(0)), flags.Args()[1:]
 	}
+
 	if len(c.packages) == 0 {
 		c.packages = []string{"./..."}
 	}
+
 	switch {
 	case c.seed < -1 || c.seeds < 0:
 		return errors.New("--seed and --seeds must not be negative")
@@ -59,6 +63,7 @@ func (c *testCommand) parse(flags *flag.FlagSet, args []string) error {
 	case c.parallel <= 0 || c.memory <= 0 || c.timeout <= 0:
 		return errors.New("--parallel, --memory and --timeout must be positive")
 	}
+
 	return nil
 }
 
@@ -74,11 +79,13 @@ func (c *testCommand) run(ctx context.Context, out io.Writer) error {
 	if err != nil {
 		return err
 	}
+
 	temp, err := replay.MakeTempDir()
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(temp)
+
 	var failures []error
 	explored := 0
 	for _, p := range packages {
@@ -86,6 +93,7 @@ func (c *testCommand) run(ctx context.Context, out io.Writer) error {
 		if err := p.build(ctx, out); err != nil {
 			return err
 		}
+
 		tests, err := c.findTests(ctx, p, out)
 		failures = append(failures, err)
 		for _, name := range slices.Sorted(maps.Keys(tests)) {
@@ -93,13 +101,16 @@ func (c *testCommand) run(ctx context.Context, out io.Writer) error {
 			failures = append(failures, s.run(ctx, tests[name]))
 			explored++
 		}
+
 		if ctx.Err() != nil {
 			return errors.New("interrupted")
 		}
 	}
+
 	if explored == 0 {
 		failures = append(failures, errors.New("none of the selected tests calls graintest.Explore"))
 	}
+
 	return errors.Join(failures...)
 }
 
@@ -109,14 +120,17 @@ func (c *testCommand) findPackages(ctx context.Context, out io.Writer) (packages
 	for line := range strings.Lines(listed) {
 		importer, dependency, _ := strings.Cut(line, "\t")
 		path, dir, isTest := strings.Cut(importer, ".test ")
+
 		// A dependency that is recompiled for the test has a suffix after a space.
 		if isTest && strings.Fields(dependency)[0] == framework+"/grains/graintest" {
 			packages = append(packages, testPackage{path: path, dir: dir})
 		}
 	}
+
 	if err != nil {
 		return nil, fmt.Errorf("cannot list the packages %s: %w", strings.Join(c.packages, " "), errors.Unwrap(err))
 	}
+
 	return packages, nil
 }
 
@@ -124,10 +138,12 @@ func (p *testPackage) build(ctx context.Context, out io.Writer) error {
 	fmt.Fprintf(out, "building %s...\n", p.path)
 	err := replay.Build(ctx, p.path, p.binary)
 	p.exact = err == nil
+
 	if errors.Is(err, replay.ErrNotExact) {
 		fmt.Fprintln(out, "warning:", err)
 		return nil
 	}
+
 	return err
 }
 
@@ -144,6 +160,7 @@ func (c *testCommand) findTests(ctx context.Context, p testPackage, out io.Write
 		fmt.Fprintln(out, rest)
 		return tests, fmt.Errorf("the tests of %s failed outside graintest.Explore: %w", p.path, err)
 	}
+
 	return tests, nil
 }
 
@@ -160,5 +177,6 @@ func cutAnnouncements(output string) (tests map[string]int, rest string) {
 			others.WriteString(line)
 		}
 	}
+
 	return tests, strings.TrimSpace(others.String())
 }

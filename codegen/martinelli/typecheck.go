@@ -25,6 +25,7 @@ func (s *session) startTypeCheck(ctx context.Context) error {
 	if !exists(s.path("web", "tsconfig.json")) || !exists(s.path("web", typeScript)) {
 		return nil
 	}
+
 	cmd := s.command(ctx, "web", "node", typeScript, "--noEmit", "--watch", "--preserveWatchOutput", "--pretty", "false", "--locale", "en")
 	s.typeChecks = make(chan string, 1) // it holds the latest result, so tsc never waits for a build
 	cmd.Stdout = &checkReader{results: s.typeChecks}
@@ -32,6 +33,7 @@ func (s *session) startTypeCheck(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	s.typeCheckEnded = p.Ended()
 	return nil
 }
@@ -50,6 +52,7 @@ func (r *checkReader) Write(text []byte) (int, error) {
 		if !found {
 			return len(text), nil
 		}
+
 		r.read(strings.TrimRight(string(line), "\r"))
 		r.partial = rest
 	}
@@ -77,9 +80,11 @@ func (s *session) showTypeCheck(errors string) error {
 	if errors != "" {
 		problem = "TypeScript has found errors:\n" + errors + "\n\nThe page still runs, but martinelli build will fail."
 	}
+
 	if problem == s.typeProblem {
 		return nil
 	}
+
 	s.typeProblem = problem
 	var err error
 	switch {
@@ -89,9 +94,11 @@ func (s *session) showTypeCheck(errors string) error {
 	default:
 		err = s.showGoodBuild() // only a reload removes the errors from the page
 	}
+
 	if problem == "" {
 		problem = "TypeScript finds no more errors"
 	}
+
 	s.say("%s", problem)
 	return err
 }

@@ -30,14 +30,17 @@ func (c *vendorCommand) run(ctx context.Context, out io.Writer) error {
 	if err != nil {
 		return err
 	}
+
 	clone, err := c.source(ctx, p)
 	if err != nil {
 		return err
 	}
+
 	all, err := vendoredFiles(ctx, clone)
 	if err != nil {
 		return fmt.Errorf("read %s: %w", clone, err)
 	}
+
 	// With the hash, go.mod changes whenever the copy does, so a running dev builds again.
 	note := fmt.Sprintf("// copied by martinelli vendor: %shash %x", describeCommit(ctx, clone), all.hash()[:6])
 	goMod, err := p.goModForCopy(note)
@@ -53,11 +56,13 @@ func (c *vendorCommand) run(ctx context.Context, out io.Writer) error {
 	if err := p.run(ctx, ".", "go", "mod", "tidy"); err != nil {
 		return fmt.Errorf("%w. The copy is in %s: fix the cause, and run go mod tidy", err, vendorDir)
 	}
+
 	if exists(p.path("vendor", "modules.txt")) { // The go command would go on using the old code there.
 		if err := p.run(ctx, ".", "go", "mod", "vendor"); err != nil {
 			return err
 		}
 	}
+
 	fmt.Fprintf(out, "copied Martinelli from %s. Commit %s, go.mod and go.sum. The manual is in %[2]s/docs\n", clone, vendorDir)
 	return nil
 }
@@ -65,15 +70,20 @@ func (c *vendorCommand) run(ctx context.Context, out io.Writer) error {
 // source returns the directory to copy, after it has checked that this may replace what is at vendorDir.
 func (c *vendorCommand) source(ctx context.Context, p project) (clone string, err error) {
 	const advice = "Name a clone of Martinelli, as in: go tool martinelli vendor ../martinelli"
-	if clone = c.clone; clone == "" {
+	clone = c.clone
+	if clone == "" {
 		// Without -mod=readonly, the module would have no directory in an application with a vendor directory.
-		if clone, err = p.ask(ctx, "list", "-mod=readonly", "-find", "-f", "{{.Module.Dir}}", framework+"/grains"); err != nil {
+		clone, err = p.ask(ctx, "list", "-mod=readonly", "-find", "-f", "{{.Module.Dir}}", framework+"/grains")
+		if err != nil {
 			return "", fmt.Errorf("%w. %s", err, advice)
 		}
 	}
-	if clone, err = filepath.Abs(clone); err != nil {
+
+	clone, err = filepath.Abs(clone)
+	if err != nil {
 		return "", err
 	}
+
 	from, _ := os.Stat(clone)
 	to, _ := os.Stat(p.path(vendorDir))
 	switch {
@@ -84,6 +94,7 @@ func (c *vendorCommand) source(ctx context.Context, p project) (clone string, er
 	case to != nil && (!isFramework(p.path(vendorDir)) || exists(p.path(vendorDir, ".git"))):
 		return "", fmt.Errorf("%s is not a copy that this command has made. Move it away first", vendorDir)
 	}
+
 	return clone, nil
 }
 
@@ -98,16 +109,20 @@ func vendoredFiles(ctx context.Context, clone string) (files, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	all := files{}
 	for _, name := range slices.DeleteFunc(names, isForMaintainers) {
 		file := filepath.Join(clone, name)
 		if info, err := os.Lstat(file); errors.Is(err, fs.ErrNotExist) || err == nil && !info.Mode().IsRegular() {
 			continue // git also lists links, and files that were deleted since the last commit
 		}
-		if all[name], err = os.ReadFile(file); err != nil {
+
+		all[name], err = os.ReadFile(file)
+		if err != nil {
 			return nil, err
 		}
 	}
+
 	return all, nil
 }
 
@@ -117,6 +132,7 @@ func listClone(ctx context.Context, clone string) (names []string, err error) {
 		listed, err := askGit(ctx, clone, "ls-files", "-z", "--cached", "--others", "--exclude-standard")
 		return strings.Split(strings.TrimSuffix(listed, "\x00"), "\x00"), err
 	}
+
 	err = fs.WalkDir(os.DirFS(clone), ".", func(name string, entry fs.DirEntry, err error) error {
 		if err == nil && entry.IsDir() && entry.Name() == "node_modules" {
 			return fs.SkipDir
@@ -124,6 +140,7 @@ func listClone(ctx context.Context, clone string) (names []string, err error) {
 		names = append(names, name)
 		return err
 	})
+
 	return names, err
 }
 
@@ -132,6 +149,7 @@ func isForMaintainers(name string) bool {
 	if strings.HasPrefix(framework+"/"+name, templatePath+"/") {
 		return false
 	}
+
 	isIn := func(dir string) bool { return strings.HasPrefix(name, dir+"/") }
 	return name[0] == '.' || strings.HasSuffix(name, "_test.go") || strings.Contains(name, "/testdata/") ||
 		slices.ContainsFunc([]string{"bin", "integration", "cluster/web/test"}, isIn)
@@ -142,10 +160,12 @@ func describeCommit(ctx context.Context, clone string) string {
 	if !exists(filepath.Join(clone, ".git")) {
 		return ""
 	}
+
 	id, err := askGit(ctx, clone, "describe", "--always", "--tags", "--dirty")
 	if err != nil { // It has no commit yet.
 		return ""
 	}
+
 	return "commit " + strings.TrimSpace(id) + ", "
 }
 
@@ -153,9 +173,11 @@ func askGit(ctx context.Context, dir string, args ...string) (string, error) {
 	var answer, said strings.Builder
 	cmd := project{dir: dir}.command(ctx, ".", "git", args...)
 	cmd.Stdout, cmd.Stderr = &answer, &said
+
 	if err := cmd.Run(); err != nil {
 		return "", fmt.Errorf("git %s: %w. %s", args[0], err, strings.TrimSpace(said.String()))
 	}
+
 	return answer.String(), nil
 }
 
@@ -166,35 +188,42 @@ func (p project) goModForCopy(note string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	mod, err := modfile.Parse("go.mod", text, nil)
 	if err != nil {
 		return nil, err
 	}
+
 	modules := []string{framework}
 	for _, r := range mod.Replace {
 		if strings.HasPrefix(r.Old.Path, framework+"/") && r.New.Version == "" {
 			modules = append(modules, r.Old.Path)
 		}
 	}
+
 	for _, module := range modules {
 		if err := mod.AddReplace(module, "", "./"+vendorDir+strings.TrimPrefix(module, framework), ""); err != nil {
 			return nil, err
 		}
 	}
 	mod.Cleanup()
+
 	for _, r := range mod.Replace {
 		if r.Old.Path == framework {
 			r.Syntax.Suffix = []modfile.Comment{{Token: note, Suffix: true}}
 		}
 	}
+
 	return mod.Format()
 }
 
 // replaceCopy writes the new copy beside the old one first. This command is built from the old one, so a full disk must not damage it.
 func (p project) replaceCopy(all files) error {
 	scratch := p.path(devDir, "vendor")
-	next, last := filepath.Join(scratch, "next"), filepath.Join(scratch, "last")
+	next := filepath.Join(scratch, "next")
+	last := filepath.Join(scratch, "last")
 	defer os.RemoveAll(scratch)
+
 	if err := errors.Join(os.MkdirAll(p.path(devDir), 0o700), os.RemoveAll(scratch), all.write(next)); err != nil {
 		return err
 	}
@@ -204,9 +233,11 @@ func (p project) replaceCopy(all files) error {
 	if err := os.Rename(p.path(vendorDir), last); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
+
 	if err := os.Rename(next, p.path(vendorDir)); err != nil {
 		_ = os.Rename(last, p.path(vendorDir)) // There may be none.
 		return err
 	}
+
 	return nil
 }

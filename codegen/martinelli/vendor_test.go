@@ -36,15 +36,20 @@ func newVendoring(t *testing.T) vendoring {
 		"codegen/martinelli/template/.gitignore":        nil,
 		"codegen/martinelli/template/list/list_test.go": nil,
 	}.write(v.clone))
+
 	require.NoError(t, files{
-		"go.mod":  []byte("module shop\ngo 1.27.0\n"),
-		"main.go": []byte("package main\nimport \"" + framework + "/grains\"\nimport _ \"" + framework + "/grains/s3\"\nfunc main() { print(grains.Version) }\n"),
+		"go.mod": []byte("module shop\ngo 1.27.0\n"),
+		"main.go": []byte("package main\nimport \"" + framework + "/grains\"\nimport _ \"" +
+			framework + "/grains/s3\"\nfunc main() { print(grains.Version) }\n"),
 	}.write(v.app))
+
 	t.Chdir(v.app)
 	t.Setenv("GOPROXY", "off")
+
 	for _, sub := range []string{"", "/grains/s3"} {
 		v.run("go", "mod", "edit", "-require", framework+sub+"@v0.0.0", "-replace", framework+sub+"="+v.clone+sub)
 	}
+
 	return v
 }
 
@@ -78,6 +83,7 @@ func TestVendorCopiesWhatApplicationsNeed(t *testing.T) {
 			v.run("git", "-C", v.clone, "-c", "user.name=a", "-c", "user.email=a@example.com", "-c", "commit.gpgSign=false", "commit", "-m", "All")
 			require.NoError(t, os.Remove(filepath.Join(v.clone, "deleted.go")))
 		}
+
 		v.vendor(0)
 		require.Equal(t, strings.Fields(`codegen/martinelli/template/.gitignore codegen/martinelli/template/list/list_test.go
 			docs/README.md go.mod grains/grains.go grains/s3/go.mod grains/s3/s3.go`), slices.Sorted(maps.Keys(v.read(vendorDir))))
@@ -95,6 +101,7 @@ func TestVendorUpgradesTheCopyAndAVendorDirectory(t *testing.T) {
 	before := v.read(".")["go.mod"]
 	require.NoError(t, os.Remove(filepath.Join(v.clone, "docs/README.md")))
 	require.NoError(t, files{"grains/grains.go": []byte("package grains\nconst Version = 2\n")}.write(v.clone))
+
 	v.vendor(0, v.clone)
 	require.Equal(t, "2", v.run("go", "run", "."))
 	require.NotContains(t, v.read(vendorDir), "docs/README.md")
@@ -108,6 +115,7 @@ func TestWhatVendorRefusesChangesNothing(t *testing.T) {
 		require.Contains(t, v.vendor(1, args...), why)
 		require.Equal(t, before, v.read("."))
 	}
+
 	refuses("does not have the module", t.TempDir())
 	require.Contains(t, v.vendor(2, v.clone, "other"), `does not expect "other"`)
 	require.NoError(t, files{vendorDir + "/notes.txt": []byte("mine")}.write(v.app))
@@ -116,5 +124,6 @@ func TestWhatVendorRefusesChangesNothing(t *testing.T) {
 	v.vendor(0)
 	refuses("already uses")
 	require.NoError(t, files{vendorDir + "/.git": []byte("gitdir: a submodule")}.write(v.app))
+
 	refuses("Move it away first", v.clone)
 }

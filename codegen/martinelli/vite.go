@@ -38,20 +38,25 @@ func (s *session) startVite(ctx context.Context) (err error) {
 	if err := s.installPage(ctx); err != nil {
 		return err
 	}
+
 	v := &vite{file: s.path(devDir, "status.json")}
 	if err := v.write(); err != nil {
 		return err
 	}
+
 	host, port, _ := net.SplitHostPort(s.proxy.vite)
+
 	// At the level "info" Vite would print its own address, at which nothing but the page works.
 	cmd := s.command(ctx, "web", "node", "node_modules/vite/bin/vite.js", "--host", host, "--port", port, "--strictPort", "--logLevel", "warn")
 	cmd.Env = append(cmd.Env, "MARTINELLI_DEV="+v.file)
-	if v.Process, err = s.group.Start(cmd); err != nil {
+	v.Process, err = s.group.Start(cmd)
+	if err != nil {
 		return err
 	}
 	if err := awaitAnswer(ctx, v.Process, "http://"+s.proxy.vite+"/@vite/client"); err != nil {
 		return fmt.Errorf("the page's server, Vite, %w. Fix the error that it has printed, and start again", err)
 	}
+
 	s.vite = v
 	return nil
 }
@@ -97,5 +102,6 @@ func (v *vite) write() error {
 	if err := os.WriteFile(v.file+".new", text, 0o600); err != nil {
 		return err
 	}
+
 	return os.Rename(v.file+".new", v.file)
 }

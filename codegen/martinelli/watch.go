@@ -81,6 +81,7 @@ func (w *watcher) start(events <-chan fsnotify.Event, losses <-chan error) error
 // blocks while events are not received.
 func drain(events <-chan fsnotify.Event, losses <-chan error, touched chan<- struct{}) {
 	defer close(touched)
+
 	for open := true; open; {
 		select {
 		case _, open = <-events:
@@ -134,6 +135,7 @@ func (w *watcher) read() (inputs, error) {
 			failure = fmt.Errorf("watch %s: %w. Close other programs that watch files, or raise the system's limit", dir, err)
 		}
 	})
+
 	return in, failure
 }
 
@@ -170,27 +172,33 @@ func readInputs(root string, dependencies []dependency, enter func(dir string)) 
 		for _, name := range slices.Concat(pkg.GoFiles, pkg.CgoFiles, pkg.IgnoredGoFiles, pkg.InvalidGoFiles) {
 			in.addGo(module, path.Join(dir, name))
 		}
+
 		// These count as generated, because go generate may write them without a mark, and with other bytes each time.
 		for _, name := range slices.Concat(pkg.CFiles, pkg.CXXFiles, pkg.HFiles, pkg.SFiles, pkg.SysoFiles) {
 			in.generated[path.Join(dir, name)], _ = fs.ReadFile(module, path.Join(dir, name))
 		}
+
 		for _, pattern := range pkg.EmbedPatterns {
 			in.addEmbedded(module, path.Join(dir, strings.TrimPrefix(pattern, "all:")), func(dir string) { enter(filepath.Join(root, dir)) })
 		}
+
 		if text, err := fs.ReadFile(module, path.Join(dir, lockFile)); err == nil {
 			in.locks[dir] = text
 		}
+
 		return nil
 	})
 
 	for _, name := range []string{"go.mod", "go.sum", "go.work"} {
 		in.sources[name], _ = fs.ReadFile(module, name)
 	}
+
 	for _, d := range dependencies {
 		if !walked[d.dir] {
 			in.addDependency(d)
 		}
 	}
+
 	return in
 }
 
@@ -206,6 +214,7 @@ func (in inputs) addGo(module fs.FS, name string) {
 	if err != nil || strings.HasSuffix(name, "_test.go") {
 		return
 	}
+
 	if head, _ := parser.ParseFile(token.NewFileSet(), name, text, parser.ParseComments|parser.PackageClauseOnly); ast.IsGenerated(head) {
 		in.generated[name] = text
 	} else {

@@ -43,23 +43,28 @@ func compile(ctx context.Context, pkg, file string, tags []string, added map[str
 		return err
 	}
 	defer os.RemoveAll(scratch)
+
 	overlay, err := writeOverlay(scratch, added)
 	if err != nil {
 		return err
 	}
+
 	flags = slices.Concat(flags, compilerFlags, []string{overlay})
 	files, err := strip(ctx, pkg, tags, flags, added)
 	if err != nil {
 		return err
 	}
+
 	maps.Copy(files, added)
 	if _, err := writeOverlay(scratch, files); err != nil {
 		return err
 	}
+
 	// A build id is a hash of the sources, so it would change the program after an edit of code that only silos run.
 	if said, err := goCommand(ctx, "build", tags, append(flags, "-ldflags=-s -w -buildid=", "-o", file, pkg)).CombinedOutput(); err != nil {
 		return fmt.Errorf("%w\n%s", err, bytes.TrimSpace(said))
 	}
+
 	return nil
 }
 
@@ -68,7 +73,9 @@ func build(ctx context.Context, pkg, dir string, tags []string, added map[string
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
+
 	file := filepath.Join(dir, Program)
+
 	// The go command would keep a file that has the build id of the program, whatever has happened to it since.
 	if err := os.Remove(file); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
@@ -76,6 +83,7 @@ func build(ctx context.Context, pkg, dir string, tags []string, added map[string
 	if err := compile(ctx, pkg, file, tags, added, flags); err != nil {
 		return fmt.Errorf("compile %s for browsers: %w", pkg, err)
 	}
+
 	module, err := os.ReadFile(file)
 	if err != nil {
 		return err
@@ -83,9 +91,12 @@ func build(ctx context.Context, pkg, dir string, tags []string, added map[string
 	if !bytes.HasPrefix(module, []byte(header)) {
 		return errors.Join(fmt.Errorf("%s is no program: name a package main", pkg), os.Remove(file))
 	}
-	if module, err = Optimize(module); err != nil {
+
+	module, err = Optimize(module)
+	if err != nil {
 		return fmt.Errorf("%s: %w", file, err)
 	}
+
 	return errors.Join(os.WriteFile(file, module, 0o644), WriteLoader(ctx, dir))
 }
 
@@ -95,10 +106,12 @@ func WriteLoader(ctx context.Context, dir string) error {
 	if err != nil {
 		return fmt.Errorf("go env GOROOT: %w", err)
 	}
+
 	loader, err := os.ReadFile(filepath.Join(strings.TrimSpace(string(root)), "lib", "wasm", Loader))
 	if err != nil {
 		return err
 	}
+
 	return os.WriteFile(filepath.Join(dir, Loader), loader, 0o644)
 }
 

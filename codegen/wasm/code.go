@@ -61,22 +61,28 @@ func rewriteCode(section []byte, rewrite func(body) ([]byte, bool)) ([]byte, err
 		in := reader{rest: function}
 		f.groups = in.number()
 		f.locals = in.rest
+
 		for n := f.groups; n > 0 && !in.failed; n-- {
 			in.number()
 			in.skip(1)
 		}
+
 		f.locals = f.locals[:len(f.locals)-len(in.rest)]
 		var ok bool
-		if f.code, ok = decodeCode(f.code[:0], in.rest); ok && !in.failed {
+		f.code, ok = decodeCode(f.code[:0], in.rest)
+		if ok && !in.failed {
 			if other, ok := rewrite(f); ok {
 				function = other
 			}
 		}
+
 		out = appendBytes(out, function)
 	}
+
 	if r.failed || len(r.rest) > 0 {
 		return nil, errModule
 	}
+
 	return out, nil
 }
 
@@ -84,8 +90,10 @@ func rewriteCode(section []byte, rewrite func(body) ([]byte, bool)) ([]byte, err
 func decodeCode(code []instruction, b []byte) (_ []instruction, ok bool) {
 	r := reader{rest: b}
 	for len(r.rest) > 0 && !r.failed {
-		from, i := r.rest, instruction{op: r.rest[0]}
+		from := r.rest
+		i := instruction{op: r.rest[0]}
 		r.skip(1)
+
 		switch op := i.op; {
 		// unreachable, nop, end, return, drop, select, and the numeric instructions.
 		case op <= 0x01, op == end, op == leave, op == 0x1a, op == 0x1b, op >= 0x45 && op <= 0xc4: // no immediates
@@ -119,9 +127,11 @@ func decodeCode(code []instruction, b []byte) (_ []instruction, ok bool) {
 		default:
 			r.failed = true
 		}
+
 		i.bytes = from[:len(from)-len(r.rest)]
 		code = append(code, i)
 	}
+
 	return code, !r.failed
 }
 
@@ -132,5 +142,6 @@ func (i instruction) labels() []int {
 	for at := range all {
 		all[at] = r.number()
 	}
+
 	return all
 }

@@ -37,13 +37,16 @@ func join(segments []segment) (joined []segment, _ error) {
 			if gap < 0 {
 				return nil, errModule
 			}
+
 			if gap <= maxGap {
 				last.bytes = append(append(last.bytes, make([]byte, gap)...), s.bytes...)
 				continue
 			}
 		}
+
 		joined = append(joined, segment{s.address, slices.Clone(s.bytes)})
 	}
+
 	return joined, nil
 }
 
@@ -56,9 +59,11 @@ func decodeData(section []byte) (segments []segment, _ error) {
 		r.expect(end)
 		segments = append(segments, segment{address, r.bytes()})
 	}
+
 	if r.failed || len(r.rest) > 0 {
 		return nil, errModule
 	}
+
 	return segments, nil
 }
 
@@ -68,5 +73,6 @@ func encodeData(segments []segment) []byte {
 		b = appendSigned(append(b, 0, i32Const), uint64(s.address))
 		b = appendBytes(append(b, end), s.bytes)
 	}
+
 	return b
 }

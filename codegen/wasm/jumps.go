@@ -32,10 +32,12 @@ func findSwitch(code []instruction) (loopAt, tableAt int, ok bool) {
 	if loopAt < 0 || code[loopAt].arg != noResult {
 		return 0, 0, false
 	}
+
 	at := loopAt + 1
 	for at < len(code) && code[at].is(block, noResult) {
 		at++
 	}
+
 	return loopAt, at + 1, at+1 < len(code) && code[at].is(localGet, 0) && code[at+1].op == brTable
 }
 
@@ -45,18 +47,23 @@ func shorten(out []byte, code []instruction) (_ []byte, ok bool) {
 	if !ok {
 		return nil, false
 	}
+
 	// parts counts the blocks between the loop and "local.get 0". The end of each begins one part.
-	partOf, parts := code[tableAt].labels(), tableAt-loopAt-2
+	partOf := code[tableAt].labels()
+	parts := tableAt - loopAt - 2
 	if slices.Max(partOf) >= parts {
 		return nil, false
 	}
+
 	loopByte := len(out) + len(appendCode(nil, code[:loopAt]))
 	out = appendCode(out, code[:tableAt+1])
 
 	// A label counts the open blocks between a branch and its target. Inside of a part, those are first the part's own
 	// (nested), then one for each later part, and then comes the loop. part is -1 until the first block has ended. loops
 	// says that a backward jump was seen.
-	part, nested, loops := -1, 0, false
+	part := -1
+	nested := 0
+	loops := false
 	for at := tableAt + 1; at < len(code); at++ {
 		i, toLoop := code[at], nested+parts-1-part // toLoop is the label of the loop, seen from here
 		// A jump is "i32.const n; local.set 0; br toLoop". partOf maps n to the part that it goes to.
@@ -65,16 +72,20 @@ func shorten(out []byte, code []instruction) (_ []byte, ok bool) {
 			label := nested + to - part - 1
 			switch {
 			case to <= part: // a backward jump still needs the loop
-				out, loops = appendCode(out, rest[:3]), true
+				out = appendCode(out, rest[:3])
+				loops = true
 			case code[at-1].is(ifThen, noResult) && rest[3].op == end: // "if; jump; end" becomes one br_if
 				out = binary.AppendUvarint(append(out[:len(out)-len(code[at-1].bytes)], brIf), uint64(label-1))
-				at, nested = at+1, nested-1
+				at = at + 1
+				nested = nested - 1
 			default:
 				out = binary.AppendUvarint(append(out, br), uint64(label))
 			}
+
 			at += 2
 			continue
 		}
+
 		switch {
 		case i.op == brTable, (i.op == br || i.op == brIf) && i.arg == toLoop, readsPart(code, at):
 			return nil, false // it may depend on what a jump has left in local 0
@@ -85,12 +96,15 @@ func shorten(out []byte, code []instruction) (_ []byte, ok bool) {
 		case i.op == end:
 			part++
 		}
+
 		out = append(out, i.bytes...)
 	}
+
 	// A goroutine that resumes enters the function from the top, so it needs only the switch.
 	if !loops {
 		out[loopByte] = block // a loop costs a check of the stack
 	}
+
 	return out, true
 }
 

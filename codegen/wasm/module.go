@@ -27,7 +27,9 @@ func Optimize(module []byte) (_ []byte, err error) {
 	if !bytes.HasPrefix(module, []byte(header)) {
 		return nil, errModule
 	}
-	out, r := []byte(header), reader{rest: module[len(header):]}
+
+	out := []byte(header)
+	r := reader{rest: module[len(header):]}
 	var types, functions []byte
 	for len(r.rest) > 0 && !r.failed {
 		id := r.number()
@@ -44,28 +46,38 @@ func Optimize(module []byte) (_ []byte, err error) {
 		case dataSection:
 			section, err = joinData(section)
 		}
+
 		if err != nil {
 			return nil, err
 		}
+
 		out = appendBytes(append(out, byte(id)), section)
 	}
+
 	if r.failed {
 		return nil, errModule
 	}
+
 	return out, nil
 }
 
 // optimizeCode runs the four passes over a code section. isGo is the result of goFunctions.
 func optimizeCode(section []byte, isGo []bool) (_ []byte, err error) {
-	if section, err = shortenJumps(section); err != nil {
+	section, err = shortenJumps(section)
+	if err != nil {
 		return nil, err
 	}
-	if section, err = makeReturnsRelative(section, isGo); err != nil {
+
+	section, err = makeReturnsRelative(section, isGo)
+	if err != nil {
 		return nil, err
 	}
-	if section, err = returnAtPauses(section); err != nil {
+
+	section, err = returnAtPauses(section)
+	if err != nil {
 		return nil, err
 	}
+
 	return foldOffsets(section)
 }
 
@@ -80,6 +92,7 @@ func appendSigned(b []byte, n uint64) []byte {
 		*last |= 0x80
 		b = append(b, 0)
 	}
+
 	return b
 }
 
@@ -96,6 +109,7 @@ func (r *reader) number() int {
 		r.failed = true
 		return 0
 	}
+
 	r.rest = r.rest[size:]
 	return int(n)
 }
@@ -109,18 +123,22 @@ func (r *reader) bytes() (b []byte) {
 		r.failed = true
 		return nil
 	}
-	b, r.rest = r.rest[:n], r.rest[n:]
+
+	b = r.rest[:n]
+	r.rest = r.rest[n:]
 	return b
 }
 
 // wide reads a number of up to 64 bits, signed or not, and returns its bits without extending a sign.
 func (r *reader) wide() (n uint64) {
 	for at, b := range r.rest {
-		if n |= uint64(b&0x7f) << (7 * at); b < 0x80 {
+		n |= uint64(b&0x7f) << (7 * at)
+		if b < 0x80 {
 			r.rest = r.rest[at+1:]
 			return n
 		}
 	}
+
 	r.failed = true
 	return 0
 }

@@ -20,9 +20,11 @@ func foldOffsets(section []byte) ([]byte, error) {
 			if offset, rest := cutSum(code); offset > 0 && addToAccess(rest, offset) {
 				code = rest
 			} else {
-				out, code = append(out, code[0].bytes...), code[1:]
+				out = append(out, code[0].bytes...)
+				code = code[1:]
 			}
 		}
+
 		return out, true
 	})
 }
@@ -42,7 +44,8 @@ func cutSum(code []instruction) (offset uint64, rest []instruction) {
 func addToAccess(code []instruction, offset uint64) bool {
 	above := 0 // how many values lie on the address
 	for at, i := range code {
-		loads, stores := i.op >= firstLoad && i.op < firstStore, i.op >= firstStore && i.op <= lastStore
+		loads := i.op >= firstLoad && i.op < firstStore
+		stores := i.op >= firstStore && i.op <= lastStore
 		switch {
 		case loads && above == 0, stores && above == 1:
 			r := reader{rest: i.bytes[1:]}
@@ -59,5 +62,6 @@ func addToAccess(code []instruction, offset uint64) bool {
 			return false
 		}
 	}
+
 	return false
 }

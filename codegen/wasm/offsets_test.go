@@ -12,6 +12,7 @@ func TestLoadsAndStoresAddTheirOffsets(t *testing.T) {
 		get, plus8  = "\x20\x01", "\xad\x42\x08\x7c\xa7"
 		load, store = "\x29\x03", "\x37\x03" // the offset follows
 	)
+
 	for name, c := range map[string]struct{ code, folded string }{
 		"a load":               {plus8 + load + "\x7c", load + "\x84\x01"},
 		"a copy":               {plus8 + get + plus8 + load + "\x01" + store + "\x02", get + load + "\x09" + store + "\x0a"},

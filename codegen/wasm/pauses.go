@@ -24,16 +24,19 @@ func returnAtPauses(section []byte) ([]byte, error) {
 		if !ok {
 			return nil, false
 		}
+
 		out := append(binary.AppendUvarint(nil, uint64(f.groups)), f.locals...)
 		out = appendCode(out, f.code[:blockAt+1])
 		label := 0 // of that block
 		for _, i := range f.code[blockAt+1:] {
-			if label += i.nesting(); i.is(brIf, label) {
+			label += i.nesting()
+			if i.is(brIf, label) {
 				out = append(out, returnIfPaused...)
 			} else {
 				out = append(out, i.bytes...)
 			}
 		}
+
 		return out, true
 	})
 }
@@ -44,12 +47,15 @@ func findPauseBlock(code []instruction) (at int, ok bool) {
 	if last < 3 || code[last-2].op != end || !code[last-1].is(i32Const, 1) || code[last].op != end {
 		return 0, false
 	}
+
 	depth := 0
 	for at = last - 2; at >= 0; at-- {
-		if depth += code[at].nesting(); depth == 0 {
+		depth += code[at].nesting()
+		if depth == 0 {
 			return at, code[at].is(block, noResult)
 		}
 	}
+
 	return 0, false
 }
 
@@ -61,5 +67,6 @@ func (i instruction) nesting() int {
 	case end:
 		return -1
 	}
+
 	return 0
 }

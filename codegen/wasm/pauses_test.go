@@ -8,11 +8,13 @@ import (
 
 func TestCallersReturnDirectlyAtAPause(t *testing.T) {
 	const call, direct = "\x10\x07", "\x04\x40\x41\x01\x0f\x0b"
+
 	// The label of the outer block is 3 in the first part, 2 in the second, and one more within an if.
 	parts := func(first, second, nested string) string {
 		const others = condition + "\x0d\x00" + condition + "\x0d\x02"
 		return function("\x03", [3]string{call + first + others, lookalike + call + second + condition + "\x04\x40" + call + nested + "\x0b"})
 	}
+
 	before := parts("\x0d\x03", "\x0d\x02", "\x0d\x03")
 	after, err := returnAtPauses(sectionOf(before))
 	require.NoError(t, err)

@@ -24,13 +24,16 @@ const (
 // has only one parameter, so a new local can take the index 1.
 func goFunctions(types, functions []byte) (is []bool) {
 	r := reader{rest: types}
-	if r.number(); !bytes.HasPrefix(r.rest, []byte(goType)) {
+	r.number()
+	if !bytes.HasPrefix(r.rest, []byte(goType)) {
 		return nil
 	}
+
 	r = reader{rest: functions}
 	for n := r.number(); n > 0 && !r.failed; n-- {
 		is = append(is, r.number() == 0)
 	}
+
 	return is
 }
 
@@ -43,6 +46,7 @@ func makeReturnsRelative(section []byte, isGo []bool) ([]byte, error) {
 		if f.index >= len(isGo) || !isGo[f.index] || !slices.ContainsFunc(f.code, returns) {
 			return nil, false
 		}
+
 		// A new first group declares one local of type i64. The code begins by setting it.
 		out := append(binary.AppendUvarint(nil, uint64(f.groups+1)), 1, i64)
 		out = append(out, f.locals...)
@@ -57,6 +61,7 @@ func makeReturnsRelative(section []byte, isGo []bool) ([]byte, error) {
 				out = append(out, i.bytes...)
 			}
 		}
+
 		return out, true
 	})
 }

@@ -14,6 +14,7 @@ func TestReturnAddressesBecomeRelative(t *testing.T) {
 		others   = "\x42\x83\x80\x84\x80\x01" // of the next function
 		function = "\x01\x02\x7f" + part3 + "\x20\x00\x21\x01\x22\x7f" + part64 + others + "\x23\x01\x0b"
 	)
+
 	types := []byte("\x02" + goType + "\x60\x02\x7f\x7f\x00")
 	related, err := makeReturnsRelative(sectionOf(function), goFunctions(types, []byte{1, 0}))
 	require.NoError(t, err)

@@ -58,10 +58,12 @@ func (p compiledPackage) mayDeclare() bool {
 	if p.Module.Replace != nil {
 		version = p.Module.Replace.Version
 	}
+
 	// A module with a version lies in the cache, unless it is vendored.
 	if vendored := p.Module.Dir == ""; version != "" && !vendored {
 		return false
 	}
+
 	path, ours := strings.CutPrefix(p.ImportPath, framework)
 	top, _, _ := strings.Cut(path, "/")
 	return (!ours || !slices.Contains([]string{"cluster", "grains", "txn"}, top)) &&
@@ -79,6 +81,7 @@ func strip(ctx context.Context, pkg string, tags, flags []string, added map[stri
 	if err != nil {
 		return nil, fmt.Errorf("%w\n%s", err, bytes.TrimSpace(said.Bytes()))
 	}
+
 	exports := map[string]string{}
 	var packages []compiledPackage
 	for all := json.NewDecoder(bytes.NewReader(out)); all.More(); {
@@ -86,23 +89,29 @@ func strip(ctx context.Context, pkg string, tags, flags []string, added map[stri
 		if err := all.Decode(&p); err != nil {
 			return nil, err
 		}
-		if exports[p.ImportPath] = p.Export; p.mayDeclare() {
+
+		exports[p.ImportPath] = p.Export
+		if p.mayDeclare() {
 			packages = append(packages, p)
 		}
 	}
+
 	s := &stripper{fset: token.NewFileSet(), wanted: map[string]bool{}, worker: added != nil}
 	s.imports = importer.ForCompiler(s.fset, "gc", func(path string) (io.ReadCloser, error) { return os.Open(exports[path]) })
+
 	for _, p := range packages {
 		if err := s.read(p, added); err != nil {
 			return nil, fmt.Errorf("look for what only silos run in %s: %w", p.ImportPath, err)
 		}
 	}
+
 	changed := map[string][]byte{}
 	for _, f := range s.files {
 		if text := s.rewrite(f); text != nil {
 			changed[s.fset.File(f.Pos()).Name()] = text
 		}
 	}
+
 	return changed, nil
 }
 
@@ -139,23 +148,30 @@ func (s *stripper) read(p compiledPackage, added map[string][]byte) error {
 		if err == nil {
 			f.File, err = parser.ParseFile(s.fset, name, f.text, parser.SkipObjectResolution)
 		}
+
 		if err != nil {
 			return err
 		}
-		files, trees = append(files, f), append(trees, f.File)
+
+		files = append(files, f)
+		trees = append(trees, f.File)
 	}
+
 	pkg, err := (&types.Config{Importer: s.imports}).Check(p.ImportPath, s.fset, trees, info)
 	if err != nil {
 		return errors.Join(err, errors.New("run wasmc as go tool wasmc, so that it has the version of the go command"))
 	}
+
 	for id, o := range info.Uses {
 		if o.Pkg() != nil && o.Parent() == o.Pkg().Scope() && !generated.MatchString(filepath.Base(s.fset.File(id.Pos()).Name())) {
 			s.wanted[o.Pkg().Path()+"."+o.Name()] = true
 		}
 	}
+
 	for _, f := range files {
 		f.pkg = pkg
 	}
+
 	s.files = append(s.files, files...)
 	return nil
 }
@@ -168,6 +184,7 @@ func (s *stripper) rewrite(f *file) []byte {
 		if !ok || d.Tok != token.VAR {
 			continue
 		}
+
 		for _, spec := range d.Specs {
 			v := spec.(*ast.ValueSpec)
 			for i, x := range v.Values {
@@ -175,14 +192,17 @@ func (s *stripper) rewrite(f *file) []byte {
 			}
 		}
 	}
+
 	for n := range ast.Preorder(f.File) {
 		if call, ok := n.(*ast.CallExpr); ok {
 			dead = append(dead, stepFunctions(f.info, call)...)
 		}
 	}
+
 	if dead == nil {
 		return nil
 	}
+
 	slices.SortFunc(dead, func(a, b ast.Expr) int { return cmp.Compare(a.Pos(), b.Pos()) })
 	offset := s.fset.File(f.Pos()).Offset
 	var imports, body []byte
@@ -194,15 +214,18 @@ func (s *stripper) rewrite(f *file) []byte {
 		}
 		return aliases[p.Path()]
 	}
+
 	// New imports go behind the package clause, on its line. done is how much of the text is in the result so far.
 	head := offset(f.Name.End())
 	done := head
 	for _, x := range dead {
 		if from, to := offset(x.Pos()), offset(x.End()); from >= done { // else it is a part of the one before
 			t := types.TypeString(f.info.TypeOf(x), alias)
-			body, done = fmt.Appendf(body, "%sfunc() (_ %s) { if false { return %s }; return }()", f.text[done:from], t, f.text[from:to]), to
+			body = fmt.Appendf(body, "%sfunc() (_ %s) { if false { return %s }; return }()", f.text[done:from], t, f.text[from:to])
+			done = to
 		}
 	}
+
 	return slices.Concat(f.text[:head], imports, body, f.text[done:])
 }
 
@@ -217,7 +240,9 @@ func (s *stripper) silosOnly(f *file, name string, initializer ast.Expr) (dead [
 			_, function := n.(*ast.FuncLit)
 			return !function
 		}
-		t, o := f.info.TypeOf(call), called(f.info, call)
+
+		t := f.info.TypeOf(call)
+		o := called(f.info, call)
 		switch {
 		case isOrSliceOf(t, rulesPath, "Rule"):
 			dead = append(dead, call)
@@ -230,8 +255,10 @@ func (s *stripper) silosOnly(f *file, name string, initializer ast.Expr) (dead [
 				}
 			}
 		}
+
 		return true
 	})
+
 	return dead
 }
 
@@ -240,6 +267,7 @@ func stepFunctions(info *types.Info, call *ast.CallExpr) (all []ast.Expr) {
 	if t := info.TypeOf(call); !isOrSliceOf(t, txnPath, "StepOf") && !isOrSliceOf(t, txnPath, "SagaOf") {
 		return nil
 	}
+
 	o := called(info, call)
 	for _, arg := range call.Args {
 		f, ok := info.TypeOf(arg).Underlying().(*types.Signature)
@@ -249,6 +277,7 @@ func stepFunctions(info *types.Info, call *ast.CallExpr) (all []ast.Expr) {
 			all = append(all, arg)
 		}
 	}
+
 	return all
 }
 
@@ -278,9 +307,11 @@ func isOrSliceOf(t types.Type, path, name string) bool {
 	if t == nil {
 		return false
 	}
+
 	if s, ok := t.Underlying().(*types.Slice); ok {
 		t = s.Elem()
 	}
+
 	n, ok := types.Unalias(t).(*types.Named)
 	return ok && n.Obj().Name() == name && n.Obj().Pkg() != nil && n.Obj().Pkg().Path() == path
 }
@@ -294,6 +325,7 @@ func writeOverlay(scratch string, files map[string][]byte) (flag string, err err
 			return "", err
 		}
 	}
+
 	overlay := filepath.Join(scratch, "overlay.json")
 	text, err := json.Marshal(map[string]any{"Replace": replace})
 	return "-overlay=" + overlay, errors.Join(err, os.WriteFile(overlay, text, 0o600))

@@ -44,13 +44,16 @@ func buildWorker(ctx context.Context, packages []string, dir string, tags []stri
 	if err != nil {
 		return err
 	}
+
 	app.Friends = friends
 	var source bytes.Buffer
 	if err := workerMain.Execute(&source, app); err != nil {
 		return err
 	}
+
 	// The overlay puts the main below the application's directory, so it may import internal packages. Nothing is written there.
 	seen := filepath.Join(app.home, "martinelli-worker", "main.go")
+
 	// With the commit stamped into it, the program would change with each deployment, and browsers would fetch it again.
 	return build(ctx, filepath.Dir(seen), dir, tags, map[string][]byte{seen: source.Bytes()}, "-buildvcs=false")
 }
@@ -98,12 +101,16 @@ func findApplication(ctx context.Context, patterns, tags []string) (*application
 		if err != nil {
 			return nil, fmt.Errorf("go env GOMOD: %w", err)
 		}
+
 		root, name := filepath.Split(strings.TrimSpace(string(goMod)))
 		if name != "go.mod" {
 			return nil, errors.New("there is no go.mod here or above: name the packages that declare variables")
 		}
-		app.home, patterns = filepath.Clean(root), []string{root + "..."}
+
+		app.home = filepath.Clean(root)
+		patterns = []string{root + "..."}
 	}
+
 	var said bytes.Buffer
 	list := goCommand(ctx, "list", tags, append([]string{"-find", "-json=Name,ImportPath,Dir,Module"}, patterns...))
 	list.Stderr = &said
@@ -111,6 +118,7 @@ func findApplication(ctx context.Context, patterns, tags []string) (*application
 	if err != nil {
 		return nil, fmt.Errorf("find %s: %w\n%s", strings.Join(patterns, " "), err, bytes.TrimSpace(said.Bytes()))
 	}
+
 	for packages := json.NewDecoder(bytes.NewReader(out)); packages.More(); {
 		var p listed
 		if err := packages.Decode(&p); err != nil {
@@ -120,9 +128,11 @@ func findApplication(ctx context.Context, patterns, tags []string) (*application
 			return nil, fmt.Errorf("%s: %w", p.ImportPath, err)
 		}
 	}
+
 	if len(app.Packages) == 0 && !app.auto {
 		return nil, fmt.Errorf("%s has no generated Shared(): name the packages that declare variables, and run go generate", strings.Join(patterns, " "))
 	}
+
 	app.home, err = filepath.Abs(app.home)
 	return app, err
 }
@@ -141,7 +151,9 @@ func (app *application) add(p listed) error {
 	} else if err != nil {
 		return err
 	}
-	shared, schema := declared(file, "Shared"), declared(file, "GrainSchema")
+
+	shared := declared(file, "Shared")
+	schema := declared(file, "GrainSchema")
 	switch {
 	case shared == nil, app.auto && (p.Name == "main" || schema != nil && !hasOfflineData(schema)):
 		return nil
@@ -150,10 +162,12 @@ func (app *application) add(p listed) error {
 	case schema == nil:
 		return errors.New("its generated code is of an earlier release: run go generate")
 	}
+
 	app.Packages = append(app.Packages, p.ImportPath)
 	if p.Module.Main && len(p.Dir) > len(app.home) { // The deepest may import the most.
 		app.home = p.Dir
 	}
+
 	for node := range ast.Preorder(shared) {
 		if call, ok := node.(*ast.SelectorExpr); ok { // such as variable.SetKindBy
 			name, isKind := strings.CutSuffix(strings.TrimSuffix(call.Sel.Name, "By"), "Kind")
@@ -162,6 +176,7 @@ func (app *application) add(p listed) error {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -174,6 +189,7 @@ func hasOfflineData(schema *ast.FuncDecl) bool {
 			}
 		}
 	}
+
 	return false
 }
 
@@ -183,6 +199,7 @@ func declared(file *ast.File, name string) *ast.FuncDecl {
 			return f
 		}
 	}
+
 	return nil
 }
 

@@ -44,6 +44,7 @@ func (c cache) compress(program []byte, quality int) []byte {
 		_ = os.Chtimes(file, time.Time{}, time.Now())
 		return packed
 	}
+
 	packed := wasm.Compress(program, quality)
 	_ = c.store(file, packed)
 	return packed
@@ -59,16 +60,19 @@ func (c cache) store(file string, packed []byte) error {
 	if err := os.MkdirAll(string(c), 0o700); err != nil {
 		return err
 	}
+
 	c.makeRoom()
 	part, err := os.CreateTemp(string(c), "part-")
 	if err != nil {
 		return err
 	}
 	defer os.Remove(part.Name())
+
 	_, err = part.Write(packed)
 	if err := errors.Join(err, part.Close()); err != nil {
 		return err
 	}
+
 	return os.Rename(part.Name(), file)
 }
 
@@ -81,6 +85,7 @@ func (c cache) makeRoom() {
 			files = append(files, info)
 		}
 	}
+
 	slices.SortFunc(files, func(a, b os.FileInfo) int { return a.ModTime().Compare(b.ModTime()) })
 	for _, old := range files[:max(0, len(files)+1-cachedPrograms)] {
 		_ = os.Remove(filepath.Join(string(c), old.Name()))

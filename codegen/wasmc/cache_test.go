@@ -23,8 +23,10 @@ func (c cache) files(t *testing.T) []string {
 
 func TestTheCacheServesOnlyTheSameProgramAndQuality(t *testing.T) {
 	t.Parallel()
+
 	c := cache(filepath.Join(t.TempDir(), "new"))
-	best, fastest := wasm.Compress(program, 11), wasm.Compress(program, 0)
+	best := wasm.Compress(program, 11)
+	fastest := wasm.Compress(program, 0)
 	require.NotEqual(t, best, fastest)
 	require.Equal(t, best, c.compress(program, 11))
 	require.NoError(t, os.WriteFile(c.files(t)[0], fastest, 0o600)) // Only the cache can give this result.
@@ -35,30 +37,41 @@ func TestTheCacheServesOnlyTheSameProgramAndQuality(t *testing.T) {
 
 func TestADamagedFileIsReplaced(t *testing.T) {
 	t.Parallel()
+
 	c := cache(t.TempDir())
 	packed := c.compress(program, 11)
 	file := c.files(t)[0]
-	for _, damaged := range [][]byte{nil, packed[:len(packed)-1], make([]byte, len(packed)), append(packed[:len(packed):len(packed)], 0), wasm.Compress(program[1:], 11)} {
+	for _, damaged := range [][]byte{
+		nil,
+		packed[:len(packed)-1],
+		make([]byte, len(packed)),
+		append(packed[:len(packed):len(packed)], 0),
+		wasm.Compress(program[1:], 11),
+	} {
 		require.NoError(t, os.WriteFile(file, damaged, 0o600))
 		require.Equal(t, packed, c.compress(program, 11))
 		stored, err := os.ReadFile(file)
 		require.NoError(t, err)
 		require.Equal(t, packed, stored)
 	}
+
 	require.Equal(t, packed, cache(file).compress(program, 11), "the cache's directory cannot be made")
 }
 
 func TestTheCacheKeepsWhatWasUsedLast(t *testing.T) {
 	t.Parallel()
+
 	c := cache(t.TempDir())
 	c.compress(program, 6)
 	kept := c.files(t)[0]
 	require.NoError(t, os.Chtimes(kept, time.Time{}, time.Unix(1, 0)))
+
 	for i := range 2 * cachedPrograms {
 		left := filepath.Join(string(c), fmt.Sprint("part-", i))
 		require.NoError(t, os.WriteFile(left, nil, 0o600))
 		require.NoError(t, os.Chtimes(left, time.Time{}, time.Unix(2, 0)))
 	}
+
 	c.compress(program, 6)
 	c.compress(program[1:], 6)
 	require.Len(t, c.files(t), cachedPrograms)

@@ -70,8 +70,11 @@ func main() {
 func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	flags := flag.NewFlagSet("wasmc", flag.ContinueOnError)
 	flags.SetOutput(io.Discard)
-	dir, quality, tags := flags.String("o", "site", ""), flags.Int("quality", 11, ""), flags.String("tags", "", "")
-	worker, friends := flags.Bool("worker", false, ""), flags.Bool("friends", false, "")
+	dir := flags.String("o", "site", "")
+	quality := flags.Int("quality", 11, "")
+	tags := flags.String("tags", "", "")
+	worker := flags.Bool("worker", false, "")
+	friends := flags.Bool("friends", false, "")
 	err := flags.Parse(args)
 	switch {
 	case errors.Is(err, flag.ErrHelp):
@@ -84,14 +87,18 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	case err == nil && (*quality < 0 || *quality > 11):
 		err = errors.New("-quality must be from 0 to 11")
 	}
+
 	if err != nil {
 		fmt.Fprintf(stderr, "wasmc: %v\n\n%s", err, usage)
 		return 2
 	}
-	packages, moreTags := flags.Args(), strings.FieldsFunc(*tags, func(r rune) bool { return r == ',' })
+
+	packages := flags.Args()
+	moreTags := strings.FieldsFunc(*tags, func(r rune) bool { return r == ',' })
 	if len(packages) == 0 {
 		packages = []string{"."}
 	}
+
 	compile := func() error {
 		switch {
 		case *friends:
@@ -99,12 +106,15 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 		case *worker:
 			return wasm.BuildWorker(ctx, packages, *dir, moreTags...)
 		}
+
 		return wasm.Build(ctx, packages[0], *dir, moreTags...)
 	}
+
 	if err := build(ctx, compile, *dir, *quality, stdout, stderr); err != nil {
 		fmt.Fprintln(stderr, "wasmc:", err)
 		return 1
 	}
+
 	return 0
 }
 
@@ -114,17 +124,21 @@ func build(ctx context.Context, compile func() error, dir string, quality int, s
 	if err := os.Remove(file + ".br"); err != nil && !errors.Is(err, os.ErrNotExist) { // it would be stale after a failure
 		return err
 	}
+
 	fmt.Fprintln(progress, "compiling...")
 	if err := compile(); err != nil {
 		return err
 	}
+
 	program, err := os.ReadFile(file)
 	if err != nil {
 		return err
 	}
+
 	fmt.Fprintln(progress, "compressing...")
 	done := make(chan []byte, 1)
 	go func() { done <- compress(program, quality) }()
+
 	select {
 	case <-ctx.Done():
 		return ctx.Err()

@@ -42,6 +42,7 @@ func (h changes) alive(heard uint64, element int) (alive uint64) {
 		alive |= 1 << i
 		ended |= c.observed
 	})
+
 	return alive &^ ended
 }
 
@@ -54,6 +55,7 @@ func (h changes) closed(heard uint64) bool {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -63,6 +65,7 @@ func (h changes) complete(set uint64) bool {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -101,6 +104,7 @@ func removesWin(elements int) causalMeaning {
 					followed |= c.seen
 				}
 			})
+
 			return only(element, adds != 0 && removes&^followed == 0)
 		},
 	}
@@ -124,6 +128,7 @@ func addsWin() causalMeaning {
 					adds |= 1 << i
 				}
 			})
+
 			return only(element, adds&^removed != 0)
 		},
 	}
@@ -137,9 +142,11 @@ func lastWrites() causalMeaning {
 				vs = append(vs, c.value)
 			}
 		})
+
 		slices.Sort(vs)
 		return slices.Compact(vs)
 	}
+
 	return causalMeaning{
 		elements: 1,
 		want:     func(h changes, heard uint64, _ int) []uint64 { return values(h, h.alive(heard, 0)) },
@@ -175,20 +182,24 @@ func runCausal[S any](im causalSubject[S], mean causalMeaning, draw choose) erro
 			if err != nil {
 				return err
 			}
+
 			var want, book []uint64
 			for e := range mean.elements {
 				want = append(want, mean.want(h, r.heard, e)...)
 				book = append(book, mean.textbook(h, r.heard, e)...)
 			}
+
 			if !slices.Equal(got, want) {
 				return fmt.Errorf("holds %v, want %v", got, want)
 			}
 			if h.closed(r.heard) && !slices.Equal(book, want) {
 				return fmt.Errorf("the specifications differ: %v and %v", book, want)
 			}
+
 			return nil
 		},
 	}
+
 	return d.run(draw)
 }
 
@@ -252,6 +263,7 @@ func elementsIn(s *naive) (es []uint64) {
 			es = append(es, mark/2)
 		}
 	}
+
 	return es
 }
 
@@ -295,20 +307,25 @@ func causalBesideModel[L causal[L]](
 		if got := dots(l); !slices.Equal(got, want) || l.Size() != len(want) {
 			return fmt.Errorf("%v has live dots %v, the model %v", l, got, want)
 		}
+
 		seen := uint64(0)
 		for r := range l.Context().Runs() {
 			seen += r.To - r.From + 1
 		}
+
 		for d := range model.seen {
 			if !l.Context().Contains(d) {
 				return fmt.Errorf("%v has not seen %v", l, d)
 			}
 		}
+
 		if seen != uint64(len(model.seen)) {
 			return fmt.Errorf("%v has seen %d dots, the model %d", l, seen, len(model.seen))
 		}
+
 		return nil
 	}
+
 	return causalSubject[*besideNaive[L]]{
 		replicated: replicated[*besideNaive[L]]{
 			new: func() *besideNaive[L] { return &besideNaive[L]{newState(), newNaive(), nil} },
@@ -325,6 +342,7 @@ func causalBesideModel[L causal[L]](
 				if exact || to.model.fewRuns() {
 					err = errors.Join(err, differ(delta.Clone(), d.model))
 				}
+
 				to.err = errors.Join(to.err, err)
 				return d
 			},
@@ -339,6 +357,7 @@ func causalBesideModel[L causal[L]](
 			if want := naiveValue(w.model); !slices.Equal(got, want) {
 				err = errors.Join(err, fmt.Errorf("%v holds %v, the model %v", w.state, got, want))
 			}
+
 			return got, err
 		},
 	}
@@ -375,9 +394,11 @@ func besideRWSet() causalSubject[*besideNaive[*crdt.RWSet[uint64]]] {
 					es = append(es, e)
 				}
 			}
+
 			if all := slices.Sorted(s.All()); !slices.Equal(all, es) || s.Len() != len(es) {
 				return append(all, 99)
 			}
+
 			return es
 		},
 		naiveRemovesWin, elementsIn, false)
@@ -457,6 +478,7 @@ func TestMVRegisterMeansLastWrites(t *testing.T) {
 // expects the oracle to object.
 func TestCausalOracleFindsKnownWrongTurns(t *testing.T) {
 	t.Parallel()
+
 	shared := map[string]causalMistakes{
 		"a vector in place of a context":       {mistakes: mistakes{vector: true}},
 		"deltas that carry the whole context":  {mistakes: mistakes{wholeContext: true}},
@@ -467,15 +489,18 @@ func TestCausalOracleFindsKnownWrongTurns(t *testing.T) {
 		// Where all changes take dots it shows after several of one element: in one history of 15,000.
 		"the state with the larger context is taken": {mistakes: mistakes{dominating: true}},
 	}
+
 	removals := map[string]causalMistakes{
 		"a remove is only the end of the adds it saw": {removeMintsNothing: true},
 		"a remove of what is not there is dropped":    {absentMintsNothing: true},
 		"an add does not overrule the removes it saw": {removesStay: true},
 	}
+
 	writes := map[string]causalMistakes{
 		"a write does not replace what it saw": {writesStay: true},
 		"one of several values is kept":        {latestOnly: true},
 	}
+
 	for _, of := range []struct {
 		name  string
 		do    naiveChange
@@ -496,6 +521,7 @@ func TestCausalOracleFindsKnownWrongTurns(t *testing.T) {
 				})
 			}
 		}
+
 		holdsLong(t, 300, func(draw choose) error {
 			return runCausal(naiveCausal(of.do, of.value, causalMistakes{}), of.mean, draw)
 		})

@@ -22,6 +22,7 @@ type Mutation[L any] func(state L, as *crdt.Minter, now int64) (delta L, err err
 // the test passes without checking them.
 func Drafts[L crdt.Lattice[L]](t *testing.T, codec crdt.Codec[L], draw func(t *rapid.T) Mutation[L]) {
 	t.Helper()
+
 	changed := false
 	rapid.Check(t, func(t *rapid.T) {
 		foreignNamesAreRefused(t, codec, draw(t))
@@ -33,10 +34,12 @@ func Drafts[L crdt.Lattice[L]](t *testing.T, codec crdt.Codec[L], draw func(t *r
 				rs[i].drafted.Join(rs[1-i].drafted)
 				continue
 			}
+
 			rs[i].change(t, draw(t), rapid.Int64Range(-3, 9).Draw(t, "now"), rs[1-i])
 			changed = changed || !rs[i].drafted.IsEmpty()
 		}
 	})
+
 	require.True(t, changed, "no mutation has changed anything")
 }
 
@@ -82,25 +85,33 @@ func (r *drafter[L]) change(t *rapid.T, do Mutation[L], now int64, other *drafte
 		require.IsType(t, wrong, err) // which of several edges is in the way may differ
 		return
 	}
+
 	sent := copied(t, r.codec, draft)
 	require.NoError(t, crdt.CheckDraft(sent, r.drafted), "%v", sent)
 	prepared := copied(t, r.codec, crdt.Observe(r.drafted, sent, now))
 	require.Equal(t, before, r.codec.Append(nil, r.drafted), "checking and observing change nothing")
-	own, again, as, twin := r.keptOwn(t), r.keptOwn(t), r.as, r.as
+
+	own := r.keptOwn(t)
+	again := r.keptOwn(t)
+	as := r.as
+	twin := r.as
 	kept := r.codec.Append(nil, prepared)
 	delta, err := crdt.Effect(prepared, &as, own)
 	require.Equal(t, wrong, err)
 	require.Equal(t, kept, r.codec.Append(nil, prepared), "the draft is not changed")
+
 	if err != nil {
 		require.Equal(t, r.own, r.codec.Append(nil, own), "a draft that is refused leaves no trace")
 		require.Equal(t, r.as, as, "a draft that is refused takes no dots")
 		return
 	}
+
 	same, err := crdt.Effect(prepared, &twin, again)
 	require.NoError(t, err)
 	require.Equal(t, r.codec.Append(nil, delta), r.codec.Append(nil, same), "equal drafts have equal effects")
 	require.Equal(t, r.codec.Append(nil, own), r.codec.Append(nil, again))
 	require.Equal(t, as, twin)
+
 	r.as, r.own = as, r.codec.Append(nil, own)
 	r.drafted.Join(delta)
 	require.Equal(t, closed(r.codec, r.direct, r, other), closed(r.codec, r.drafted, r, other), "%v, by a draft %v", r.direct, r.drafted)
@@ -122,11 +133,13 @@ func foreignNamesAreRefused[L crdt.Lattice[L]](t *rapid.T, codec crdt.Codec[L], 
 		}
 		return d, codec.Append(nil, d)
 	}
+
 	one, bytes := by(41)
 	_, others := by(42)
 	if string(bytes) == string(others) {
 		return
 	}
+
 	var foreign *crdt.ForeignChange
 	require.ErrorAs(t, crdt.CheckDraft(one, crdt.EmptyState(codec)), &foreign, "%v is a change by actor 41", one)
 	require.EqualValues(t, 41, foreign.Actor)

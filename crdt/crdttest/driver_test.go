@@ -58,12 +58,14 @@ func (d *driver[S]) run(draw choose) error {
 	for i := range Replicas {
 		d.replicas[i].state, d.disks[i].state = d.new(), d.new()
 	}
+
 	ms := minters()
 	for steps := 5 + draw("steps", 45); steps > 0; steps-- {
 		if err := d.checked(d.step(draw, ms)); err != nil {
 			return err
 		}
 	}
+
 	d.trail = append(d.trail, "all repair")
 	for range 2 {
 		for i := range Replicas {
@@ -74,6 +76,7 @@ func (d *driver[S]) run(draw choose) error {
 			}
 		}
 	}
+
 	for i, r := range d.replicas {
 		if err := d.checked(i); err != nil {
 			return err
@@ -82,6 +85,7 @@ func (d *driver[S]) run(draw choose) error {
 			return fmt.Errorf("replica %d has not heard of all", i)
 		}
 	}
+
 	return nil
 }
 
@@ -124,10 +128,12 @@ func (d *driver[S]) step(draw choose, ms []*crdt.Minter) (at int) {
 			d.disks[i] = heardState[S]{d.clone(r.state), r.heard}
 			break
 		}
+
 		tell("crashes")
 		*r = heardState[S]{d.clone(d.disks[i].state), d.disks[i].heard}
 		d.repairs = slices.DeleteFunc(d.repairs, func(p repair[S]) bool { return p.to == i })
 	}
+
 	return i
 }
 
@@ -166,6 +172,7 @@ func holds(t *testing.T, long int, run func(draw choose) error) {
 		t.Parallel()
 		rapid.Check(t, func(t *rapid.T) { require.NoError(t, run(drawnBy(t))) })
 	})
+
 	t.Run("long", func(t *testing.T) {
 		t.Parallel()
 		holdsLong(t, long, run)
@@ -190,5 +197,6 @@ func contradicted(t *testing.T, run func(draw choose) error) {
 			return
 		}
 	}
+
 	t.Fatal("the oracle accepts it")
 }

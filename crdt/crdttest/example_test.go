@@ -22,5 +22,6 @@ func ExampleLaws() {
 			Decode: crdt.DecodeCounter,
 		})
 	}
+
 	_ = test // in your package, this is func TestLaws(t *testing.T)
 }

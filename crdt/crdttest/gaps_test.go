@@ -62,22 +62,27 @@ func (h *house) shown() string {
 	var s strings.Builder
 	list := func(name string, t *tags) { fmt.Fprintln(&s, name, slices.Sorted(t.All())) }
 	list("tags", h.Tags)
+
 	for k, room := range h.Rooms.All() {
 		if room.Size() > 0 { // closed gaps can arrive before what is under a key
 			list(fmt.Sprint(k, " ", room.Second().On()), room.First())
 		}
 	}
+
 	year, _ := h.Year.First().Get()
 	list(fmt.Sprint("in ", year), h.Year.Second())
 	owners := h.Owner.Values()
 	slices.Sort(owners)
 	fmt.Fprintln(&s, owners, h.Seen.Value())
+
 	return s.String()
 }
 
 // houseChange draws a change of a house, which is the same for equal houses.
 func houseChange(draw choose) func(h *house, as *crdt.Minter) *house {
-	what, k, e := draw("what", 10), uint64(draw("k", 3)), uint64(draw("e", 3))
+	what := draw("what", 10)
+	k := uint64(draw("k", 3))
+	e := uint64(draw("e", 3))
 	room := func(h *house, f func(*lit) *lit) *house { return &house{Rooms: h.Rooms.Update(k, f)} }
 	return func(h *house, as *crdt.Minter) *house {
 		switch what {
@@ -105,10 +110,12 @@ func houseChange(draw choose) func(h *house, as *crdt.Minter) *house {
 					return y.Set(year + 1)
 				})}
 			}
+
 			return &house{Year: h.Year.ChangeSecond(func(t *tags) *tags { return t.Add(as, e) })}
 		case 8:
 			return &house{Owner: h.Owner.Set(as, e)}
 		}
+
 		return &house{Seen: h.Seen.Add(as.Actor, 1)}
 	}
 }
@@ -138,11 +145,13 @@ func gapsChangeNothing(byAnyone bool) func(draw choose) error {
 			rs = append(rs, &inhabitant{crdt.EmptyState(houseCodec), crdt.EmptyState(houseCodec), m, m,
 				crdt.EmptyState(houseCodec), crdt.EmptyState(houseCodec), draw("old", 4) == 0})
 		}
+
 		var sent []message
 		hear := func(r *inhabitant, m message) {
 			r.closed.Join(m.closed)
 			r.open.Join(m.open)
 		}
+
 		for range 5 + draw("steps", 45) {
 			r := rs[draw("replica", Replicas)]
 			switch step := draw("step", 13); {
@@ -156,16 +165,22 @@ func gapsChangeNothing(byAnyone bool) func(draw choose) error {
 				change := houseChange(draw)
 				var m message
 				var err error
+
 				if r.old {
 					r.minter.LeaveGaps()
 				}
-				if m.closed, err = crdt.Effect(change(r.closed.Clone(), crdt.NewDraft()), &r.minter, r.ownClosed); err != nil {
+
+				m.closed, err = crdt.Effect(change(r.closed.Clone(), crdt.NewDraft()), &r.minter, r.ownClosed)
+				if err != nil {
 					return err
 				}
+
 				r.as.LeaveGaps()
-				if m.open, err = crdt.Effect(change(r.open.Clone(), crdt.NewDraft()), &r.as, r.ownOpen); err != nil {
+				m.open, err = crdt.Effect(change(r.open.Clone(), crdt.NewDraft()), &r.as, r.ownOpen)
+				if err != nil {
 					return err
 				}
+
 				hear(r, m)
 				sent = append(sent, m)
 			case step < 9 && len(sent) > 0: // in any order, again and again, or never
@@ -176,27 +191,33 @@ func gapsChangeNothing(byAnyone bool) func(draw choose) error {
 				if err != nil {
 					return err
 				}
+
 				open, err := from.open.Since(r.open.Digest())
 				if err != nil {
 					return err
 				}
+
 				hear(r, message{closed, open})
 			case step == 10 && !r.old: // as who has not closed them at once
 				m := r.minter
 				if byAnyone {
 					m = rs[draw("whose", Replicas)].minter
 				}
+
 				gaps := message{crdt.CloseGaps(r.closed, &m), nil}
 				if !gaps.closed.IsEmpty() && gaps.closed.Year != nil { // it says which year it is
 					gaps.open = &house{Year: crdt.NewLexPair(r.open.Year.First().Clone(), crdt.NewSet[uint64]())}
 				}
+
 				hear(r, gaps)
 				sent = append(sent, gaps)
 			}
+
 			if r.closed.shown() != r.open.shown() {
 				return fmt.Errorf("with closed gaps\n%swithout\n%s", r.closed.shown(), r.open.shown())
 			}
 		}
+
 		for range 2 {
 			for _, r := range rs {
 				r.closed.Join(crdt.CloseGaps(r.closed, &r.minter))
@@ -205,16 +226,19 @@ func gapsChangeNothing(byAnyone bool) func(draw choose) error {
 				}
 			}
 		}
+
 		for _, r := range rs {
 			if r.closed.shown() != r.open.shown() || !r.closed.Equal(rs[0].closed) {
 				return fmt.Errorf("in the end\n%v\nwithout closed gaps\n%v\nelsewhere\n%v", r.closed, r.open, rs[0].closed)
 			}
 		}
+
 		for _, c := range []*crdt.Context{rs[0].closed.Tags.Context(), rs[0].closed.Owner.Context()} {
 			if c.NumRuns() > Replicas {
 				return fmt.Errorf("gaps are left: %v", c)
 			}
 		}
+
 		return nil
 	}
 }
@@ -232,6 +256,7 @@ func TestClosingGapsChangesNothing(t *testing.T) {
 // What a state takes depends on what is in it and on the number of replicas, and not on how many changes there were.
 func TestSizesFollowContentsNotChanges(t *testing.T) {
 	t.Parallel()
+
 	type sizes struct{ state, digest int }
 	after := func(changes int, drafts bool) sizes {
 		state := crdt.EmptyState(houseCodec)
@@ -241,6 +266,7 @@ func TestSizesFollowContentsNotChanges(t *testing.T) {
 			ms = append(ms, &crdt.Minter{Actor: crdt.Actor(i + 1), Next: 1 << 20}) // so that all dots have equal lengths
 			owns = append(owns, crdt.EmptyState(houseCodec))
 		}
+
 		draw := random(7)
 		for i := range changes {
 			m, change := ms[i%Replicas], houseChange(draw)
@@ -251,24 +277,30 @@ func TestSizesFollowContentsNotChanges(t *testing.T) {
 				}
 				continue
 			}
+
 			delta, err := crdt.Effect(change(state.Clone(), crdt.NewDraft()), m, owns[i%Replicas])
 			require.NoError(t, err)
 			state.Join(delta)
 		}
+
 		for i, m := range ms { // the same contents
 			empty := &house{Tags: state.Tags.Clear(), Owner: state.Owner.Clear(), Rooms: &byRoom{}, Year: state.Year.ChangeSecond((*tags).Clear)}
 			for k := range state.Rooms.All() {
 				empty.Rooms.Join(state.Rooms.Update(k, func(r *lit) *lit { return r.ChangeFirst((*tags).Clear) }))
 				empty.Rooms.Join(state.Rooms.Update(k, func(r *lit) *lit { return r.ChangeSecond((*crdt.EWFlag).Disable) }))
 			}
+
 			state.Join(empty)
 			if !drafts {
 				state.Join(crdt.CloseGaps(state, m))
 			}
+
 			require.Less(t, len(owns[i].Append(nil)), 300, "what a replica stores of its own")
 		}
+
 		return sizes{len(state.Append(nil)), len(state.Digest())}
 	}
+
 	for _, drafts := range []bool{true, false} {
 		first := after(100, drafts) // not every replica has changed every part yet
 		for _, changes := range []int{1000, 10_000} {

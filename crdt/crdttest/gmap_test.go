@@ -32,7 +32,9 @@ func gmapSubject(keys uint64) Subject[*crdt.GMap[uint64, *crdt.Set[uint64]]] {
 					}
 					return delta
 				}
-				k, e := rapid.Uint64Range(0, keys-1).Draw(t, "key"), element.Draw(t, "e")
+
+				k := rapid.Uint64Range(0, keys-1).Draw(t, "key")
+				e := element.Draw(t, "e")
 				return m.Update(k, func(s *crdt.Set[uint64]) *crdt.Set[uint64] {
 					if rapid.Bool().Draw(t, "add") {
 						return s.Add(ms[replica], e)
@@ -51,8 +53,15 @@ func gmapSubject(keys uint64) Subject[*crdt.GMap[uint64, *crdt.Set[uint64]]] {
 
 func TestGMapLaws(t *testing.T) {
 	t.Parallel()
-	t.Run("few keys", func(t *testing.T) { t.Parallel(); Laws(t, gmapSubject(3)) })
-	t.Run("no more than listed", func(t *testing.T) { t.Parallel(); Laws(t, gmapSubject(20)) })
+	t.Run("few keys", func(t *testing.T) {
+		t.Parallel()
+		Laws(t, gmapSubject(3))
+	})
+
+	t.Run("no more than listed", func(t *testing.T) {
+		t.Parallel()
+		Laws(t, gmapSubject(20))
+	})
 }
 
 // TestGMapMeansItsValues compares a map with one value for each key, over any deltas.
@@ -65,6 +74,7 @@ func TestGMapMeansItsValues(t *testing.T) {
 			real  gmap
 			model [keys]*crdt.Counter
 		}
+
 		fresh := func() (r replica) {
 			r.real = crdt.NewGMap(Uints(), crdt.NewCounter)
 			for k := range r.model {
@@ -72,13 +82,15 @@ func TestGMapMeansItsValues(t *testing.T) {
 			}
 			return r
 		}
+
 		replicas := []replica{fresh(), fresh(), fresh()}
 		var messages []replica
 		for range rapid.IntRange(1, 40).Draw(t, "steps") {
 			i := rapid.IntRange(0, 2).Draw(t, "replica")
 			r := &replicas[i]
 			if rapid.Bool().Draw(t, "add") || len(messages) == 0 {
-				k, n := rapid.IntRange(0, keys-1).Draw(t, "key"), rapid.Int64Range(-3, 3).Draw(t, "n")
+				k := rapid.IntRange(0, keys-1).Draw(t, "key")
+				n := rapid.Int64Range(-3, 3).Draw(t, "n")
 				d := fresh()
 				d.real = r.real.Update(uint64(k), func(c *crdt.Counter) *crdt.Counter { return c.Add(crdt.Actor(i+1), n) })
 				d.model[k].Join(r.model[k].Add(crdt.Actor(i+1), n))
@@ -90,6 +102,7 @@ func TestGMapMeansItsValues(t *testing.T) {
 					r.model[k].Join(d.model[k])
 				}
 			}
+
 			for k := range r.model {
 				v, ok := r.real.Get(uint64(k))
 				require.Equal(t, !r.model[k].IsEmpty(), ok)

@@ -70,22 +70,26 @@ func (o *graphOracle) alive(heard uint64) (adds uint64) {
 		}
 		ended |= o.observed[i]
 	}
+
 	return adds &^ ended
 }
 
 func (o *graphOracle) value(heard uint64) (vs map[uint64]bool, es map[[2]uint64]bool) {
-	vs, es = map[uint64]bool{}, map[[2]uint64]bool{}
+	vs = map[uint64]bool{}
+	es = map[[2]uint64]bool{}
 	alive := o.alive(heard)
 	for a := alive; a != 0; a &= a - 1 {
 		if op := o.ops[bits.TrailingZeros64(a)]; !op.edge {
 			vs[op.from] = true
 		}
 	}
+
 	for a := alive; a != 0; a &= a - 1 {
 		if op := o.ops[bits.TrailingZeros64(a)]; op.edge && vs[op.from] && vs[op.to] {
 			es[[2]uint64{op.from, op.to}] = true
 		}
 	}
+
 	return vs, es
 }
 
@@ -96,6 +100,7 @@ func (o *graphOracle) perform(op graphOp, heard uint64) (ok bool) {
 		o.ops, o.observed = append(o.ops, graphOp{}), append(o.observed, 0) // it has a number, and does nothing
 		return false
 	}
+
 	var observed uint64
 	for a := o.alive(heard); a != 0; a &= a - 1 {
 		i := bits.TrailingZeros64(a)
@@ -109,10 +114,12 @@ func (o *graphOracle) perform(op graphOp, heard uint64) (ok bool) {
 		default:
 			ends = old.from == op.from
 		}
+
 		if ends {
 			observed |= 1 << i
 		}
 	}
+
 	o.ops, o.observed = append(o.ops, op), append(o.observed, observed)
 	return true
 }
@@ -140,6 +147,7 @@ func runGraphOracle(draw choose, bad bool) error {
 			if !o.perform(op, r.heard) && delta != nil {
 				refused = fmt.Errorf("%+v was not refused", op)
 			}
+
 			return delta, fmt.Sprintf("does %+v", op)
 		},
 		check: func(r heardState[graph]) error {
@@ -149,14 +157,17 @@ func runGraphOracle(draw choose, bad bool) error {
 			return o.check(r, bad)
 		},
 	}
+
 	if err := d.run(draw); err != nil {
 		return err
 	}
+
 	for i, r := range d.replicas {
 		if !r.state.Equal(d.replicas[0].state) {
 			return fmt.Errorf("replica %d differs when all is repaired", i)
 		}
 	}
+
 	return nil
 }
 
@@ -165,6 +176,7 @@ func (o *graphOracle) check(r heardState[graph], bad bool) error {
 	g := r.state
 	vs, es := o.value(r.heard)
 	got := slices.Collect(g.Edges())
+
 	if bad { // as if an edge needed no ends
 		es = map[[2]uint64]bool{}
 		for a := o.alive(r.heard); a != 0; a &= a - 1 {
@@ -173,30 +185,36 @@ func (o *graphOracle) check(r heardState[graph], bad bool) error {
 			}
 		}
 	}
+
 	n := 0
 	for v := range g.Vertices() {
 		n++
 		if !vs[v] {
 			return fmt.Errorf("has vertex %d: %v", v, g)
 		}
+
 		at := 0
 		for _, e := range got {
 			if e.From == v || e.To == v {
 				at++
 			}
 		}
+
 		if at != len(slices.Collect(g.Neighbours(v))) {
 			return fmt.Errorf("neighbours of %d in %v", v, g)
 		}
 	}
+
 	if n != len(vs) || len(got) != len(es) {
 		return fmt.Errorf("holds %v, want %v %v", g, vs, es)
 	}
+
 	for _, e := range got {
 		if !es[[2]uint64{e.From, e.To}] || !g.HasEdge(e.From, e.To) {
 			return fmt.Errorf("has edge %v: %v", e, g)
 		}
 	}
+
 	return nil
 }
 

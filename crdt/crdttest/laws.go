@@ -42,6 +42,7 @@ func (s Subject[L]) missing() string {
 	case s.Decode == nil:
 		return "Subject.Decode is nil: it reads the canonical encoding"
 	}
+
 	return ""
 }
 
@@ -56,9 +57,11 @@ func (s Subject[L]) counted(n *mutationCount) Subject[L] {
 			if !delta.IsEmpty() {
 				n.made++
 			}
+
 			return delta
 		}
 	}
+
 	return s
 }
 
@@ -107,6 +110,7 @@ func (s Subject[L]) changed(all []snapshot[L]) string {
 			return fmt.Sprintf("%s shares with a state and changed with it: encoded %x before, %x after, as %v", x.what, x.bytes, now, x.state)
 		}
 	}
+
 	return ""
 }
 
@@ -118,9 +122,11 @@ func (s Subject[L]) sharing(a, b, c L) string {
 	fixed := []snapshot[L]{s.snapshot("the argument of Join", b), s.snapshot("a novelty", novelty)}
 	mine.Join(c)
 	x.Join(c)
+
 	if problem := s.changed(fixed); problem != "" || novelty.IsEmpty() {
 		return problem
 	}
+
 	fixed = []snapshot[L]{s.snapshot("the argument of Join", b), s.snapshot("the state that told a novelty", x)}
 	novelty.Join(c)
 	return s.changed(fixed)
@@ -133,6 +139,7 @@ func (s Subject[L]) run(t *rapid.T) history[L] {
 	for range Replicas {
 		h.states = append(h.states, s.New())
 	}
+
 	var sent []snapshot[L]
 	steps := rapid.IntRange(1, 40).Draw(t, "steps")
 	for range steps {
@@ -144,6 +151,7 @@ func (s Subject[L]) run(t *rapid.T) history[L] {
 			novelty := before.Join(delta)
 			require.True(t, before.Equal(h.states[i]), "a mutator is not the join of its delta %v: %v, want %v", delta, before, h.states[i])
 			require.True(t, novelty.Equal(delta), "a mutator's delta %v is not its novelty %v", delta, novelty)
+
 			h.pool, sent = append(h.pool, delta), append(sent, s.snapshot("a mutator's delta", delta))
 		case 3:
 			clone := h.states[i].Clone()
@@ -153,10 +161,12 @@ func (s Subject[L]) run(t *rapid.T) history[L] {
 			h.pool, sent = append(h.pool, novelty), append(sent, s.snapshot("a novelty", novelty))
 		}
 	}
+
 	h.shared = s.changed(sent)
 	for _, st := range h.states {
 		h.pool = append(h.pool, st.Clone())
 	}
+
 	return h
 }
 
@@ -175,12 +185,15 @@ func join[L crdt.Lattice[L]](a, b L) L {
 // mutator ever changed anything.
 func Laws[L crdt.Lattice[L]](t *testing.T, s Subject[L]) {
 	t.Helper()
+
 	if missing := s.missing(); missing != "" {
 		t.Fatal(missing)
 	}
+
 	check := func(name string, law func(Subject[L], *rapid.T, history[L])) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			var n mutationCount
 			counted := s.counted(&n)
 			rapid.Check(t, func(t *rapid.T) {
@@ -188,9 +201,11 @@ func Laws[L crdt.Lattice[L]](t *testing.T, s Subject[L]) {
 				require.Empty(t, h.shared)
 				law(counted, t, h)
 			})
+
 			require.Empty(t, n.idle())
 		})
 	}
+
 	check("join", Subject[L].joinLaws)
 	check("order", Subject[L].orderLaws)
 	check("novelty", Subject[L].noveltyLaws)
@@ -199,7 +214,9 @@ func Laws[L crdt.Lattice[L]](t *testing.T, s Subject[L]) {
 }
 
 func (s Subject[L]) joinLaws(t *rapid.T, h history[L]) {
-	a, b, c := h.draw(t, "a"), h.draw(t, "b"), h.draw(t, "c")
+	a := h.draw(t, "a")
+	b := h.draw(t, "b")
+	c := h.draw(t, "c")
 	same := func(x, y L, law string) {
 		require.True(t, x.Equal(y), "%s: %v and %v, of a=%v b=%v c=%v", law, x, y, a, b, c)
 		require.Equal(t, x.Hash(), y.Hash(), "%s: hashes of %v and %v", law, x, y)
@@ -216,16 +233,20 @@ func (s Subject[L]) joinLaws(t *rapid.T, h history[L]) {
 }
 
 func (s Subject[L]) orderLaws(t *rapid.T, h history[L]) {
-	a, b, c := h.draw(t, "a"), h.draw(t, "b"), h.draw(t, "c")
+	a := h.draw(t, "a")
+	b := h.draw(t, "b")
+	c := h.draw(t, "c")
 	ab := join(a, b)
 	require.True(t, a.LessOrEqual(a), "reflexive: %v", a)
 	require.True(t, s.New().LessOrEqual(a), "the least state is least: %v", a)
 	require.True(t, a.LessOrEqual(ab) && b.LessOrEqual(ab), "join is an upper bound: %v of %v and %v", ab, a, b)
 	require.Equal(t, a.LessOrEqual(b), ab.Equal(b), "a ≤ b means a ⊔ b = b: %v, %v", a, b)
 	require.Equal(t, a.Equal(b), a.LessOrEqual(b) && b.LessOrEqual(a), "antisymmetric: %v, %v", a, b)
+
 	if a.LessOrEqual(c) && b.LessOrEqual(c) {
 		require.True(t, ab.LessOrEqual(c), "join is the least upper bound: %v, %v ≤ %v", a, b, c)
 	}
+
 	require.Equal(t, a.IsEmpty(), a.Equal(s.New()), "IsEmpty: %v", a)
 }
 
@@ -255,6 +276,7 @@ func (s Subject[L]) encodingLaws(t *rapid.T, h history[L]) {
 	prefix := []byte("prefix")
 	enc := s.Append(prefix, a)
 	require.Equal(t, "prefix", string(enc[:6]))
+
 	enc = enc[6:]
 	got, err := s.Decode(enc)
 	require.NoError(t, err, "%v", a)
@@ -264,6 +286,7 @@ func (s Subject[L]) encodingLaws(t *rapid.T, h history[L]) {
 	require.Equal(t, a.Equal(b), string(enc) == string(s.Append(nil, b)), "equal states have equal bytes: %v, %v", a, b)
 	require.Equal(t, s.Append(nil, join(a, b)), s.Append(nil, join(b, a)))
 	require.NotEmpty(t, fmt.Sprint(a))
+
 	for cut := range enc { // what is cut short may decode, but only to what encodes so
 		if part, err := s.Decode(enc[:cut]); err == nil {
 			require.Equal(t, enc[:cut], s.Append([]byte{}, part))
@@ -281,6 +304,7 @@ func (s Subject[L]) digestLaws(t *rapid.T, h history[L]) {
 	}
 	require.True(t, since(a, a).IsEmpty(), "an equal replica lacks nothing: %v", since(a, a))
 	require.Equal(t, string(a.Digest()), string(a.Clone().Digest()))
+
 	forB, forA := since(a, b), since(b, a)
 	answers := []snapshot[L]{s.snapshot("an answer to a digest", forB), s.snapshot("an answer to a digest", forA)}
 	if !s.LooseDigest {
@@ -289,6 +313,7 @@ func (s Subject[L]) digestLaws(t *rapid.T, h history[L]) {
 	if forB.IsEmpty() && forA.IsEmpty() {
 		require.True(t, a.Equal(b), "nothing to repair between %v and %v", a, b)
 	}
+
 	both := join(a, b)
 	a.Join(forA)
 	b.Join(forB)

@@ -41,6 +41,7 @@ func setSubject(spread uint64) Subject[*crdt.Set[uint64]] {
 						Add:    rapid.SliceOfN(element, 0, 3).Draw(t, "add"),
 						Remove: rapid.SliceOfN(element, 0, 3).Draw(t, "remove"),
 					})
+
 					delta := op.Effect(ms[replica])
 					s.Join(delta)
 					return delta
@@ -55,8 +56,15 @@ func setSubject(spread uint64) Subject[*crdt.Set[uint64]] {
 
 func TestSetLaws(t *testing.T) {
 	t.Parallel()
-	t.Run("few elements", func(t *testing.T) { t.Parallel(); Laws(t, setSubject(3)) })
-	t.Run("many elements", func(t *testing.T) { t.Parallel(); Laws(t, setSubject(60)) })
+	t.Run("few elements", func(t *testing.T) {
+		t.Parallel()
+		Laws(t, setSubject(3))
+	})
+
+	t.Run("many elements", func(t *testing.T) {
+		t.Parallel()
+		Laws(t, setSubject(60))
+	})
 }
 
 func TestCounterLaws(t *testing.T) {
@@ -75,8 +83,10 @@ func TestCounterLaws(t *testing.T) {
 
 func TestRegisterLaws(t *testing.T) {
 	t.Parallel()
+
 	codec := Strings()
 	type register = *crdt.Register[string]
+
 	Laws(t, Subject[register]{
 		New: func() register { return crdt.NewRegister(codec) },
 		Begin: func() func(*rapid.T, int, register) register {
@@ -88,6 +98,7 @@ func TestRegisterLaws(t *testing.T) {
 					r.Join(delta)
 					return delta
 				}
+
 				// Few actors and times: equal stamps with different values happen, as after a clock went back.
 				return r.Set(rapid.Int64Range(-2, 2).Draw(t, "ts"), crdt.Actor(rapid.IntRange(1, 2).Draw(t, "actor")), v)
 			}
@@ -99,8 +110,10 @@ func TestRegisterLaws(t *testing.T) {
 }
 
 func mapSubject(keys uint64) Subject[*crdt.RegisterMap[uint64, string]] {
-	kc, vc := Uints(), Strings()
+	kc := Uints()
+	vc := Strings()
 	type regmap = *crdt.RegisterMap[uint64, string]
+
 	return Subject[regmap]{
 		New: func() regmap { return crdt.NewRegisterMap(kc, vc) },
 		Begin: func() func(*rapid.T, int, regmap) regmap {
@@ -120,9 +133,11 @@ func mapSubject(keys uint64) Subject[*crdt.RegisterMap[uint64, string]] {
 						op.Set = append(op.Set, crdt.RegisterMapSet[uint64, string]{Key: k, Value: v})
 						k = (k*13 + 5) % (keys + 1)
 					}
+
 					op.Remove = append(op.Remove, crdt.RegisterMapRemove[uint64]{Key: k})
 					delta := m.Prepare(op, ts).Effect(actor)
 					m.Join(delta)
+
 					return delta
 				}
 			}
@@ -135,6 +150,13 @@ func mapSubject(keys uint64) Subject[*crdt.RegisterMap[uint64, string]] {
 
 func TestRegisterMapLaws(t *testing.T) {
 	t.Parallel()
-	t.Run("few keys", func(t *testing.T) { t.Parallel(); Laws(t, mapSubject(1)) })
-	t.Run("many keys", func(t *testing.T) { t.Parallel(); Laws(t, mapSubject(700)) })
+	t.Run("few keys", func(t *testing.T) {
+		t.Parallel()
+		Laws(t, mapSubject(1))
+	})
+
+	t.Run("many keys", func(t *testing.T) {
+		t.Parallel()
+		Laws(t, mapSubject(700))
+	})
 }

@@ -38,6 +38,7 @@ func (s *naive) dots(e uint64) (dots []crdt.Dot) {
 			dots = append(dots, d)
 		}
 	}
+
 	slices.SortFunc(dots, crdt.Dot.Compare)
 	return dots
 }
@@ -48,6 +49,7 @@ func (s *naive) max(a crdt.Actor) (n uint64) {
 			n = max(n, d.Counter)
 		}
 	}
+
 	return n
 }
 
@@ -56,11 +58,15 @@ func (s *naive) add(m *crdt.Minter, e uint64, bad mistakes) *naive {
 	for _, d := range s.dots(e) {
 		delta.seen[d] = true
 	}
+
 	if bad.mintFromContext {
 		m.Next = s.max(m.Actor)
 	}
+
 	d := m.Mint()
-	delta.seen[d], delta.live[d] = true, e
+	delta.seen[d] = true
+	delta.live[d] = e
+
 	return s.finish(delta, bad)
 }
 
@@ -71,6 +77,7 @@ func (s *naive) remove(es []uint64, bad mistakes) *naive {
 			delta.seen[d] = true
 		}
 	}
+
 	return s.finish(delta, bad)
 }
 
@@ -87,24 +94,28 @@ func (s *naive) join(delta *naive, bad mistakes) {
 		s.seen, s.live = maps.Clone(delta.seen), maps.Clone(delta.live)
 		return
 	}
+
 	held := map[uint64]bool{}
 	if bad.bothSides {
 		for _, e := range delta.live {
 			held[e] = len(s.dots(e)) > 0
 		}
 	}
+
 	sawBefore := maps.Clone(s.seen)
 	if bad.vector {
 		highest := map[crdt.Actor]uint64{}
 		for d := range s.seen {
 			highest[d.Actor] = max(highest[d.Actor], d.Counter)
 		}
+
 		for a, n := range highest {
 			for ; n > 0; n-- {
 				sawBefore[crdt.Dot{Actor: a, Counter: n}] = true
 			}
 		}
 	}
+
 	for d := range delta.seen {
 		e, live := delta.live[d]
 		switch {
@@ -113,6 +124,7 @@ func (s *naive) join(delta *naive, bad mistakes) {
 		case sawBefore[d] && !live && !held[s.live[d]]:
 			delete(s.live, d)
 		}
+
 		s.seen[d] = true
 	}
 }
@@ -123,6 +135,7 @@ func (s *naive) below(o *naive) bool {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -139,9 +152,11 @@ func (s *naive) since(o *naive, bad mistakes) *naive {
 			}
 		}
 	}
+
 	if bad.wholeAnswer {
 		maps.Copy(delta.seen, s.seen)
 	}
+
 	return delta
 }
 
@@ -216,6 +231,7 @@ func compared() subjectSet[*twin] {
 				if !exact && (to.model.fewRuns() || !want.LessOrEqual(delta) || !delta.LessOrEqual(from.set)) {
 					to.errs = fmt.Errorf("Since answers %v, the model %v", delta, want)
 				}
+
 				return d
 			},
 		},
@@ -243,11 +259,13 @@ func (s *naive) fewRuns() bool {
 			runs[d.Actor]++
 		}
 	}
+
 	for _, n := range runs {
 		if n > 3 {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -260,6 +278,7 @@ func modelSet(m *naive) *crdt.Set[uint64] {
 		}
 		out.Join(op.Effect(&crdt.Minter{Actor: d.Actor, Next: d.Counter - 1}))
 	}
+
 	return out
 }
 
@@ -274,6 +293,7 @@ func (w *twin) differ() error {
 	if !maps.Equal(w.mirror, w.model.live) {
 		return fmt.Errorf("the traces tell %v, the model %v", w.mirror, w.model.live)
 	}
+
 	for e := range uint64(oracleElements) {
 		if !slices.Equal(w.set.Dots(e), w.model.dots(e)) {
 			return fmt.Errorf("element %d has dots %v, in the model %v", e, w.set.Dots(e), w.model.dots(e))
@@ -282,8 +302,10 @@ func (w *twin) differ() error {
 			return fmt.Errorf("Contains(%d) is wrong", e)
 		}
 	}
+
 	if w.set.Len() != len(w.model.value()) || w.set.Size() != len(w.model.live) {
 		return fmt.Errorf("Len is %d, Size %d", w.set.Len(), w.set.Size())
 	}
+
 	return nil
 }

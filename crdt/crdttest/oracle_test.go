@@ -35,6 +35,7 @@ func (o *oracle) alive(heard uint64) uint64 {
 		}
 		ended |= o.ops[i].observed
 	}
+
 	return adds &^ ended
 }
 
@@ -44,6 +45,7 @@ func (o *oracle) of(adds, elements uint64) (some uint64) {
 			some |= 1 << i
 		}
 	}
+
 	return some
 }
 
@@ -73,14 +75,17 @@ func (o *oracle) textbook(heard uint64) (value uint64, ok bool) {
 		if !a.add {
 			continue
 		}
+
 		removed := false
 		for j, r := range o.ops {
 			removed = removed || heard&(1<<j) != 0 && !r.add && r.elements&a.elements != 0 && r.seen&(1<<i) != 0
 		}
+
 		if !removed {
 			value |= a.elements
 		}
 	}
+
 	return value, true
 }
 
@@ -90,6 +95,7 @@ func (o *oracle) closed(heard uint64) bool {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -112,6 +118,7 @@ func runOracle[S any](im subjectSet[S], draw choose) error {
 				o.perform(true, 1<<e, r.heard)
 				return im.add(r.state, m, uint64(e)), fmt.Sprintf("adds %d", e)
 			}
+
 			mask := uint64(1 + draw("elements", 1<<oracleElements-1))
 			o.perform(false, mask, r.heard)
 			return im.remove(r.state, elementsOf(mask)), fmt.Sprintf("removes %v", elementsOf(mask))
@@ -121,6 +128,7 @@ func runOracle[S any](im subjectSet[S], draw choose) error {
 			if err != nil {
 				return err
 			}
+
 			want := elementsOf(o.value(r.heard))
 			if !slices.Equal(got, want) {
 				return fmt.Errorf("holds %v, want %v", got, want)
@@ -128,9 +136,11 @@ func runOracle[S any](im subjectSet[S], draw choose) error {
 			if book, ok := o.textbook(r.heard); ok && !slices.Equal(elementsOf(book), want) {
 				return fmt.Errorf("the specifications differ: %v and %v", elementsOf(book), want)
 			}
+
 			return nil
 		},
 	}
+
 	return d.run(draw)
 }
 
@@ -164,5 +174,6 @@ func TestOracleFindsKnownWrongTurns(t *testing.T) {
 			contradicted(t, func(draw choose) error { return runOracle(naiveSubject(m), draw) })
 		})
 	}
+
 	holdsLong(t, 1000, func(draw choose) error { return runOracle(naiveSubject(mistakes{}), draw) })
 }

@@ -129,6 +129,7 @@ func drawNestedOp(draw choose, keys, args int) nestedOp {
 		key:   uint64(draw("key", keys)),
 		arg:   uint64(draw("arg", args)),
 	}
+
 	op.add = draw("add", 5) < 3
 	op.depth = 1 + draw("depth", 3)
 	return op
@@ -140,10 +141,12 @@ func (l leaf[S]) change(v *crdt.MapStore[uint64, *crdt.MapStore[uint64, S]], m *
 	if !op.add && op.depth == 1 {
 		return v.Remove(op.outer)
 	}
+
 	return v.Update(op.outer, func(in inner) crdt.Change[inner] {
 		if !op.add && op.depth == 2 {
 			return in.Remove(op.key)
 		}
+
 		return in.Update(op.key, func(s S) crdt.Change[S] {
 			if op.add {
 				return l.add(s, m, op.arg)
@@ -168,11 +171,13 @@ func (l leaf[S]) subject(keys int) Subject[*nested[S]] {
 					) crdt.Change[*crdt.MapStore[uint64, *crdt.MapStore[uint64, S]]] {
 						return l.change(v, d, op)
 					})
+
 					b := crdt.AppendORMapOp(nil, prepared, Uints(), values)
 					decoded, err := crdt.DecodeORMapOp(b, Uints(), values)
 					if err != nil {
 						t.Fatal(err)
 					}
+
 					delta := decoded.Effect(ms[replica])
 					m.Join(delta)
 					return delta
@@ -194,8 +199,23 @@ func (l leaf[S]) subject(keys int) Subject[*nested[S]] {
 
 func TestORMapLaws(t *testing.T) {
 	t.Parallel()
-	t.Run("sets", func(t *testing.T) { t.Parallel(); Laws(t, setLeaf().subject(2)) })
-	t.Run("counters", func(t *testing.T) { t.Parallel(); Laws(t, counterLeaf().subject(2)) })
-	t.Run("values", func(t *testing.T) { t.Parallel(); Laws(t, valueLeaf().subject(6)) })
-	t.Run("flags", func(t *testing.T) { t.Parallel(); Laws(t, flagLeaf().subject(3)) })
+	t.Run("sets", func(t *testing.T) {
+		t.Parallel()
+		Laws(t, setLeaf().subject(2))
+	})
+
+	t.Run("counters", func(t *testing.T) {
+		t.Parallel()
+		Laws(t, counterLeaf().subject(2))
+	})
+
+	t.Run("values", func(t *testing.T) {
+		t.Parallel()
+		Laws(t, valueLeaf().subject(6))
+	})
+
+	t.Run("flags", func(t *testing.T) {
+		t.Parallel()
+		Laws(t, flagLeaf().subject(3))
+	})
 }

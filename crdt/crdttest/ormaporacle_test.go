@@ -36,6 +36,7 @@ func (o *nestedOracle) alive(heard uint64) uint64 {
 		}
 		ended |= o.ops[i].observed
 	}
+
 	return adds &^ ended
 }
 
@@ -53,6 +54,7 @@ func (o *nestedOracle) perform(m meaning, op nestedOp, heard uint64) {
 			e.observed |= 1 << i
 		}
 	}
+
 	o.ops = append(o.ops, e)
 }
 
@@ -81,10 +83,12 @@ func (m meaning) value(live []place) nestedValue {
 		at := [2]uint64{p.outer, p.key}
 		args[at] = append(args[at], p.arg)
 	}
+
 	out := nestedValue{}
 	for at, as := range args {
 		out[at] = m.means(as)
 	}
+
 	return out
 }
 
@@ -113,12 +117,15 @@ func runMapOracle[S any](im subjectMap[S], draw choose) error {
 				op := o.ops[bits.TrailingZeros64(a)]
 				live = append(live, place{op.outer, op.key, op.arg})
 			}
+
 			if got, want := im.value(r.state), im.meaning.value(live); !reflect.DeepEqual(got, want) {
 				return fmt.Errorf("holds %v, want %v", got, want)
 			}
+
 			return nil
 		},
 	}
+
 	return d.run(draw)
 }
 
@@ -150,6 +157,7 @@ func (l leaf[S]) real() subjectMap[*nested[S]] {
 					out[[2]uint64{k, k2}] = l.value(v)
 				}
 			}
+
 			return out
 		},
 	}
@@ -190,11 +198,13 @@ func (s *naiveMap) join(delta *naiveMap, bad mapMistakes) {
 		for d := range s.seen {
 			above = above && delta.seen[d]
 		}
+
 		if above {
 			s.seen, s.live = maps.Clone(delta.seen), maps.Clone(delta.live)
 			return
 		}
 	}
+
 	mine, theirs := s.keys(), delta.keys()
 	before := maps.Clone(s.seen)
 	if bad.vector {
@@ -204,6 +214,7 @@ func (s *naiveMap) join(delta *naiveMap, bad mapMistakes) {
 			}
 		}
 	}
+
 	for d := range delta.seen {
 		if _, live := delta.live[d]; !live {
 			if p, ok := s.live[d]; ok && bad.bothSides && mine[p.outer] && theirs[p.outer] {
@@ -213,8 +224,10 @@ func (s *naiveMap) join(delta *naiveMap, bad mapMistakes) {
 		} else if !before[d] {
 			s.live[d] = delta.live[d]
 		}
+
 		s.seen[d] = true
 	}
+
 	if bad.keyContexts { // what was seen is forgotten with the last of a key: here, with the last of all
 		if now := s.keys(); len(now) == 0 && len(mine) > 0 {
 			s.seen = map[crdt.Dot]bool{}
@@ -232,6 +245,7 @@ func naiveMapSubject(m meaning, args int, bad mapMistakes) subjectMap[*naiveMap]
 				if !bad.digestSeen && !bad.wholeAnswer {
 					return from
 				}
+
 				delta := newNaiveMap()
 				for d := range from.seen {
 					if p, live := from.live[d]; !to.seen[d] {
@@ -241,9 +255,11 @@ func naiveMapSubject(m meaning, args int, bad mapMistakes) subjectMap[*naiveMap]
 						}
 					}
 				}
+
 				if bad.wholeAnswer {
 					maps.Copy(delta.seen, from.seen)
 				}
+
 				return delta
 			},
 		},
@@ -256,10 +272,13 @@ func naiveMapSubject(m meaning, args int, bad mapMistakes) subjectMap[*naiveMap]
 					delta.seen[d] = true
 				}
 			}
+
 			if op.add {
 				d := minter.Mint()
-				delta.seen[d], delta.live[d] = true, place{op.outer, op.key, op.arg}
+				delta.seen[d] = true
+				delta.live[d] = place{op.outer, op.key, op.arg}
 			}
+
 			s.join(delta, mapMistakes{})
 			switch {
 			case bad.wholeContext:
@@ -271,6 +290,7 @@ func naiveMapSubject(m meaning, args int, bad mapMistakes) subjectMap[*naiveMap]
 					}
 				}
 			}
+
 			return delta
 		},
 		value: func(s *naiveMap) nestedValue { return m.value(slices.Collect(maps.Values(s.live))) },
@@ -279,7 +299,8 @@ func naiveMapSubject(m meaning, args int, bad mapMistakes) subjectMap[*naiveMap]
 
 // both runs the map beside the model and lets the model speak where they differ.
 func both[S crdt.DotStore[S]](l leaf[S]) subjectMap[*beside[S]] {
-	real, model := l.real(), naiveMapSubject(l.meaning(), l.args, mapMistakes{})
+	real := l.real()
+	model := naiveMapSubject(l.meaning(), l.args, mapMistakes{})
 	return subjectMap[*beside[S]]{
 		replicated: replicated[*beside[S]]{
 			new: func() *beside[S] { return &beside[S]{real.new(), model.new()} },
@@ -303,9 +324,11 @@ func both[S crdt.DotStore[S]](l leaf[S]) subjectMap[*beside[S]] {
 			for r := range s.real.Context().Runs() {
 				n += int(r.To - r.From + 1)
 			}
+
 			if n != len(s.model.seen) || s.real.Size() != len(s.model.live) {
 				return nil
 			}
+
 			return real.value(s.real)
 		},
 	}
@@ -332,6 +355,7 @@ func TestORMapMeansResetRemove(t *testing.T) {
 // TestMapOracleFindsKnownWrongTurns makes each mistake in the model and expects the oracle to object.
 func TestMapOracleFindsKnownWrongTurns(t *testing.T) {
 	t.Parallel()
+
 	l := setLeaf()
 	for name, bad := range map[string]mapMistakes{
 		"a vector in place of a context":             {vector: true},
@@ -348,6 +372,7 @@ func TestMapOracleFindsKnownWrongTurns(t *testing.T) {
 			contradicted(t, func(draw choose) error { return runMapOracle(naiveMapSubject(l.meaning(), l.args, bad), draw) })
 		})
 	}
+
 	holdsLong(t, 1000, func(draw choose) error {
 		return runMapOracle(naiveMapSubject(l.meaning(), l.args, mapMistakes{}), draw)
 	})

@@ -37,14 +37,17 @@ func TestPartialOrderLaws(t *testing.T) {
 				draw := drawnBy(t)
 				a, e := names.position(draw, "after")
 				b, _ := names.position(draw, "before")
+
 				if draw("remove", 4) == 0 {
 					delta, _ := o.Remove(e)
 					return delta
 				}
+
 				delta, err := o.Add(names.next+1, a, b)
 				if err == nil {
 					names.next++
 				}
+
 				return delta
 			}
 		},
@@ -57,25 +60,30 @@ func TestPartialOrderLaws(t *testing.T) {
 // of after and before, over removed elements too.
 func TestPartialOrderMeansItsHistory(t *testing.T) {
 	t.Parallel()
+
 	type fact struct {
 		e             uint64
 		gone          bool
 		after, before uint64 // 0 is the start, or the end
 	}
+
 	type replica struct {
 		real  order
 		facts map[fact]bool
 	}
+
 	run := func(t require.TestingT, draw choose) {
 		var replicas [Replicas]replica
 		for i := range replicas {
 			replicas[i] = replica{crdt.NewPartialOrder(Uints()), map[fact]bool{}}
 		}
+
 		names := &orderNames{}
 		type message struct {
 			delta order
 			fact  fact
 		}
+
 		var messages []message
 		for range 5 + draw("steps", 30) {
 			r := &replicas[draw("replica", Replicas)]
@@ -90,10 +98,12 @@ func TestPartialOrderMeansItsHistory(t *testing.T) {
 					delta, err = r.real.Remove(after)
 				} else {
 					f = fact{e: names.next + 1, after: after, before: before}
-					if delta, err = r.real.Add(f.e, a, b); err == nil {
+					delta, err = r.real.Add(f.e, a, b)
+					if err == nil {
 						names.next++
 					}
 				}
+
 				if err == nil {
 					r.facts[f] = true
 					messages = append(messages, message{delta, f})
@@ -107,21 +117,25 @@ func TestPartialOrderMeansItsHistory(t *testing.T) {
 				d, err := o.real.Since(r.real.Digest())
 				require.NoError(t, err)
 				r.real.Join(d)
+
 				for f := range o.facts {
 					r.facts[f] = true
 				}
 			}
+
 			n := names.next + 1
 			before := make([][]bool, n)
 			for i := range before {
 				before[i] = make([]bool, n)
 			}
+
 			placed, gone := make([]bool, n), make([]bool, n)
 			for f := range r.facts {
 				if f.gone {
 					gone[f.e] = true
 					continue
 				}
+
 				placed[f.e] = true
 				if f.after > 0 {
 					before[f.after][f.e] = true
@@ -130,6 +144,7 @@ func TestPartialOrderMeansItsHistory(t *testing.T) {
 					before[f.e][f.before] = true
 				}
 			}
+
 			for k := range n {
 				for i := range n {
 					for j := range n {
@@ -137,15 +152,18 @@ func TestPartialOrderMeansItsHistory(t *testing.T) {
 					}
 				}
 			}
+
 			line := slices.Collect(r.real.All())
 			count := 0
 			for i := uint64(1); i < n; i++ {
 				require.Equal(t, placed[i] && !gone[i], r.real.Contains(i))
 				at := slices.Index(line, i)
 				require.Equal(t, placed[i] && !gone[i], at >= 0)
+
 				if at >= 0 {
 					count++
 				}
+
 				for j := uint64(1); j < n; j++ {
 					require.Equal(t, before[i][j], r.real.Before(crdt.At(i), crdt.At(j)))
 					require.False(t, before[i][j] && before[j][i], "names are used once, so there are no cycles")
@@ -154,9 +172,11 @@ func TestPartialOrderMeansItsHistory(t *testing.T) {
 					}
 				}
 			}
+
 			require.Len(t, line, count)
 		}
 	}
+
 	rapid.Check(t, func(t *rapid.T) { run(t, drawnBy(t)) })
 	for seed := range seeds.Of(t, 100) {
 		run(t, random(seed))

@@ -27,6 +27,7 @@ func (r row) encode() (b []byte) {
 			b = protowire.AppendVarint(protowire.AppendTag(b, protowire.Number(i+1), protowire.VarintType), v)
 		}
 	}
+
 	return b
 }
 
@@ -34,8 +35,10 @@ func decodeRow(message string) (r row) {
 	for b := []byte(message); len(b) > 0; {
 		number, _, n := protowire.ConsumeTag(b)
 		v, m := protowire.ConsumeVarint(b[n:])
-		r[number-1], b = v, b[n+m:]
+		r[number-1] = v
+		b = b[n+m:]
 	}
+
 	return r
 }
 
@@ -56,6 +59,7 @@ func drawWrite(t *rapid.T, m mergingMap, serial uint64, actor crdt.Actor) record
 	for i := range 3 {
 		w.row[i] = rapid.Uint64Range(0, 2).Draw(t, "value")
 	}
+
 	var op mergingOp
 	var naming crdt.Naming
 	id, exists := m.Record(w.key)
@@ -70,6 +74,7 @@ func drawWrite(t *rapid.T, m mergingMap, serial uint64, actor crdt.Actor) record
 		id.Timestamp += rapid.Int64Range(0, 1).Draw(t, "lowered by") * 5
 		op.Update = []crdt.RegisterMapUpdate[uint64]{{Key: w.key, Record: id, Fields: crdt.PickFields(w.row.encode(), w.fields)}}
 	}
+
 	w.delta = m.Prepare(op, rapid.Int64Range(1, 12).Draw(t, "clock")).EffectAs(actor, &naming)
 	w.at = naming.Found.Newest
 	return w
@@ -107,6 +112,7 @@ func specifiedRows(writes []recordWrite) map[uint64]row {
 			rows[w.key] = r
 		}
 	}
+
 	return rows
 }
 
@@ -121,10 +127,12 @@ func TestMergingMapAgainstOracle(t *testing.T) {
 			has    map[int]bool
 			traced map[[2]any]int
 		}
+
 		var replicas []replica
 		for range Replicas {
 			replicas = append(replicas, replica{crdt.EmptyState(codec), map[int]bool{}, map[[2]any]int{}})
 		}
+
 		var writes []recordWrite
 		for range rapid.IntRange(1, 80).Draw(t, "steps") {
 			at := rapid.IntRange(0, Replicas-1).Draw(t, "replica")
@@ -137,12 +145,14 @@ func TestMergingMapAgainstOracle(t *testing.T) {
 				delta = writes[len(writes)-1].delta
 			case step < 5:
 				i := rapid.IntRange(0, len(writes)-1).Draw(t, "write")
-				r.has[i], delta = true, writes[i].delta
+				r.has[i] = true
+				delta = writes[i].delta
 			default:
 				from := rapid.SampledFrom(replicas).Draw(t, "from")
 				maps.Copy(r.has, from.has)
 				delta, _ = from.state.Since(r.state.Digest())
 			}
+
 			delta, err := codec.Decode(codec.Append(nil, delta))
 			require.NoError(t, err)
 			weigh := func(weight int) func(uint64, string) {
@@ -154,10 +164,13 @@ func TestMergingMapAgainstOracle(t *testing.T) {
 			for i := range r.has {
 				known = append(known, writes[i])
 			}
-			shown, weights := map[uint64]row{}, map[[2]any]int{}
+
+			shown := map[uint64]row{}
+			weights := map[[2]any]int{}
 			for k, v := range r.state.All() {
 				shown[k], weights[[2]any{k, decodeRow(v)}] = decodeRow(v), 1
 			}
+
 			require.Equal(t, specifiedRows(known), shown)
 			require.Equal(t, len(shown), r.state.Len())
 			maps.DeleteFunc(r.traced, func(_ [2]any, weight int) bool { return weight == 0 })

@@ -12,8 +12,10 @@ import (
 
 func TestMVRegisterLaws(t *testing.T) {
 	t.Parallel()
+
 	codec := Strings()
 	type register = *crdt.MVRegister[string]
+
 	Laws(t, Subject[register]{
 		New: func() register { return crdt.NewMVRegister(codec) },
 		Begin: func() func(*rapid.T, int, register) register {
@@ -39,8 +41,10 @@ func TestMVRegisterLaws(t *testing.T) {
 
 func TestIVarLaws(t *testing.T) {
 	t.Parallel()
+
 	codec := Strings()
 	type ivar = *crdt.IVar[string]
+
 	Laws(t, Subject[ivar]{
 		New: func() ivar { return crdt.NewIVar(codec) },
 		Begin: func() func(*rapid.T, int, ivar) ivar {
@@ -59,10 +63,14 @@ func byLength(a, b string) int { return cmp.Compare(len(a), len(b)) }
 
 func TestMaxAndMinRegisterLaws(t *testing.T) {
 	t.Parallel()
-	uints, strs := Uints(), Strings()
+
+	uints := Uints()
+	strs := Strings()
+
 	t.Run("max", func(t *testing.T) {
 		t.Parallel()
 		type register = *crdt.MaxRegister[uint64]
+
 		Laws(t, Subject[register]{
 			New: func() register { return crdt.NewMaxRegister(uints) },
 			Begin: func() func(*rapid.T, int, register) register {
@@ -72,12 +80,14 @@ func TestMaxAndMinRegisterLaws(t *testing.T) {
 			Decode: func(b []byte) (register, error) { return crdt.DecodeMaxRegister(b, uints) },
 		})
 	})
+
 	text := rapid.Custom(func(t *rapid.T) string {
 		return strings.Repeat(rapid.SampledFrom([]string{"a", "b"}).Draw(t, "c"), rapid.IntRange(0, 3).Draw(t, "n"))
 	})
 	t.Run("max in a given order", func(t *testing.T) {
 		t.Parallel()
 		type register = *crdt.MaxRegister[string]
+
 		Laws(t, Subject[register]{
 			New: func() register { return crdt.NewMaxRegisterFunc(strs, byLength) },
 			Begin: func() func(*rapid.T, int, register) register {
@@ -87,9 +97,11 @@ func TestMaxAndMinRegisterLaws(t *testing.T) {
 			Decode: func(b []byte) (register, error) { return crdt.DecodeMaxRegisterFunc(b, strs, byLength) },
 		})
 	})
+
 	t.Run("min in a given order", func(t *testing.T) {
 		t.Parallel()
 		type register = *crdt.MinRegister[string]
+
 		Laws(t, Subject[register]{
 			New: func() register { return crdt.NewMinRegisterFunc(strs, byLength) },
 			Begin: func() func(*rapid.T, int, register) register {
@@ -114,6 +126,7 @@ func TestFlagLaws(t *testing.T) {
 			Decode: crdt.DecodeGFlag,
 		})
 	})
+
 	t.Run("enable wins", func(t *testing.T) {
 		t.Parallel()
 		Laws(t, Subject[*crdt.EWFlag]{
@@ -137,6 +150,7 @@ func TestFlagLaws(t *testing.T) {
 			Decode: crdt.DecodeEWFlag,
 		})
 	})
+
 	t.Run("disable wins", func(t *testing.T) {
 		t.Parallel()
 		Laws(t, Subject[*crdt.DWFlag]{
@@ -165,6 +179,7 @@ func TestFlagLaws(t *testing.T) {
 func rwSetSubject(spread uint64) Subject[*crdt.RWSet[uint64]] {
 	codec := Uints()
 	type set = *crdt.RWSet[uint64]
+
 	return Subject[set]{
 		New: crdt.NewRWSet[uint64],
 		Begin: func() func(*rapid.T, int, set) set {
@@ -199,13 +214,21 @@ func rwSetSubject(spread uint64) Subject[*crdt.RWSet[uint64]] {
 
 func TestRWSetLaws(t *testing.T) {
 	t.Parallel()
-	t.Run("few elements", func(t *testing.T) { t.Parallel(); Laws(t, rwSetSubject(2)) })
-	t.Run("many elements", func(t *testing.T) { t.Parallel(); Laws(t, rwSetSubject(40)) })
+	t.Run("few elements", func(t *testing.T) {
+		t.Parallel()
+		Laws(t, rwSetSubject(2))
+	})
+
+	t.Run("many elements", func(t *testing.T) {
+		t.Parallel()
+		Laws(t, rwSetSubject(40))
+	})
 }
 
 func gsetSubject(spread uint64, loose bool) Subject[*crdt.GSet[uint64]] {
 	codec := Uints()
 	type set = *crdt.GSet[uint64]
+
 	return Subject[set]{
 		New: func() set { return crdt.NewGSet(codec) },
 		Begin: func() func(*rapid.T, int, set) set {
@@ -224,12 +247,14 @@ func stride(t *rapid.T, spread uint64) (es []uint64) {
 		es = append(es, e)
 		e = (e*13 + 5) % (spread + 1)
 	}
+
 	return es
 }
 
 func twoPhaseSubject(spread uint64, loose bool) Subject[*crdt.TwoPhaseSet[uint64]] {
 	codec := Uints()
 	type set = *crdt.TwoPhaseSet[uint64]
+
 	return Subject[set]{
 		New: func() set { return crdt.NewTwoPhaseSet(codec) },
 		Begin: func() func(*rapid.T, int, set) set {
@@ -248,12 +273,26 @@ func twoPhaseSubject(spread uint64, loose bool) Subject[*crdt.TwoPhaseSet[uint64
 
 func TestGSetLaws(t *testing.T) {
 	t.Parallel()
-	t.Run("few elements", func(t *testing.T) { t.Parallel(); Laws(t, gsetSubject(6, false)) })
-	t.Run("many elements", func(t *testing.T) { t.Parallel(); Laws(t, gsetSubject(700, true)) })
+	t.Run("few elements", func(t *testing.T) {
+		t.Parallel()
+		Laws(t, gsetSubject(6, false))
+	})
+
+	t.Run("many elements", func(t *testing.T) {
+		t.Parallel()
+		Laws(t, gsetSubject(700, true))
+	})
 }
 
 func TestTwoPhaseSetLaws(t *testing.T) {
 	t.Parallel()
-	t.Run("few elements", func(t *testing.T) { t.Parallel(); Laws(t, twoPhaseSubject(6, false)) })
-	t.Run("many elements", func(t *testing.T) { t.Parallel(); Laws(t, twoPhaseSubject(700, true)) })
+	t.Run("few elements", func(t *testing.T) {
+		t.Parallel()
+		Laws(t, twoPhaseSubject(6, false))
+	})
+
+	t.Run("many elements", func(t *testing.T) {
+		t.Parallel()
+		Laws(t, twoPhaseSubject(700, true))
+	})
 }

@@ -49,6 +49,7 @@ func textType() sequenceType[*crdt.Text] {
 				points = slices.Replace(points, c.Pos, c.Pos+c.Delete, []rune(c.Insert)...)
 				units = slices.Replace(units, c.PosUTF16, c.PosUTF16+c.DeleteUTF16, utf16.Encode([]rune(c.Insert))...)
 			}
+
 			require.Equal(t, string(points), string(utf16.Decode(units)))
 			return string(points)
 		},
@@ -83,6 +84,7 @@ func anyListType[L interface {
 				require.True(t, slices.Equal(values[c.Pos:c.Pos+len(c.Removed)], c.Removed))
 				values = slices.Replace(values, c.Pos, c.Pos+len(c.Removed), c.Insert...)
 			}
+
 			return strings.Join(values, "")
 		},
 	}
@@ -110,10 +112,13 @@ func (s sequenceType[L]) edit(t require.TestingT, draw choose, l L, m *crdt.Mint
 		if to > from {
 			to++
 		}
+
 		return delta, func(f fugue) fugue { return f.edit(before, from, 1, to, true, nil) }
 	}
+
 	pos := []int{0, length, draw("pos", length+1), draw("pos", length+1)}[draw("where", 4)]
-	n, insert := min(length-pos, draw("deletes", 2)*draw("delete", most)), letters(draw, draw("insert", most))
+	n := min(length-pos, draw("deletes", 2)*draw("delete", most))
+	insert := letters(draw, draw("insert", most))
 	delta, err := s.splice(l, m, pos, n, string(insert))
 	require.NoError(t, err)
 	return delta, func(f fugue) fugue { return f.edit(before, pos, n, pos, false, insert) }
@@ -150,16 +155,20 @@ func (s sequenceType[L]) history(t *testing.T, draw choose, steps, most int, hos
 		l L
 		f fugue
 	}
+
 	var replicas, sent []both
 	for range Replicas {
 		replicas = append(replicas, both{crdt.EmptyState(s.codec), fugue{}})
 	}
+
 	copied := func(l L) L {
 		out, err := s.codec.Decode(l.Append(nil))
 		require.NoError(t, err)
 		return out
 	}
-	ms, all := minters(), fugue{}
+
+	ms := minters()
+	all := fugue{}
 	for range steps {
 		i := draw("replica", Replicas)
 		r, other := &replicas[i], replicas[draw("other", Replicas)]
@@ -181,30 +190,36 @@ func (s sequenceType[L]) history(t *testing.T, draw choose, steps, most int, hos
 			require.Equal(t, s.value(other.l), s.follow(t, r.l, other.l, false))
 			r.l = copied(r.l)
 		}
+
 		var before []crdt.Dot
 		if hostile {
 			before = r.f.walk()
 			r.l.Hash() // it is kept from now on
 		}
+
 		r.f.join(delta.f)
 		all.join(delta.f)
 		places, want := r.f.shown()
 		require.Equal(t, string(want), s.follow(t, r.l, copied(delta.l), true))
 		require.Equal(t, string(want), s.value(r.l))
+
 		for _, id := range before {
 			if _, ok := r.l.Position(crdt.Cursor{ID: id}); !ok {
 				t.Fatalf("a join has taken %v out of the order", id)
 			}
 		}
+
 		if pos := draw("cursor", len(want)+1); pos > 0 {
 			at, ok := r.l.Position(crdt.Cursor{ID: places[pos-1]})
 			require.True(t, ok && at == pos && r.l.Cursor(pos).ID == places[pos-1])
 		}
 	}
+
 	for i := range 4 * Replicas {
 		to := replicas[(i+1)%Replicas].l
 		pieces, err := crdt.Pieces(replicas[i%Replicas].l, to.Digest(), s.codec, 200)
 		require.NoError(t, err)
+
 		for b := range pieces {
 			piece, err := s.codec.Decode(b)
 			require.NoError(t, err)
@@ -212,9 +227,11 @@ func (s sequenceType[L]) history(t *testing.T, draw choose, steps, most int, hos
 			to.Join(piece)
 		}
 	}
+
 	_, want := all.shown()
 	whole, err := s.of(s.made(t, all).Shape())
 	require.NoError(t, err)
+
 	for _, r := range replicas {
 		require.Equal(t, string(want), s.value(r.l))
 		require.Equal(t, whole.Append(nil), r.l.Append(nil))
@@ -226,7 +243,8 @@ func (s sequenceType[L]) meansFugue(t *testing.T) {
 	t.Parallel()
 	n := 0
 	for seed := range seeds.Of(t, *histories) {
-		switch n++; n % 1000 {
+		n++
+		switch n % 1000 {
 		case 1: // trees of several levels
 			s.history(t, random(seed), 600, 5, false)
 		case 2, 3: // runs of several chunks
@@ -245,16 +263,20 @@ func TestMovableListMeansFugue(t *testing.T) { movableType().meansFugue(t) }
 func (s sequenceType[L]) undoes(t *testing.T) {
 	t.Parallel()
 	for seed := range seeds.Of(t, *histories) {
-		draw, l, m := random(seed), crdt.EmptyState(s.codec), &crdt.Minter{Actor: 1}
+		draw := random(seed)
+		l := crdt.EmptyState(s.codec)
+		m := &crdt.Minter{Actor: 1}
 		var h crdt.History[L]
-		values, at := []string{""}, 0
+		values := []string{""}
+		at := 0
 		for range 60 {
 			switch step := draw("step", 7); {
 			case step < 3:
 				if delta, _ := s.edit(t, draw, l, m, 5); !delta.IsEmpty() {
 					h.Record(l, delta, false)
 					l.Join(delta)
-					values, at = append(values[:at+1], s.value(l)), at+1
+					values = append(values[:at+1], s.value(l))
+					at = at + 1
 				}
 			case step < 5:
 				l.Join(h.Undo(l, m))
@@ -263,9 +285,11 @@ func (s sequenceType[L]) undoes(t *testing.T) {
 				l.Join(h.Redo(l, m))
 				at = min(at+1, len(values)-1)
 			}
+
 			require.Equal(t, values[at], s.value(l))
 			require.True(t, h.CanUndo() == (at > 0) && h.CanRedo() == (at < len(values)-1))
 		}
+
 		for at--; at >= 0; at-- {
 			l.Join(h.Undo(l, m))
 			require.Equal(t, values[at], s.value(l))
@@ -281,24 +305,33 @@ func TestConcurrentTypingDoesNotInterleave(t *testing.T) {
 	t.Parallel()
 	words := []string{"ABCD", "KLMN", "WXYZ"}
 	for seed := range seeds.Of(t, *histories) {
-		draw, base, ms := random(seed), crdt.NewText(), minters()
+		draw := random(seed)
+		base := crdt.NewText()
+		ms := minters()
 		for range draw("edits", 8) {
 			delta, _ := textType().edit(t, draw, base, ms[draw("writer", Replicas)], 4)
 			base.Join(delta)
 		}
-		pos, merged := draw("pos", base.Len()+1), base.Clone()
+
+		pos := draw("pos", base.Len()+1)
+		merged := base.Clone()
 		for i, word := range words {
-			mine, backwards := base.Clone(), draw("backwards", 2) == 0
+			mine := base.Clone()
+			backwards := draw("backwards", 2) == 0
 			for n := range word {
-				at, letter := pos+n, word[n]
+				at := pos + n
+				letter := word[n]
 				if backwards {
-					at, letter = pos, word[len(word)-1-n]
+					at = pos
+					letter = word[len(word)-1-n]
 				}
+
 				delta, err := mine.Splice(ms[i], at, 0, string(letter))
 				require.NoError(t, err)
 				merged.Join(delta)
 			}
 		}
+
 		for _, word := range words {
 			require.Contains(t, merged.Slice(pos, 12), word)
 		}

@@ -33,6 +33,7 @@ func (c *leaky) told(inner *crdt.GCounter, share bool) *leaky {
 	case share && inner.Equal(c.inner):
 		return &leaky{c.inner, c.mistake}
 	}
+
 	return &leaky{inner, c.mistake}
 }
 
@@ -103,16 +104,23 @@ func fixedHistories(s Subject[*leaky]) []history[*leaky] {
 // A novelty or a delta that is the state changes with it, and says later what it did not say when it was sent.
 func TestLawsFindWhatShares(t *testing.T) {
 	t.Parallel()
-	t.Run("nothing", func(t *testing.T) { t.Parallel(); Laws(t, leakySubject(&mistake{})) })
+	t.Run("nothing", func(t *testing.T) {
+		t.Parallel()
+		Laws(t, leakySubject(&mistake{}))
+	})
+
 	found := func(m mistake) int {
-		n, s := 0, leakySubject(&m)
+		n := 0
+		s := leakySubject(&m)
 		for _, h := range fixedHistories(s) {
 			if h.shared != "" {
 				n++
 			}
 		}
+
 		return n
 	}
+
 	inJoin := func(m mistake) string {
 		s := leakySubject(&m)
 		b, c := s.New(), s.New()
@@ -128,8 +136,10 @@ func TestLawsFindWhatShares(t *testing.T) {
 
 func TestLawsSayWhatTheSubjectLacks(t *testing.T) {
 	t.Parallel()
+
 	whole := leakySubject(&mistake{})
 	require.Empty(t, whole.missing())
+
 	for name, without := range map[string]func(*Subject[*leaky]){
 		"New":    func(s *Subject[*leaky]) { s.New = nil },
 		"Begin":  func(s *Subject[*leaky]) { s.Begin = nil },

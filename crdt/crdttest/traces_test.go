@@ -55,6 +55,7 @@ func requireTraces[S crdt.Lattice[S]](t *testing.T, im tracing[S]) {
 		for i := range replicas {
 			replicas[i] = &traced[S]{set: im.new(), mirror: map[uint64]bool{}}
 		}
+
 		deltas := []S{im.new()}
 		for range 60 {
 			i := r.IntN(Replicas)
@@ -71,6 +72,7 @@ func requireTraces[S crdt.Lattice[S]](t *testing.T, im tracing[S]) {
 				delta, err = replicas[r.IntN(Replicas)].set.Since(w.set.Digest())
 				require.NoError(t, err)
 			}
+
 			before := w.set.Clone()
 			novelty := im.join(w, delta)
 			require.NoError(t, w.err, "seed %d", seed)
@@ -83,10 +85,12 @@ func requireTraces[S crdt.Lattice[S]](t *testing.T, im tracing[S]) {
 }
 
 func someOf(r *rand.Rand) []uint64 {
-	es, spread := make([]uint64, r.IntN(40)), 3+r.Uint64N(600)
+	es := make([]uint64, r.IntN(40))
+	spread := 3 + r.Uint64N(600)
 	for i := range es {
 		es[i] = r.Uint64N(spread)
 	}
+
 	return es
 }
 
@@ -127,17 +131,21 @@ func TestTracesOfGMapTellWhichKeysChange(t *testing.T) {
 			deltas = append(deltas, m.Clone().Update(r.Uint64N(8), func(c *crdt.GCounter) *crdt.GCounter { return c.Add(actor, 1) }))
 			delta := deltas[r.IntN(len(deltas))].Clone()
 			delta.Join(deltas[r.IntN(len(deltas))])
-			before, told := m.Clone(), map[uint64]int{}
+			before := m.Clone()
+			told := map[uint64]int{}
 			novelty := m.JoinTrace(delta, func(k uint64) {
 				require.True(t, m.Equal(before), "seed %d: nothing has changed yet", seed)
 				told[k]++
 			})
+
 			want := map[uint64]int{}
 			for k := range novelty.All() {
 				want[k] = 1
 			}
+
 			require.Equal(t, want, told, "seed %d", seed)
 		}
+
 		require.Nil(t, m.JoinTrace(m, func(uint64) { require.Fail(t, "it holds what it holds") }))
 		require.Nil(t, m.JoinTrace(nil, nil))
 	}
@@ -146,29 +154,38 @@ func TestTracesOfGMapTellWhichKeysChange(t *testing.T) {
 // A map of registers tells the values that come, then those that go.
 func TestTracesOfRegisterMapTellWhatComesAndGoes(t *testing.T) {
 	t.Parallel()
+
 	m := crdt.NewRegisterMap(Strings(), Uints())
 	var told []string
 	join := func(change func(*crdt.RegisterMap[string, uint64])) {
 		told = nil
 		delta := crdt.NewRegisterMap(Strings(), Uints())
 		change(delta)
+
 		note := func(sign string) func(string, uint64) {
 			return func(k string, v uint64) {
 				now, ok := m.Get(k)
 				told = append(told, fmt.Sprintf("%s%s%d now %d%t", sign, k, v, now, ok))
 			}
 		}
+
 		novelty := m.JoinTrace(delta, note("+"), note("-"))
 		require.True(t, m.Clone().Join(novelty).IsEmpty())
 		require.Nil(t, m.JoinTrace(delta, note("again +"), note("again -")))
 	}
+
 	join(func(d *crdt.RegisterMap[string, uint64]) { d.Set(2, 1, "a", 1) })
 	require.Equal(t, []string{"+a1 now 1true"}, told)
 	join(func(d *crdt.RegisterMap[string, uint64]) { d.Set(3, 1, "a", 5) })
 	require.Equal(t, []string{"+a5 now 5true", "-a1 now 5true"}, told)
+
 	join(func(d *crdt.RegisterMap[string, uint64]) { d.Set(2, 9, "a", 7) })
 	require.Empty(t, told, "it was written over before it came")
-	join(func(d *crdt.RegisterMap[string, uint64]) { d.Remove(4, 1, "a"); d.Remove(4, 1, "b") })
+	join(func(d *crdt.RegisterMap[string, uint64]) {
+		d.Remove(4, 1, "a")
+		d.Remove(4, 1, "b")
+	})
+
 	require.Equal(t, []string{"-a5 now 0false"}, told)
 	join(func(d *crdt.RegisterMap[string, uint64]) { d.Set(1, 1, "b", 3) })
 	require.Empty(t, told)

@@ -57,7 +57,10 @@ func (s fourSets) join(o fourSets) {
 	maps.Copy(s.er, o.er)
 }
 
-func (s fourSets) vertex(v uint64) bool { k := [2]uint64{v}; return s.va[k] && !s.vr[k] }
+func (s fourSets) vertex(v uint64) bool {
+	k := [2]uint64{v}
+	return s.va[k] && !s.vr[k]
+}
 
 func (s fourSets) edge(from, to uint64) bool {
 	k := [2]uint64{from, to}
@@ -86,23 +89,28 @@ func (s fourSets) apply(op graphOp) (fourSets, bool) {
 		}
 		d.va[v], d.vr[v] = true, true
 	}
+
 	if ok {
 		s.join(d)
 	}
+
 	return d, ok
 }
 
 func TestTwoPhaseGraphMeansFourSets(t *testing.T) {
 	t.Parallel()
+
 	type both struct {
 		real  twoPhase
 		model fourSets
 	}
+
 	run := func(t require.TestingT, draw choose) {
 		var replicas [Replicas]both
 		for i := range replicas {
 			replicas[i] = both{crdt.NewTwoPhaseGraph(Uints()), newFourSets()}
 		}
+
 		var messages []both
 		for range 5 + draw("steps", 50) {
 			r := &replicas[draw("replica", Replicas)]
@@ -112,6 +120,7 @@ func TestTwoPhaseGraphMeansFourSets(t *testing.T) {
 				delta, err := applyTwoPhase(r.real, op)
 				want, ok := r.model.apply(op)
 				require.Equal(t, ok, err == nil, "%+v: %v", op, err)
+
 				if delta != nil { // what is there already is no news
 					messages = append(messages, both{delta, want})
 				}
@@ -126,6 +135,7 @@ func TestTwoPhaseGraphMeansFourSets(t *testing.T) {
 				r.real.Join(d)
 				r.model.join(o.model)
 			}
+
 			var vs []uint64
 			es := 0
 			for v := range uint64(3) {
@@ -133,6 +143,7 @@ func TestTwoPhaseGraphMeansFourSets(t *testing.T) {
 				if r.model.vertex(v) {
 					vs = append(vs, v)
 				}
+
 				for w := range uint64(3) {
 					require.Equal(t, r.model.edge(v, w), r.real.HasEdge(v, w))
 					if r.model.edge(v, w) {
@@ -140,10 +151,12 @@ func TestTwoPhaseGraphMeansFourSets(t *testing.T) {
 					}
 				}
 			}
+
 			require.Equal(t, vs, slices.Collect(r.real.Vertices()))
 			require.Len(t, slices.Collect(r.real.Edges()), es)
 		}
 	}
+
 	rapid.Check(t, func(t *rapid.T) { run(t, drawnBy(t)) })
 	for seed := range seeds.Of(t, 300) {
 		run(t, random(seed))

@@ -34,6 +34,7 @@ func Fuzz(f *testing.F, all []Decoder) {
 	if len(all) > 256 {
 		f.Fatalf("%d decoders are too many for one target", len(all))
 	}
+
 	for i, d := range all {
 		f.Add(byte(i), byte(0), []byte{})
 		for _, seed := range d.Seeds {
@@ -45,6 +46,7 @@ func Fuzz(f *testing.F, all []Decoder) {
 			}
 		}
 	}
+
 	f.Fuzz(func(t *testing.T, which, how byte, b []byte) {
 		if fields := paths(b, nil); how > 0 && int(how-1)/ways < len(fields) {
 			b = blown(b, fields[int(how-1)/ways], int(how-1)%ways)
@@ -57,10 +59,12 @@ func (d Decoder) check(t *testing.T, b []byte) {
 	constant := cmp.Or(d.Constant, 32<<10)
 	used := 0
 	for range 3 { // The first call fills pools, and the fuzzer has goroutines of its own.
-		if used = allocated(func() { d.Decode(b) }); used <= PerByte*len(b)+constant {
+		used = allocated(func() { d.Decode(b) })
+		if used <= PerByte*len(b)+constant {
 			return
 		}
 	}
+
 	t.Fatalf("%s allocates %d bytes for %d, which is %d for each and the constant; %d are allowed. The input begins with %x",
 		d.Name, used, len(b), (used-constant)/max(len(b), 1)+1, PerByte, b[:min(len(b), 48)])
 }
@@ -107,6 +111,7 @@ func fieldsOf(b []byte) (all []field) {
 		if size < 0 {
 			return nil
 		}
+
 		f := field{number: number, from: at, to: at + size, hasContent: typ == protowire.BytesType}
 		if _, _, tag := protowire.ConsumeTag(b[at:]); f.hasContent {
 			f.content, _ = protowire.ConsumeBytes(b[at+tag:])
@@ -114,8 +119,10 @@ func fieldsOf(b []byte) (all []field) {
 		if !slices.ContainsFunc(all, func(had field) bool { return had.number == number }) {
 			all = append(all, f)
 		}
+
 		at = f.to
 	}
+
 	return all
 }
 
@@ -123,10 +130,12 @@ func fieldsOf(b []byte) (all []field) {
 func paths(b []byte, above []field) (all [][]field) {
 	for _, f := range fieldsOf(b) {
 		path := append(slices.Clip(above), f)
-		if all = append(all, path); len(path) < maxDepth {
+		all = append(all, path)
+		if len(path) < maxDepth {
 			all = append(all, paths(f.content, path)...)
 		}
 	}
+
 	return all
 }
 
@@ -145,8 +154,10 @@ func blown(b []byte, path []field, way int) []byte {
 	case way != repeated && f.hasContent:
 		one = with(nil)
 	}
+
 	if way == interleaved {
 		one = append(slices.Clip(one), 15<<3, 0)
 	}
+
 	return slices.Concat(b[:f.from], bytes.Repeat(one, blownBytes/len(one)+1), b[f.to:])
 }

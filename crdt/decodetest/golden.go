@@ -30,6 +30,7 @@ const GoldenFile = "testdata/golden.txt"
 // that comes first, or second of two. Decode is a function of the bytes, and perhaps of a pointer to fill.
 func Golden(t *testing.T, name string, encode, decode any) {
 	t.Helper()
+
 	file, _ := os.ReadFile(GoldenFile) // without it, all lines are missing
 	known := map[string]bool{}
 	for line := range strings.Lines(string(file)) {
@@ -39,14 +40,17 @@ func Golden(t *testing.T, name string, encode, decode any) {
 			if got := decoded(decode, b); err != nil || got != want {
 				t.Errorf("%s: %s decodes to\n%s, want\n%s", name, digits, got, want)
 			}
+
 			known[string(b)] = true
 		}
 	}
+
 	for s := range samples {
 		b := s.encoded(encode)
 		if known[string(b)] {
 			continue
 		}
+
 		known[string(b)] = true
 		file = fmt.Appendf(file, "%s\tx%x\t%s\n", name, b, decoded(decode, b))
 		if os.Getenv("GOLDEN") != "add" {
@@ -74,11 +78,13 @@ func (s sample) encoded(encode any) []byte {
 	buffer := slices.Index(slices.Collect(f.Type().Ins()), bytesType)
 	path := ""
 	for i := range args {
-		if args[i] = reflect.New(f.Type().In(i)).Elem(); i != buffer || i > 0 && len(args) > 2 {
+		args[i] = reflect.New(f.Type().In(i)).Elem()
+		if i != buffer || i > 0 && len(args) > 2 {
 			s.fill(args[i], path, nil)
 			path += "+"
 		}
 	}
+
 	return f.Call(args)[0].Bytes()
 }
 
@@ -90,6 +96,7 @@ func (s sample) fill(v reflect.Value, path string, outer []reflect.Type) {
 		s.fill(p, path+step, outer)
 		return p
 	}
+
 	switch t, k := v.Type(), v.Kind(); {
 	case k == reflect.Pointer && !strings.HasSuffix(path, "."): // an argument or an element is never nil
 		v.Set(fresh(t.Elem(), "").Addr())
@@ -109,6 +116,7 @@ func (s sample) fill(v reflect.Value, path string, outer []reflect.Type) {
 		} else if s == extreme {
 			number = -number
 		}
+
 		v.Set(reflect.ValueOf(number).Convert(t))
 	case k == reflect.Pointer:
 		v.Set(fresh(t.Elem(), "").Addr())
@@ -144,8 +152,10 @@ func decoded(decode any, b []byte) string {
 			arg = reflect.New(t.Elem())
 			values = append(values, arg)
 		}
+
 		args = append(args, arg)
 	}
+
 	values = append(values, f.Call(args)...)
 	var parts []string
 	for i, v := range values {
@@ -155,6 +165,7 @@ func decoded(decode any, b []byte) string {
 			return "refused"
 		}
 	}
+
 	return strings.Join(parts, " ")
 }
 
@@ -187,6 +198,7 @@ func printed(v reflect.Value, input []byte) string {
 	case k == reflect.Struct:
 		own := reflect.New(t).Elem()
 		own.Set(v)
+
 		for i := range v.NumField() {
 			if !v.Field(i).IsZero() {
 				parts = append(parts, t.Field(i).Name+":"+printed(opened(own, i), input))
@@ -197,6 +209,7 @@ func printed(v reflect.Value, input []byte) string {
 	default:
 		return fmt.Sprintf("%#v", v)
 	}
+
 	slices.Sort(parts)
 	return "{" + strings.Join(parts, " ") + "}"
 }

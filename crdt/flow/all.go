@@ -42,6 +42,7 @@ func allOf(in *Spec) *Spec {
 	if in == nil || in.all != nil {
 		return in
 	}
+
 	marked := *in
 	marked.all = func(s *Spec, fold func() *groupFold) {
 		// Each node where ways begin is one port.
@@ -53,9 +54,12 @@ func allOf(in *Spec) *Spec {
 				s.ports = append(s.ports, from)
 			}
 		})
+
 		// The fold's input becomes the unmarked node, which its fingerprint covers. param sets that apart from a fold
 		// without All.
-		s.Inputs[0], s.param = in, "all"
+		s.Inputs[0] = in
+		s.param = "all"
+
 		s.buildWith = func(codecOf func(*Spec) codec) builder {
 			paths := make([][]path, len(s.ports))
 			in.trace(codecOf, unchanged, func(from *Spec, p path) { paths[port(from)] = append(paths[port(from)], p) })
@@ -63,14 +67,17 @@ func allOf(in *Spec) *Spec {
 			return buildPairing(func(inputs []codec) pairing {
 				t := &bagFold{fold: fold(), from: s.ports, paths: paths}
 				t.fold.checks.codec = contributions
+
 				for _, c := range inputs {
 					t.held = append(t.held, weights{codec: c})
 					t.memos = append(t.memos, memo{digester: digester{codec: c}})
 				}
+
 				return t
 			})
 		}
 	}
+
 	return &marked
 }
 
@@ -80,6 +87,7 @@ func buildTotal(s *Spec, fold func() *groupFold) builder {
 		in.all(s, fold)
 		return nil
 	}
+
 	return buildCore(func(in, _ codec) core {
 		f := fold()
 		f.seen.codec, f.checks.codec = in, in
@@ -95,6 +103,7 @@ func isSequence(handle any) bool {
 	_, isText := handle.(interface {
 		Splice(ctx context.Context, pos, remove int, insert string) error
 	})
+
 	return isList || isText
 }
 
@@ -108,10 +117,12 @@ func (s *Spec) trace(codecOf func(*Spec) codec, then path, found func(from *Spec
 		found(s, then)
 		return
 	}
+
 	// Filters and Unions pass on what has been through a codec already.
 	if codecOf != nil && s.keep == nil && s.Op != "union" {
 		then = throughCodec(codecOf(s), then)
 	}
+
 	for _, in := range s.Inputs {
 		if in != nil {
 			in.trace(codecOf, func(e any, each func(any)) { s.yields(e, func(made any) { then(made, each) }) }, found)
@@ -125,6 +136,7 @@ func throughCodec(c codec, then path) path {
 	if !holdsRecords(c) {
 		return then
 	}
+
 	return func(e any, each func(any)) {
 		if decoded, err := c.Decode(c.Append(nil, e)); err == nil {
 			e = decoded
@@ -162,24 +174,31 @@ func (t *bagFold) apply(port int, in []item, steps *int64) ([]item, error) {
 	if err := held.admit(in); err != nil {
 		return nil, err
 	}
+
 	// An element counts once, unless its weight says how often a list or a text has it.
 	most := int64(1)
 	if t.from[port].unfiltered().repeats {
 		most = maxHeld
 	}
+
 	var touched touchedGroups
 	var made []item
+
 	allPaths := func(e any, each func(any)) {
 		for _, p := range t.paths[port] {
 			p(e, each)
 		}
 	}
+
 	for _, it := range in {
 		*steps++
-		if made = t.memos[port].add(made[:0], it, allPaths); len(made) == 0 {
+		made = t.memos[port].add(made[:0], it, allPaths)
+		if len(made) == 0 {
 			continue
 		}
+
 		was, is := held.add(it.Elem, it.Weight)
+
 		// By how much the number of times that the element counts has changed. Each time, all that it makes enters or
 		// leaves.
 		times := min(max(is, 0), most) - min(max(was, 0), most)
@@ -189,6 +208,7 @@ func (t *bagFold) apply(port int, in []item, steps *int64) ([]item, error) {
 			}
 		}
 	}
+
 	return t.fold.replaced(nil, touched.all, steps), nil
 }
 

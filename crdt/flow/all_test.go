@@ -33,18 +33,24 @@ func overAll[V comparable](value func([]like) V) func(in []bag[like]) bag[flow.E
 		for _, l := range in[0].present() {
 			all = append(all, like{Value: l.Value}, l)
 		}
+
 		for _, l := range in[1].present() {
 			all = append(all, l, l)
 		}
-		groups, out := map[string][]like{}, bag[flow.Entry[string, V]]{}
+
+		groups := map[string][]like{}
+		out := bag[flow.Entry[string, V]]{}
+
 		for _, l := range all {
 			if l.Value != "" {
 				groups[l.Key] = append(groups[l.Key], l)
 			}
 		}
+
 		for k, g := range groups {
 			out.add(flow.Entry[string, V]{Key: k, Value: value(g)}, 1)
 		}
+
 		return out
 	}
 }
@@ -71,6 +77,7 @@ func TestAverageOfAllFollowsItsLaw(t *testing.T) {
 // The codec drops the zone. A Map, a FlatMap and the fold each follow a function that has set one.
 func TestAllSeesElementsAsTheirCodecDecodesThem(t *testing.T) {
 	t.Parallel()
+
 	times := crdt.Codec[time.Time]{
 		Append: func(b []byte, at time.Time) []byte { return numberCodec.Append(b, at.Unix()) },
 		Decode: func(b []byte) (time.Time, error) {
@@ -78,6 +85,7 @@ func TestAllSeesElementsAsTheirCodecDecodesThem(t *testing.T) {
 			return time.Unix(seconds, 0).UTC(), err
 		},
 	}
+
 	inTokyo := func(at time.Time) time.Time { return at.In(time.FixedZone("Tokyo", 9*3600)) }
 	hour := func(at time.Time) string { return at.Format("15") }
 	sales := flow.Input[time.Time]("sales")
@@ -89,8 +97,10 @@ func TestAllSeesElementsAsTheirCodecDecodesThem(t *testing.T) {
 		flow.Bind(flow.CountBy("count", flow.All(twice), hour), countCodec, 0),
 	})
 	require.NoError(t, err)
+
 	count, err := g.New("count")
 	require.NoError(t, err)
+
 	for _, weight := range []int64{+1, -1} {
 		out, err := count.Apply(0, change(times, weight, time.Date(2026, 4, 30, 23, 0, 0, 0, time.UTC)))
 		require.NoError(t, err)
@@ -100,6 +110,7 @@ func TestAllSeesElementsAsTheirCodecDecodesThem(t *testing.T) {
 
 func TestFingerprintsWithAllAndOnce(t *testing.T) {
 	t.Parallel()
+
 	describe := func(in flow.Node[like], ofMap uint64) flow.NodeInfo {
 		g, err := flow.Compile([]flow.Bound{
 			boundLikes.WithCode(1), flow.Bind(unowned, likeCodec, ofMap).WithCode(ofMap),
@@ -107,10 +118,14 @@ func TestFingerprintsWithAllAndOnce(t *testing.T) {
 		})
 		require.NoError(t, err)
 		info, _ := g.Node("sum")
+
 		return info
 	}
-	plain, all := describe(unowned, 1), describe(flow.All(unowned), 1)
+
+	plain := describe(unowned, 1)
+	all := describe(flow.All(unowned), 1)
 	require.Equal(t, plain, describe(flow.Once(unowned), 1))
+
 	for _, other := range []flow.NodeInfo{plain, describe(flow.All(unowned), 2)} {
 		require.NotEqual(t, other.Fingerprint, all.Fingerprint)
 		require.NotEqual(t, other.Code, all.Code)

@@ -96,18 +96,24 @@ func appendBatch[E any](b []byte, items []Weighted[E], c crdt.Codec[E], r *batch
 	if len(items) == 0 {
 		return b, 0
 	}
-	arena, spans := slices.Grow(r.arena[:0], 8*len(items)), slices.Grow(r.spans[:0], len(items))
+
+	arena := slices.Grow(r.arena[:0], 8*len(items))
+	spans := slices.Grow(r.spans[:0], len(items))
 	for _, it := range items {
 		if it.Weight == 0 {
 			continue
 		}
+
 		from := len(arena)
 		arena = c.Append(arena, it.Elem)
 		spans = append(spans, span{from, len(arena), it.Weight})
 	}
-	r.arena, r.spans = arena, spans
+
+	r.arena = arena
+	r.spans = spans
 	b, n := appendSpans(b, arena, spans)
 	r.tidy()
+
 	return b, n
 }
 
@@ -117,20 +123,25 @@ func appendSpans(b, arena []byte, spans []span) ([]byte, int) {
 		order.By(spans, func(x, y span) int { return bytes.Compare(arena[x.from:x.to], arena[y.from:y.to]) })
 		spans = summed(arena, spans)
 	}
+
 	if len(spans) == 0 {
 		return b, 0
 	}
+
 	size := 0
 	for _, s := range spans {
 		size += 1 + protowire.SizeBytes(itemSize(s.to-s.from, s.weight))
 	}
+
 	if b == nil {
 		b = make([]byte, 0, size) // in half the time of Grow
 	}
+
 	b = slices.Grow(b, size)
 	for _, s := range spans {
 		b = appendItem(b, arena[s.from:s.to], s.weight)
 	}
+
 	return b, len(spans)
 }
 
@@ -142,10 +153,12 @@ func summed(arena []byte, spans []span) []span {
 		for i++; i < len(spans) && bytes.Equal(arena[sum.from:sum.to], arena[spans[i].from:spans[i].to]); i++ {
 			sum.weight += spans[i].weight
 		}
+
 		if sum.weight != 0 {
 			out = append(out, sum)
 		}
 	}
+
 	return out
 }
 
@@ -154,11 +167,13 @@ func appendItem(b, elem []byte, weight int64) []byte {
 		b = append(b, tagItem, byte(len(elem)+4), tagElem, byte(len(elem)))
 		return append(append(b, elem...), tagWeight, byte(w))
 	}
+
 	b = append(b, tagItem)
 	b = protowire.AppendVarint(b, uint64(itemSize(len(elem), weight)))
 	b = append(b, tagElem)
 	b = protowire.AppendBytes(b, elem)
 	b = append(b, tagWeight)
+
 	return protowire.AppendVarint(b, protowire.EncodeZigZag(weight))
 }
 
@@ -179,6 +194,7 @@ func decodeBatch[E any](items []Weighted[E], b []byte, c crdt.Codec[E]) ([]Weigh
 	if len(b) == 0 {
 		return nil, nil
 	}
+
 	n := 0
 	for at := 0; at < len(b); n++ {
 		_, _, next, err := readItem(b, at)
@@ -187,6 +203,7 @@ func decodeBatch[E any](items []Weighted[E], b []byte, c crdt.Codec[E]) ([]Weigh
 		}
 		at = next
 	}
+
 	items = slices.Grow(items, n)
 	var last []byte
 	for at := 0; at < len(b); {
@@ -197,13 +214,17 @@ func decodeBatch[E any](items []Weighted[E], b []byte, c crdt.Codec[E]) ([]Weigh
 		if at > 0 && bytes.Compare(last, elem) >= 0 {
 			return nil, &BatchError{Offset: at, Reason: "items are not in strictly ascending order"}
 		}
+
 		e, err := c.Decode(elem)
 		if err != nil {
 			return nil, &BatchError{Offset: at, Reason: "an element cannot be decoded", Err: err}
 		}
+
 		items = append(items, Weighted[E]{e, weight})
-		last, at = elem, next
+		last = elem
+		at = next
 	}
+
 	return items, nil
 }
 
@@ -214,6 +235,7 @@ func decodeInput(items []item, b []byte, c codec) ([]item, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if i, ok := equalThemselves(in, c); !ok {
 		at := 0
 		for range i {
@@ -221,6 +243,7 @@ func decodeInput(items []item, b []byte, c codec) ([]item, error) {
 		}
 		return nil, &BatchError{Offset: at, Reason: "an element does not equal itself: it is a NaN, or holds one"}
 	}
+
 	return in, nil
 }
 
@@ -234,13 +257,15 @@ func readItem(b []byte, at int) (elem []byte, weight int64, next int, err error)
 			}
 		}
 	}
+
 	return readAnyItem(b, at)
 }
 
 func readAnyItem(b []byte, at int) (elem []byte, weight int64, next int, err error) {
 	r := reader{b: b, at: at}
 	item := reader{b: r.bytes(1)}
-	elem, weight = item.bytes(1), protowire.DecodeZigZag(item.varint(2))
+	elem = item.bytes(1)
+	weight = protowire.DecodeZigZag(item.varint(2))
 	switch {
 	case item.fault != "":
 		r.fail("in an item, " + item.fault)
@@ -251,6 +276,7 @@ func readAnyItem(b []byte, at int) (elem []byte, weight int64, next int, err err
 	default:
 		return elem, weight, r.at, nil
 	}
+
 	return nil, 0, 0, &BatchError{Offset: at, Reason: r.fault, Err: cmp.Or(r.cause, item.cause)}
 }
 
@@ -268,14 +294,17 @@ func SplitBatch(batch []byte, limit int) iter.Seq[[]byte] {
 			if err != nil {
 				break
 			}
+
 			if next-from > limit && at > from {
 				if !yield(batch[from:at:at]) {
 					return
 				}
 				from = at
 			}
+
 			at = next
 		}
+
 		if from < len(batch) {
 			yield(batch[from:])
 		}

@@ -52,6 +52,7 @@ func TestBatchIsCanonical(t *testing.T) {
 
 func TestDecodeBatchRefuses(t *testing.T) {
 	t.Parallel()
+
 	a, b := change(textCodec, 1, "a"), change(textCodec, 1, "b")
 	for name, bad := range map[string][]byte{
 		"descending order":    slices.Concat(b, a),
@@ -72,9 +73,11 @@ func TestDecodeBatchRefuses(t *testing.T) {
 		_, err := flow.DecodeBatch(bad, textCodec)
 		require.ErrorAs(t, err, &malformed, name)
 		require.LessOrEqual(t, malformed.Offset, len(bad), name)
+
 		// Splitting passes it on unchanged.
 		require.True(t, bytes.Equal(bad, slices.Concat(slices.Collect(flow.SplitBatch(bad, 1))...)), name)
 	}
+
 	_, err := flow.DecodeBatch(change(textCodec, 1, "not a number"), numberCodec)
 	require.ErrorIs(t, err, errNotNumber)
 	_, err = flow.DecodeBatch(a[:len(a)-1], textCodec)
@@ -83,9 +86,11 @@ func TestDecodeBatchRefuses(t *testing.T) {
 
 func TestCodecsOfTwoRefuseWhatIsNotCanonical(t *testing.T) {
 	t.Parallel()
+
 	c := flow.EntryCodec(textCodec, numberCodec)
 	good := c.Append([]byte("x"), flow.Entry[string, int64]{Key: "k", Value: 1})[1:]
 	require.Equal(t, []byte{0x0a, 1, 'k', 0x12, 1, 2}, good)
+
 	for name, bad := range map[string][]byte{
 		"nothing":            {},
 		"one field":          good[:3],
@@ -102,6 +107,7 @@ func TestCodecsOfTwoRefuseWhatIsNotCanonical(t *testing.T) {
 		_, err = flow.PairCodec(textCodec, numberCodec).Decode(bad)
 		require.ErrorContains(t, err, "flow: pair", name)
 	}
+
 	_, err := flow.PairCodec(numberCodec, textCodec).Decode([]byte{0x0a, 0, 0x12, 0})
 	require.ErrorIs(t, err, errNotNumber)
 	require.ErrorContains(t, err, "first part")
@@ -119,6 +125,7 @@ func FuzzDecodeBatch(f *testing.F) {
 	f.Add(change(likeCodec, 1, like{"ann", "barolo"}, like{"bob", ""}, like{"", "barolo"}), 10)
 	f.Add(change(likeCodec, -70, like{"", ""}), 1)
 	f.Add([]byte{0x0a, 4, 0x0a, 0, 0x10, 2}, 3)
+
 	f.Fuzz(func(t *testing.T, b []byte, limit int) {
 		parts := slices.Collect(flow.SplitBatch(b, limit))
 		require.True(t, bytes.Equal(b, slices.Concat(parts...)))
@@ -128,12 +135,15 @@ func FuzzDecodeBatch(f *testing.F) {
 			require.ErrorAs(t, err, &malformed)
 			return
 		}
+
 		require.LessOrEqual(t, len(items), len(b)/6)
 		require.True(t, bytes.Equal(b, flow.AppendBatch(nil, items, likeCodec)), "what is accepted is canonical")
+
 		for _, p := range parts {
 			_, err := flow.DecodeBatch(p, likeCodec)
 			require.NoError(t, err)
 		}
+
 		for _, op := range []*flow.Operator{togetherLaw.new(t), topOf(2).new(t), countLaw.new(t)} {
 			_, err := op.Apply(0, b)
 			require.NoError(t, err)
@@ -148,25 +158,39 @@ func TestDecodersAllocateInProportion(t *testing.T) {
 	for i := range 128 * 8 {
 		short = append(short, like{Key: string(rune(i % 128)), Value: string(rune(i / 128))})
 	}
+
 	batch := change(likeCodec, 1, short...)
 	prices := change(countCodec, 1, price{Key: "barolo", Value: 2})
-	op, net := joinMeets.new(t), newNet(t)
+	op := joinMeets.new(t)
+	net := newNet(t)
 	_, err := op.Apply(0, batch)
 	require.NoError(t, err)
 	require.NoError(t, net.Push("source", 1, batch))
 	require.NoError(t, net.Push("prices", 1, prices))
+
 	_, err = net.Run()
 	require.NoError(t, err)
 	whole, err := net.AppendState(nil)
 	require.NoError(t, err)
 	fixed := allocated(func() { newNet(t) }) // a network restores into a new one
+
 	decoders := map[string]func([]byte) error{
-		"batch":    func(b []byte) error { _, err := flow.DecodeBatch(b, likeCodec); return err },
-		"entry":    func(b []byte) error { _, err := likeCodec.Decode(b); return err },
+		"batch": func(b []byte) error {
+			_, err := flow.DecodeBatch(b, likeCodec)
+			return err
+		},
+		"entry": func(b []byte) error {
+			_, err := likeCodec.Decode(b)
+			return err
+		},
 		"operator": joinMeets.new(t).Restore,
 		"network":  newNet(t).Restore,
-		"view":     func(b []byte) error { _, _, err := flow.NewMaterialized(likeCodec).Apply(b); return err },
+		"view": func(b []byte) error {
+			_, _, err := flow.NewMaterialized(likeCodec).Apply(b)
+			return err
+		},
 	}
+
 	inputs := [][]byte{batch, stateOf(t, op), whole}
 	bounded := func(b []byte) {
 		for name, decode := range decoders {
@@ -174,15 +198,18 @@ func TestDecodersAllocateInProportion(t *testing.T) {
 			require.LessOrEqual(t, n, uint64(8192+perByte*len(b))+fixed, "%s, %d bytes: %x", name, len(b), b[:min(len(b), 100)])
 		}
 	}
+
 	for seed := range seeds.Of(t, 300) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		b := bytes.Clone(inputs[r.IntN(len(inputs))])
 		for range r.IntN(4) {
 			b[r.IntN(len(b))] ^= 1 << r.IntN(8)
 		}
+
 		if r.IntN(2) == 0 {
 			b = b[:r.IntN(len(b))]
 		}
+
 		bounded(b)
 	}
 }

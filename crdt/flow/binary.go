@@ -54,10 +54,12 @@ func (d *pairingEngine) feed(core pairing, port int, batch []byte, done *Work) (
 	if err != nil {
 		return nil, err
 	}
+
 	out, err := core.apply(port, in, &done.Steps)
 	if err == nil {
 		done.In += int64(len(in))
 	}
+
 	d.items = emptied(in)
 	return out, err
 }
@@ -71,12 +73,15 @@ func (d *pairingEngine) apply(port int, batch []byte) ([]byte, error) {
 	if d.broken {
 		return nil, ErrBroken
 	}
+
 	d.broken = true // until it is seen that no function panicked
 	out, err := d.feed(d.core, port, batch, &d.done)
 	d.broken = false
+
 	if err != nil {
 		return nil, err
 	}
+
 	encoded, n := appendBatch(nil, out, d.out, &d.batchBuffer)
 	d.done.Out += int64(n)
 	return encoded, nil
@@ -86,8 +91,11 @@ func (d *pairingEngine) replace(inputs [][][]byte) ([]byte, error) {
 	if d.broken {
 		return nil, ErrBroken
 	}
-	next, done := d.fresh(), d.done
+
+	next := d.fresh()
+	done := d.done
 	next.quiet(true)
+
 	for port, batches := range inputs {
 		for i, batch := range batches {
 			if _, err := d.feed(next, port, batch, &done); err != nil {
@@ -95,6 +103,7 @@ func (d *pairingEngine) replace(inputs [][][]byte) ([]byte, error) {
 			}
 		}
 	}
+
 	next.quiet(false)
 	var diff []item // never both outputs whole: they may be far larger than the inputs
 	for it := range next.all() {
@@ -102,20 +111,25 @@ func (d *pairingEngine) replace(inputs [][][]byte) ([]byte, error) {
 			diff = append(diff, it)
 		}
 	}
+
 	for it := range d.core.all() {
 		if !next.has(it.Elem) {
 			diff = append(diff, item{it.Elem, -1})
 		}
 	}
+
 	encoded, n := appendBatch(nil, diff, d.out, &d.batchBuffer)
 	done.Out += int64(n)
 	d.core, d.done = next, done
+
 	return encoded, nil
 }
 
 func (d *pairingEngine) trial() trial {
-	core, steps := d.fresh(), int64(0)
+	core := d.fresh()
+	steps := int64(0)
 	core.quiet(true)
+
 	return func(port int, batch []byte, each func(elem any, take func())) {
 		in, _ := decodeInput(nil, batch, d.in[port])
 		try(in, each, func(in []item) { _, _ = core.apply(port, in, &steps) })
@@ -128,10 +142,12 @@ func (d *pairingEngine) state() ([][]byte, error) {
 	if d.broken {
 		return nil, ErrBroken
 	}
+
 	state := make([][]byte, len(d.in))
 	for port, c := range d.in {
 		state[port] = encodeAll(d.core.kept(port), c)
 	}
+
 	return state, nil
 }
 
@@ -143,16 +159,21 @@ func (d *pairingEngine) restore(state [][]byte) error {
 		}
 		return fmt.Errorf("%d inputs are held, not %s", len(state), ports)
 	}
-	next, done := d.fresh(), d.done
+
+	next := d.fresh()
+	done := d.done
 	next.quiet(true)
+
 	for port, batch := range state {
 		if _, err := d.feed(next, port, batch, &done); err != nil {
 			return fmt.Errorf("input %d: %w", port, err)
 		}
 	}
+
 	next.quiet(false)
 	done.In = d.done.In
 	d.core, d.done, d.broken = next, done, false
+
 	return nil
 }
 

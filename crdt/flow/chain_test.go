@@ -44,6 +44,7 @@ func newRun(t *rapid.T) run {
 		r.ops[n.Name], err = g.New(n.Name)
 		require.NoError(t, err)
 	}
+
 	return r
 }
 
@@ -57,6 +58,7 @@ func (r run) push(batch []byte) (best []byte) {
 				ports = append(ports, out[in])
 			}
 		}
+
 		for port, batches := range ports {
 			for _, b := range batches {
 				o, err := r.ops[n.Name].Apply(port, b)
@@ -67,6 +69,7 @@ func (r run) push(batch []byte) (best []byte) {
 			}
 		}
 	}
+
 	return bytes.Join(out["best"], nil)
 }
 
@@ -77,9 +80,11 @@ func (r run) reset(t *rapid.T) {
 		for _, in := range n.Inputs {
 			inputs = append(inputs, collect(r.ops[in], 30))
 		}
+
 		if inputs == nil {
 			continue
 		}
+
 		out, err := r.ops[n.Name].Replace(inputs)
 		require.NoError(t, err)
 		require.Nil(t, out, "nothing has changed")
@@ -89,29 +94,35 @@ func (r run) reset(t *rapid.T) {
 func TestGraphOfFoldsOverFoldsEqualsRecomputation(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
-		r, likes := newRun(t), bag[like]{}
+		r := newRun(t)
+		likes := bag[like]{}
 		for range rapid.IntRange(1, 12).Draw(t, "steps") {
 			delta := bag[like]{}
 			for range rapid.IntRange(1, 5).Draw(t, "items") {
 				delta.add(genLike.Draw(t, "like"), rapid.SampledFrom([]int64{1, 1, -1}).Draw(t, "weight"))
 			}
+
 			for e, w := range delta {
 				likes.add(e, w)
 			}
+
 			r.push(delta.encode(likeCodec))
 
 			counts := map[string]int64{}
 			for _, e := range likes.present() {
 				counts[e.Value]++
 			}
+
 			ranking := entries(counts).present()
 			slices.SortFunc(ranking, func(a, b count) int {
 				return cmp.Or(cmp.Compare(b.Value, a.Value), bytes.Compare(countCodec.Append(nil, a), countCodec.Append(nil, b)))
 			})
+
 			want := bag[flow.Entry[string, count]]{}
 			for _, c := range ranking[:min(2, len(ranking))] {
 				want.add(flow.Entry[string, count]{Key: "all", Value: c}, 1)
 			}
+
 			require.True(t, bytes.Equal(want.encode(bestCodec), bytes.Join(collect(r.ops["best"], 0), nil)))
 			r.reset(t)
 		}

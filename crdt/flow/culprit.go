@@ -14,10 +14,12 @@ func try(in []item, each func(elem any, take func()), take func([]item)) {
 	for i := range in {
 		in[i].Weight = 1
 	}
+
 	if each == nil {
 		take(in)
 		return
 	}
+
 	for i := range in {
 		each(in[i].Elem, func() { take(in[i : i+1 : i+1]) })
 	}
@@ -30,35 +32,46 @@ func culprit(begin func() trial, inputs [][][]byte) (found any) {
 		port  int
 		batch []byte
 	}
+
 	var all []input
 	for port, batches := range inputs {
 		for _, batch := range batches {
 			all = append(all, input{port, batch})
 		}
 	}
+
 	t := begin()
 	for i, in := range all {
 		if !panics(func() { t(in.port, in.batch, nil) }) {
 			continue
 		}
+
 		t = begin()
 		for _, earlier := range all[:i] {
 			t(earlier.port, earlier.batch, nil)
 		}
+
 		t(in.port, in.batch, func(elem any, take func()) {
 			if found == nil && panics(take) {
 				found = elem
 			}
 		})
+
 		return found
 	}
+
 	if len(all) == 1 { // it panics together with what the operator holds
 		n := 0
-		t(all[0].port, all[0].batch, func(elem any, _ func()) { found, n = elem, n+1 })
+		t(all[0].port, all[0].batch, func(elem any, _ func()) {
+			found = elem
+			n = n + 1
+		})
+
 		if n > 1 {
 			found = nil
 		}
 	}
+
 	return found
 }
 

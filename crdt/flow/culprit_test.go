@@ -19,7 +19,8 @@ func TestAPanicNamesTheElement(t *testing.T) {
 	fails := func(n int64) int64 { return 100 / (n - bad) }
 	one := func(int64) int64 { return 1 }
 	order := func(a, b int64) int { return cmp.Compare(fails(a), fails(b)) }
-	entry, pair := flow.EntryCodec(numberCodec, numberCodec), flow.PairCodec(numberCodec, numberCodec)
+	entry := flow.EntryCodec(numberCodec, numberCodec)
+	pair := flow.PairCodec(numberCodec, numberCodec)
 	for _, b := range []flow.Bound{
 		flow.Bind(flow.Map("map", in, fails), numberCodec, 1),
 		flow.Bind(flow.Filter("filter", in, func(n int64) bool { return fails(n) > 0 }), numberCodec, 1),

@@ -38,9 +38,11 @@ func PairCodec[A, B any](a crdt.Codec[A], b crdt.Codec[B]) crdt.Codec[Pair[A, B]
 			return p, err
 		},
 	}
+
 	if a.Clone != nil || b.Clone != nil {
 		c.Clone = func(p Pair[A, B]) Pair[A, B] { return Pair[A, B]{a.Copy(p.A), b.Copy(p.B)} }
 	}
+
 	return c
 }
 
@@ -56,9 +58,11 @@ func EntryCodec[K, V any](k crdt.Codec[K], v crdt.Codec[V]) crdt.Codec[Entry[K, 
 			return e, err
 		},
 	}
+
 	if k.Clone != nil || v.Clone != nil {
 		c.Clone = func(e Entry[K, V]) Entry[K, V] { return Entry[K, V]{k.Copy(e.Key), v.Copy(e.Value)} }
 	}
+
 	return c
 }
 
@@ -86,6 +90,7 @@ func endField(b []byte, at int) []byte {
 		b[at-1] = byte(n)
 		return b
 	}
+
 	return slices.Replace(b, at-1, at, protowire.AppendVarint(nil, uint64(n))...)
 }
 
@@ -94,12 +99,17 @@ func decodeTwo[A, B any](what string, buf []byte, a crdt.Codec[A], b crdt.Codec[
 	if err != nil {
 		return x, y, fmt.Errorf("flow: %s: %w", what, err)
 	}
-	if x, err = a.Decode(first); err != nil {
+
+	x, err = a.Decode(first)
+	if err != nil {
 		return x, y, fmt.Errorf("flow: %s, first part: %w", what, err)
 	}
-	if y, err = b.Decode(second); err != nil {
+
+	y, err = b.Decode(second)
+	if err != nil {
 		return x, y, fmt.Errorf("flow: %s, second part: %w", what, err)
 	}
+
 	return x, y, nil
 }
 
@@ -111,11 +121,15 @@ func splitTwo(b []byte) (first, second []byte, err error) {
 			return b[shortHeader:at], b[at+shortHeader:], nil
 		}
 	}
+
 	r := reader{b: b}
-	first, second = r.bytes(1), r.bytes(2)
+	first = r.bytes(1)
+	second = r.bytes(2)
+
 	if r.fault != "" || r.more() {
 		return nil, nil, errTwo
 	}
+
 	return first, second, nil
 }
 
@@ -124,16 +138,19 @@ func sortByBytes(elems []any, c codec) {
 	if len(elems) < 2 {
 		return
 	}
+
 	type encoded struct {
 		bytes string
 		elem  any
 	}
+
 	keyed := make([]encoded, len(elems))
 	var buf []byte
 	for i, e := range elems {
 		buf = c.Append(buf[:0], e)
 		keyed[i] = encoded{string(buf), e}
 	}
+
 	order.By(keyed, func(a, b encoded) int { return strings.Compare(a.bytes, b.bytes) })
 	for i, k := range keyed {
 		elems[i] = k.elem

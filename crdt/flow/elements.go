@@ -78,6 +78,7 @@ func CounterElements() Elements[*crdt.Counter, int64] {
 			return op.N, err
 		},
 	}
+
 	return ValueElements(crdt.CodecOf(crdt.DecodeCounter), number, func(c *crdt.Counter) (int64, bool) { return c.Value(), !c.IsEmpty() })
 }
 
@@ -97,6 +98,7 @@ func ValueElements[L crdt.Lattice[L], V comparable](states crdt.Codec[L], value 
 			}
 		}
 	}
+
 	born, died := each(+1), each(-1)
 	return Elements[L, V]{
 		states: states, elem: value, each: born, hash: L.Hash,
@@ -118,7 +120,8 @@ func MergingMapElements[K, V comparable](keys crdt.Codec[K], values crdt.Codec[V
 	return registerMapElements(crdt.MergingMapCodec(keys, values), EntryCodec(keys, values))
 }
 
-func registerMapElements[K, V comparable](states crdt.Codec[*crdt.RegisterMap[K, V]], elem crdt.Codec[Entry[K, V]]) Elements[*crdt.RegisterMap[K, V], Entry[K, V]] {
+func registerMapElements[K, V comparable](states crdt.Codec[*crdt.RegisterMap[K, V]],
+	elem crdt.Codec[Entry[K, V]]) Elements[*crdt.RegisterMap[K, V], Entry[K, V]] {
 	type tell = func(Entry[K, V], int64)
 	return Elements[*crdt.RegisterMap[K, V], Entry[K, V]]{
 		states: states, elem: elem,
@@ -143,14 +146,18 @@ func ORMapKeys[K comparable, S crdt.DotStore[S]](keys crdt.Codec[K], states crdt
 
 // ORMapElements describes the entries of an add-wins map: one for each V that list yields for the value of a key, as
 // (*crdt.SetStore[V]).All does. list must be pure. A change costs what list yields for the keys that it touches.
-func ORMapElements[K, V comparable, S crdt.DotStore[S]](keys crdt.Codec[K], states crdt.Codec[S], values crdt.Codec[V], list func(S) iter.Seq[V]) Elements[*crdt.ORMap[K, S], Entry[K, V]] {
-	return mapElements(crdt.ORMapCodec(keys, states), EntryCodec(keys, values), (*crdt.ORMap[K, S]).All, (*crdt.ORMap[K, S]).Get, (*crdt.ORMap[K, S]).JoinTrace, entriesOf[K](list))
+func ORMapElements[K, V comparable, S crdt.DotStore[S]](keys crdt.Codec[K], states crdt.Codec[S],
+	values crdt.Codec[V], list func(S) iter.Seq[V]) Elements[*crdt.ORMap[K, S], Entry[K, V]] {
+	return mapElements(crdt.ORMapCodec(keys, states), EntryCodec(keys, values), (*crdt.ORMap[K, S]).All,
+		(*crdt.ORMap[K, S]).Get, (*crdt.ORMap[K, S]).JoinTrace, entriesOf[K](list))
 }
 
 // GMapElements describes the entries of a grow-only map: one for each V that list yields for the value of a key. list
 // must be pure. A change costs what list yields for the keys that it touches.
-func GMapElements[K, V comparable, L crdt.Lattice[L]](keys crdt.Codec[K], states crdt.Codec[L], values crdt.Codec[V], list func(L) iter.Seq[V]) Elements[*crdt.GMap[K, L], Entry[K, V]] {
-	return mapElements(crdt.GMapCodec(keys, states), EntryCodec(keys, values), (*crdt.GMap[K, L]).All, (*crdt.GMap[K, L]).Get, (*crdt.GMap[K, L]).JoinTrace, entriesOf[K](list))
+func GMapElements[K, V comparable, L crdt.Lattice[L]](keys crdt.Codec[K], states crdt.Codec[L],
+	values crdt.Codec[V], list func(L) iter.Seq[V]) Elements[*crdt.GMap[K, L], Entry[K, V]] {
+	return mapElements(crdt.GMapCodec(keys, states), EntryCodec(keys, values), (*crdt.GMap[K, L]).All,
+		(*crdt.GMap[K, L]).Get, (*crdt.GMap[K, L]).JoinTrace, entriesOf[K](list))
 }
 
 func entriesOf[K, S, V any](list func(S) iter.Seq[V]) func(K, S, func(Entry[K, V])) {
@@ -175,12 +182,14 @@ func mapElements[M crdt.Lattice[M], K, E comparable, S any](states crdt.Codec[M]
 					of(k, s, func(e E) { tell(e, weight) })
 				}
 			}
+
 			join(m, delta, func(k K) {
 				if _, known := touched[k]; !known {
 					touched[k] = struct{}{}
 					each(k, -1)
 				}
 			})
+
 			for k := range touched {
 				each(k, +1)
 			}

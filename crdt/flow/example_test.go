@@ -41,6 +41,7 @@ func exampleGraph() *flow.Graph {
 	if err != nil {
 		panic(err)
 	}
+
 	return g
 }
 
@@ -64,6 +65,7 @@ func Example() {
 		born, died, _ := view.Apply(batch)
 		fmt.Println("born", born, "died", died)
 	}
+
 	push(change(likeCodec, +1, like{"ann", "red barolo"}, like{"bob", "red barolo"}, like{"bob", "white riesling"}))
 	push(change(likeCodec, -1, like{"ann", "red barolo"})) // bob still likes it
 	push(change(likeCodec, -1, like{"bob", "red barolo"}))
@@ -136,6 +138,7 @@ func ExampleJoin() {
 		born, died, _ := view.Apply(out)
 		fmt.Println("born", born, "died", died)
 	}
+
 	push(0, change(likeCodec, +1, like{"ann", "barolo"})) // nothing in stock yet
 	push(1, change(stockCodec, +1, flow.Entry[string, int64]{Key: "barolo", Value: 12}))
 	push(0, change(likeCodec, -1, like{"ann", "barolo"}))
@@ -154,6 +157,7 @@ func ExampleFoldBy() {
 			slices.Sort(letters)
 			return strings.Join(slices.Compact(letters), "")
 		})
+
 	initialsCodec := flow.EntryCodec(textCodec, textCodec)
 	g, _ := flow.Compile([]flow.Bound{flow.Bind(likes, likeCodec, 1), flow.Bind(initials, initialsCodec, 2)})
 	op, _ := g.New("initials")
@@ -174,6 +178,7 @@ func ExampleNetwork() {
 	n, _ := g.NewNetwork()
 	_ = n.Push("likes", 1, change(likeCodec, +1, like{"ann", "red barolo"}))
 	_ = n.Push("likes", 2, change(likeCodec, +1, like{"bob", "white riesling"}))
+
 	fired, _ := n.Run()
 	for _, f := range fired {
 		if f.Node == "others" {

@@ -92,37 +92,49 @@ func (f *feed[L, E, Out]) take(key string, delta []byte, replace bool) ([]byte, 
 	if err != nil {
 		return nil, err
 	}
+
 	at := f.held[key]
 	if at == nil {
 		put, err := f.under(key)
 		if err != nil {
 			return nil, err
 		}
+
 		at = &feedVariable[L, E, Out]{state: crdt.EmptyState(f.of.states), put: put}
 		f.held[key] = at
 	}
+
 	var items []Weighted[Out]
+
 	// The old elements all die, and the new ones are born. AppendBatch cancels those that stay.
 	if replace {
 		f.of.each(at.state, func(e E, weight int64) { items = append(items, Weighted[Out]{at.put(e), -weight}) })
 		at.state = crdt.EmptyState(f.of.states)
 	}
+
 	f.of.join(at.state, d, at.weigh(&items))
 	batch := AppendBatch(nil, items, f.out)
+
 	// Replace this variable's part of the hash. If its type has no cheap hash of a state, the part is the sum of the hashes
 	// of its batches. An empty variable counts as 0, like one that the feed has never seen.
 	if f.hashed {
 		f.hash -= at.hash
 		if f.of.hash == nil {
 			at.hash += HashBatch(batch)
-		} else if at.hash = 0; !at.state.IsEmpty() {
-			at.hash = xxh3.HashStringSeed(key, f.of.hash(at.state))
+		} else {
+			at.hash = 0
+			if !at.state.IsEmpty() {
+				at.hash = xxh3.HashStringSeed(key, f.of.hash(at.state))
+			}
 		}
+
 		f.hash += at.hash
 	}
+
 	if replace && at.state.IsEmpty() {
 		delete(f.held, key)
 	}
+
 	return batch, nil
 }
 
@@ -140,8 +152,11 @@ func HashBatch(batch []byte) (sum uint64) {
 		if err != nil {
 			break
 		}
-		sum, at = sum+uint64(weight)*xxh3.Hash(elem), next
+
+		sum = sum + uint64(weight)*xxh3.Hash(elem)
+		at = next
 	}
+
 	return sum
 }
 

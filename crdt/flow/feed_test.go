@@ -40,12 +40,16 @@ func (f feeding[L, E]) follow(t *testing.T) {
 				replicas[i].Join(replicas[1-i])
 			}
 		}
+
 		if len(deltas) == 0 {
 			return
 		}
+
 		twice := rapid.SliceOfN(rapid.SampledFrom(deltas), 0, 5).Draw(t, "again")
-		one, family := flow.NewFeed(f.of), flow.NewFeedBy(textCodec, f.of)
-		mirror, told := crdt.EmptyState(f.states), map[E]int64{}
+		one := flow.NewFeed(f.of)
+		family := flow.NewFeedBy(textCodec, f.of)
+		mirror := crdt.EmptyState(f.states)
+		told := map[E]int64{}
 		hashed := map[uint64]map[E]int64{one.(flow.HashedFeed).Hash(): {}}
 		for _, delta := range rapid.Permutation(append(deltas, twice...)).Draw(t, "order") {
 			novelty := mirror.Join(delta)
@@ -55,12 +59,14 @@ func (f feeding[L, E]) follow(t *testing.T) {
 			if novelty.IsEmpty() {
 				require.Nil(t, batch)
 			}
+
 			addTo(t, told, f.of.Codec(), batch)
 			require.Equal(t, f.truth(mirror), told)
 			hash := one.(flow.HashedFeed).Hash()
 			if before, known := hashed[hash]; known {
 				require.Equal(t, before, told, "equal hashes are of equal collections")
 			}
+
 			hashed[hash] = f.truth(mirror)
 
 			under, err := family.Join("k", b)
@@ -70,13 +76,16 @@ func (f feeding[L, E]) follow(t *testing.T) {
 			same, err := flow.DecodeBatch(batch, f.of.Codec())
 			require.NoError(t, err)
 			require.Len(t, items, len(same))
+
 			for _, it := range items {
 				require.Contains(t, same, flow.Weighted[E]{Elem: it.Elem.Value, Weight: it.Weight})
 				require.Equal(t, "k", it.Elem.Key)
 			}
+
 			_, err = one.Join("", []byte{0xff})
 			require.Error(t, err)
 		}
+
 		all := map[E]int64{}
 		addTo(t, all, f.of.Codec(), slices.Collect(one.Snapshot(20))...)
 		require.Equal(t, told, all, "a snapshot is the sum")
@@ -97,6 +106,7 @@ func hashAfter(t require.TestingT, f flow.Feed, state []byte, keys ...string) ui
 		_, err := f.Join(key, state)
 		require.NoError(t, err)
 	}
+
 	return f.(flow.HashedFeed).Hash()
 }
 
@@ -104,8 +114,10 @@ func addTo[E comparable](t require.TestingT, sum map[E]int64, c crdt.Codec[E], b
 	for _, b := range batches {
 		items, err := flow.DecodeBatch(b, c)
 		require.NoError(t, err)
+
 		for _, it := range items {
-			if sum[it.Elem] += it.Weight; sum[it.Elem] == 0 {
+			sum[it.Elem] += it.Weight
+			if sum[it.Elem] == 0 {
 				delete(sum, it.Elem)
 			}
 		}
@@ -151,6 +163,7 @@ func TestFeedsFollowWhatTheyAreMadeOf(t *testing.T) {
 			return sum
 		},
 	}.follow)
+
 	t.Run("RWSet", feeding[*crdt.RWSet[string], string]{
 		flow.RWSetElements(textCodec), crdt.RWSetCodec(textCodec),
 		func(t *rapid.T, s *crdt.RWSet[string], m *crdt.Minter) *crdt.RWSet[string] {
@@ -161,6 +174,7 @@ func TestFeedsFollowWhatTheyAreMadeOf(t *testing.T) {
 		},
 		func(s *crdt.RWSet[string]) map[string]int64 { return eachOnce(s.All()) },
 	}.follow)
+
 	t.Run("GSet", feeding[*crdt.GSet[string], string]{
 		flow.GSetElements(textCodec), crdt.GSetCodec(textCodec),
 		func(t *rapid.T, s *crdt.GSet[string], _ *crdt.Minter) *crdt.GSet[string] {
@@ -168,6 +182,7 @@ func TestFeedsFollowWhatTheyAreMadeOf(t *testing.T) {
 		},
 		func(s *crdt.GSet[string]) map[string]int64 { return eachOnce(s.All()) },
 	}.follow)
+
 	t.Run("Counter", feeding[*crdt.Counter, int64]{
 		flow.CounterElements(), crdt.CodecOf(crdt.DecodeCounter),
 		func(t *rapid.T, c *crdt.Counter, m *crdt.Minter) *crdt.Counter {
@@ -180,6 +195,7 @@ func TestFeedsFollowWhatTheyAreMadeOf(t *testing.T) {
 			return map[int64]int64{c.Value(): 1}
 		},
 	}.follow)
+
 	t.Run("Register", feeding[*crdt.Register[string], string]{
 		flow.RegisterElements(textCodec), crdt.RegisterCodec(textCodec),
 		func(t *rapid.T, r *crdt.Register[string], m *crdt.Minter) *crdt.Register[string] {
@@ -192,6 +208,7 @@ func TestFeedsFollowWhatTheyAreMadeOf(t *testing.T) {
 			return map[string]int64{}
 		},
 	}.follow)
+
 	type entry = flow.Entry[string, string]
 	t.Run("RegisterMap", feeding[*crdt.RegisterMap[string, string], entry]{
 		flow.RegisterMapElements(textCodec, textCodec), crdt.RegisterMapCodec(textCodec, textCodec),
@@ -204,12 +221,15 @@ func TestFeedsFollowWhatTheyAreMadeOf(t *testing.T) {
 		},
 		func(m *crdt.RegisterMap[string, string]) map[entry]int64 { return entriesOf(m.All()) },
 	}.follow)
+
 	type tagged = *crdt.ORMap[string, *crdt.SetStore[string]]
 	tags := crdt.SetStoreCodec(textCodec)
+
 	tag := func(t *rapid.T, m tagged, as *crdt.Minter) tagged {
 		if rapid.Bool().Draw(t, "remove") {
 			return m.Remove(genWords.Draw(t, "words")...)
 		}
+
 		return m.Update(word(t), func(s *crdt.SetStore[string]) crdt.Change[*crdt.SetStore[string]] {
 			if rapid.Bool().Draw(t, "remove") {
 				return s.Remove(word(t))
@@ -217,6 +237,7 @@ func TestFeedsFollowWhatTheyAreMadeOf(t *testing.T) {
 			return s.Add(as, word(t))
 		})
 	}
+
 	t.Run("ORMap", feeding[tagged, entry]{
 		flow.ORMapElements(textCodec, tags, textCodec, (*crdt.SetStore[string]).All), crdt.ORMapCodec(textCodec, tags), tag,
 		func(m tagged) map[entry]int64 {
@@ -231,6 +252,7 @@ func TestFeedsFollowWhatTheyAreMadeOf(t *testing.T) {
 			})
 		},
 	}.follow)
+
 	t.Run("ORMapKeys", feeding[tagged, string]{
 		flow.ORMapKeys(textCodec, tags), crdt.ORMapCodec(textCodec, tags), tag,
 		func(m tagged) map[string]int64 {
@@ -243,6 +265,7 @@ func TestFeedsFollowWhatTheyAreMadeOf(t *testing.T) {
 			})
 		},
 	}.follow)
+
 	type counts = *crdt.GMap[string, *crdt.Counter]
 	counter := crdt.CodecOf(crdt.DecodeCounter)
 	value := func(c *crdt.Counter) iter.Seq[int64] { return slices.Values([]int64{c.Value()}) }
@@ -268,6 +291,7 @@ func TestFeedsFollowWhatTheyAreMadeOf(t *testing.T) {
 // A key that is none is refused, and the feed goes on as if nothing had come.
 func TestFeedsRefuseKeysThatAreNone(t *testing.T) {
 	t.Parallel()
+
 	feed := flow.NewFeedBy(numberCodec, flow.GSetElements(textCodec))
 	delta := crdt.NewGSet(textCodec).Add("a").Append(nil, textCodec)
 	for range 2 {
@@ -275,6 +299,7 @@ func TestFeedsRefuseKeysThatAreNone(t *testing.T) {
 		require.ErrorIs(t, err, errNotNumber)
 		require.Nil(t, batch)
 	}
+
 	require.Empty(t, slices.Collect(feed.Snapshot(0)))
 	batch, err := feed.Join("\x02", delta)
 	require.NoError(t, err)
@@ -288,7 +313,8 @@ func ExampleNewFeed() {
 	elements := flow.RegisterMapElements(textCodec, numberCodec)
 	g, _ := flow.Compile([]flow.Bound{flow.Bind(stock, elements.Codec(), 1), flow.Bind(scarce, elements.Codec(), 2)})
 	n, _ := g.NewNetwork()
-	feed, number := flow.NewFeed(elements), uint64(0)
+	feed := flow.NewFeed(elements)
+	number := uint64(0)
 
 	shelf := crdt.NewRegisterMap(textCodec, numberCodec)
 	for i, delta := range []*crdt.RegisterMap[string, int64]{

@@ -97,18 +97,23 @@ func (f *foldTrie) insert(at, leaf *trieNode, steps *int64) *trieNode {
 	if at == nil {
 		return leaf
 	}
+
 	differ := bits.LeadingZeros64(at.hash ^ leaf.hash)
 	// The new hash leaves the prefix that all below at share. So a new inner node above at branches at that bit.
 	if differ < at.bit {
 		up := &trieNode{hash: leaf.hash, bit: differ, left: leaf, right: at}
 		if right(leaf.hash, differ) {
-			up.left, up.right = at, leaf
+			up.left = at
+			up.right = leaf
 		}
+
 		return f.joined(up)
 	}
+
 	if at.bit == leafBit { // the hashes are equal
 		return f.chain(at, leaf, steps)
 	}
+
 	child := at.child(leaf.hash)
 	*child = f.insert(*child, leaf, steps)
 	return f.joined(at)
@@ -121,6 +126,7 @@ func (f *foldTrie) chain(at, leaf *trieNode, steps *int64) *trieNode {
 		at.next = f.chain(at.next, leaf, steps)
 		return f.chained(at)
 	}
+
 	leaf.next = at
 	return f.chained(leaf)
 }
@@ -133,11 +139,13 @@ func (f *foldTrie) remove(at *trieNode, hash uint64, e any, steps *int64) (*trie
 	case at.bit == leafBit:
 		return f.unchain(at, e, steps)
 	}
+
 	child := at.child(hash)
 	next, found := f.remove(*child, hash, e, steps)
 	if !found {
 		return at, false
 	}
+
 	*child = next
 	switch {
 	case at.left == nil:
@@ -157,10 +165,12 @@ func (f *foldTrie) unchain(at *trieNode, e any, steps *int64) (*trieNode, bool) 
 	case keyOf(f.codec, at.elem) == keyOf(f.codec, e):
 		return at.next, true
 	}
+
 	next, found := f.unchain(at.next, e, steps)
 	if !found {
 		return at, false
 	}
+
 	at.next = next
 	return f.chained(at), true
 }

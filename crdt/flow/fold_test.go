@@ -75,20 +75,24 @@ func TestFoldsTreeDependsOnItsElementsAlone(t *testing.T) {
 						has[e] = true
 					}
 				}
+
 				other := newFoldTrie(hash)
 				elems := make([]int, 0, len(has))
 				for e := range has {
 					elems = append(elems, e)
 				}
+
 				slices.SortFunc(elems, func(a, b int) int { return cmp.Compare(b, a) })
 				for _, e := range elems {
 					other.enter(e, &steps)
 				}
+
 				if clear := f.root == nil; clear {
 					require.Empty(t, has)
 					require.True(t, f.empty())
 					return
 				}
+
 				require.Equal(t, other.value(), f.value())
 				require.Len(t, f.value(), len(has))
 				require.Equal(t, other.root.shape(), f.root.shape())
@@ -99,11 +103,13 @@ func TestFoldsTreeDependsOnItsElementsAlone(t *testing.T) {
 
 func TestFoldsTreeStaysLow(t *testing.T) {
 	t.Parallel()
+
 	f := foldOf(func(n int) int { return n }, func(a, b int) int { return max(a, b) })
 	var steps int64
 	for n := range 100_000 {
 		f.enter(n, &steps)
 	}
+
 	require.LessOrEqual(t, f.root.depth(), 3*bits.Len(100_000))
 	require.Equal(t, 99_999, f.value())
 }
@@ -111,10 +117,12 @@ func TestFoldsTreeStaysLow(t *testing.T) {
 // A sum of floats in the order of arrival depends on that order; a fold's does not.
 func TestFoldOfFloatsDependsOnTheElementsAlone(t *testing.T) {
 	t.Parallel()
+
 	floats := make([]int, 1000)
 	for i := range floats {
 		floats[i] = i
 	}
+
 	value := func(n int) float64 { return math.Pow(-1.7, float64(n%90)) / 3 }
 	arrived, folds := map[float64]bool{}, map[float64]bool{}
 	for seed := range seeds.UpTo(t, 20) {
@@ -127,8 +135,10 @@ func TestFoldOfFloatsDependsOnTheElementsAlone(t *testing.T) {
 			f.enter(n, &steps)
 			sum += value(n)
 		}
+
 		arrived[sum], folds[f.value().(float64)] = true, true
 	}
+
 	require.Greater(t, len(arrived), 1, "the mistake shows")
 	require.Len(t, folds, 1)
 }
@@ -150,6 +160,7 @@ func checkNarrow[N Integer](t *rapid.T, least, greatest *big.Int, draw *rapid.Ge
 			s.enter(widen(n), nil)
 			want.Add(want, widen(n).big())
 		}
+
 		require.Zero(t, want.Cmp(s.total.big()), "%v, %v", want, s.total.big())
 		near := want
 		if near.Cmp(least) < 0 {
@@ -158,6 +169,7 @@ func checkNarrow[N Integer](t *rapid.T, least, greatest *big.Int, draw *rapid.Ge
 		if near.Cmp(greatest) > 0 {
 			near = greatest
 		}
+
 		require.Zero(t, near.Cmp(widen(s.value().(N)).big()), "%v shows as %v", want, s.value())
 	}
 }
@@ -175,6 +187,7 @@ func TestSumIsExactAndShowsTheNearestThatFits(t *testing.T) {
 func TestAverageIsTheNearestFloat(t *testing.T) {
 	t.Parallel()
 	require.Zero(t, Average{}.Float64())
+
 	rapid.Check(t, func(t *rapid.T) {
 		a := Average{rapid.Int64().Draw(t, "sum"), rapid.Int64Range(1, math.MaxInt64).Draw(t, "count")}
 		want, _ := new(big.Rat).SetFrac64(a.Sum, a.Count).Float64()

@@ -18,6 +18,7 @@ func (f Frontier) Covers(g Frontier) bool {
 			return false
 		}
 	}
+
 	return true
 }
 

@@ -45,33 +45,40 @@ func (g *Graph) NewGate(name string) (*Gate, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	gate := &Gate{op: op, at: g.start(name)}
 	if len(op.node.Inputs) == 0 {
 		gate.ports = []port{{held: maps.Clone(gate.at)}}
 	}
+
 	for _, in := range op.node.Inputs {
 		gate.ports = append(gate.ports, port{held: g.start(in)})
 	}
+
 	return gate, nil
 }
 
 // start returns the frontier of the node of that name before all changes.
 func (g *Graph) start(name string) Frontier {
-	f, seen := make(Frontier), make(map[string]bool)
+	f := make(Frontier)
+	seen := make(map[string]bool)
 	var visit func(name string)
 	visit = func(name string) {
 		if seen[name] {
 			return
 		}
+
 		seen[name] = true
 		inputs := g.named[name].info.Inputs
 		if len(inputs) == 0 {
 			f[name] = 0
 		}
+
 		for _, in := range inputs {
 			visit(in)
 		}
 	}
+
 	visit(name)
 	return f
 }
@@ -110,31 +117,38 @@ func (g *Gate) Take(at int, c Change) (out Change, fired bool, err error) {
 	if g.broken {
 		return Change{}, false, fmt.Errorf("flow: node %q: %w", g.op.node.Name, ErrBroken)
 	}
+
 	p := &g.ports[at]
 	reached := p.reach(len(p.waiting))
 	if !sameSources(c.From, reached) || !sameSources(c.To, reached) || !c.To.Covers(c.From) {
 		return Change{}, false, fmt.Errorf("flow: node %q, port %d: a change from %v to %v is none of this input, whose frontier is %v",
 			g.op.node.Name, at, c.From, c.To, reached)
 	}
+
 	if reached.Covers(c.To) {
 		g.repeated++
 		return Change{}, false, nil
 	}
+
 	if !maps.Equal(c.From, reached) {
 		return Change{}, false, &GapError{Node: g.op.node.Name, Port: at, Held: maps.Clone(reached), From: c.From, To: c.To}
 	}
+
 	// What cannot be applied must not wait before what can. With one port, nothing waits.
 	if len(g.ports) > 1 {
 		if err := g.op.e.check(at, c.Batch); err != nil {
 			return Change{}, false, fmt.Errorf("flow: node %q, port %d: %w", g.op.node.Name, at, err)
 		}
 	}
+
 	p.waiting = append(p.waiting, c)
 	out, fired, err = g.fire()
+
 	// fire has applied nothing, so the change is taken back.
 	if err != nil && !g.broken {
 		p.waiting = p.waiting[:len(p.waiting)-1]
 	}
+
 	return out, fired, err
 }
 
@@ -142,11 +156,13 @@ func sameSources(f, g Frontier) bool {
 	if len(f) != len(g) {
 		return false
 	}
+
 	for source := range g {
 		if _, ok := f[source]; !ok {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -157,6 +173,7 @@ func (g *Gate) fire() (out Change, fired bool, err error) {
 	if !slices.ContainsFunc(take, func(n int) bool { return n > 0 }) {
 		return Change{}, false, nil
 	}
+
 	out = Change{From: g.at, To: make(Frontier, len(g.at))}
 	var batches [][]byte
 	applied := 0
@@ -169,21 +186,28 @@ func (g *Gate) fire() (out Change, fired bool, err error) {
 				g.broken = applied > 0
 				return Change{}, false, err
 			}
+
 			applied++
 			if len(batch) > 0 {
 				batches = append(batches, batch)
 			}
 		}
+
 		p.held = p.reach(n)
 		p.waiting = slices.Delete(p.waiting, 0, n)
+
 		for source, number := range p.held {
 			out.To[source] = max(out.To[source], number)
 		}
 	}
-	if out.Batch, err = sumBatches(batches); err != nil {
+
+	out.Batch, err = sumBatches(batches)
+	if err != nil {
 		return Change{}, false, fmt.Errorf("flow: node %q: its own output: %w", g.op.node.Name, err)
 	}
-	g.at, g.broken = out.To, false
+
+	g.at = out.To
+	g.broken = false
 	return out, true, nil
 }
 
@@ -198,9 +222,11 @@ func (g *Gate) common() []int {
 	for i := range take {
 		take[i] = len(g.ports[i].waiting)
 	}
+
 	if g.eager.On() {
 		return take
 	}
+
 	for again := true; again; {
 		again = false
 		least := maps.Clone(g.ports[0].reach(take[0]))
@@ -211,6 +237,7 @@ func (g *Gate) common() []int {
 				}
 			}
 		}
+
 		for i := range g.ports {
 			for take[i] > 0 && !least.Covers(g.ports[i].reach(take[i])) {
 				take[i]--
@@ -218,6 +245,7 @@ func (g *Gate) common() []int {
 			}
 		}
 	}
+
 	return take
 }
 
@@ -229,6 +257,7 @@ func sumBatches(batches [][]byte) ([]byte, error) {
 	case 1:
 		return batches[0], nil
 	}
+
 	var arena []byte
 	var spans []span
 	for _, b := range batches {
@@ -237,12 +266,14 @@ func sumBatches(batches [][]byte) ([]byte, error) {
 			if err != nil {
 				return nil, err
 			}
+
 			from := len(arena)
 			arena = append(arena, elem...)
 			spans = append(spans, span{from, len(arena), weight})
 			at = next
 		}
 	}
+
 	sum, _ := appendSpans(nil, arena, spans)
 	return sum, nil
 }

@@ -113,6 +113,7 @@ func Compile(nodes []Bound) (*Graph, error) {
 		done:  make(map[*Spec]*vertex),
 		graph: &Graph{named: make(map[string]*vertex)},
 	}
+
 	for i, b := range nodes {
 		if b.spec == nil {
 			c.report(&Spec{Place: "unknown place"}, fmt.Sprintf("bound node %d is the zero Node, which nobody declared", i))
@@ -120,18 +121,22 @@ func Compile(nodes []Bound) (*Graph, error) {
 		}
 		c.bind(b)
 	}
+
 	// By name, so that the order does not depend on that of the list.
 	roots := make([]*Spec, 0, len(c.bound))
 	for s := range c.bound {
 		roots = append(roots, s)
 	}
+
 	order.By(roots, func(a, b *Spec) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Place, b.Place)) })
 	for _, s := range roots {
 		c.visit(s)
 	}
+
 	if len(c.problems) > 0 {
 		return nil, &GraphError{c.problems}
 	}
+
 	return c.graph, nil
 }
 
@@ -155,16 +160,19 @@ func (c *compiler) canonical(s *Spec) *Spec {
 	if s.Name == "" {
 		return s
 	}
+
 	first, ok := c.named[s.Name]
 	if !ok {
 		c.named[s.Name] = s
 		return s
 	}
+
 	// Only sources of the same variable or family may share a name.
 	if first != s && (s.Source == "" || first.Op != s.Op) {
 		c.report(s, fmt.Sprintf("its name is taken by the %s at %s; give one of them another", first.Op, first.Place))
 		return s
 	}
+
 	return first
 }
 
@@ -174,17 +182,21 @@ func (c *compiler) bind(b Bound) {
 		c.report(s, "it is bound with the zero Codec; run the generator again")
 		return
 	}
+
 	old, ok := c.bound[s]
 	if !ok {
 		c.bound[s] = b
 		return
 	}
+
 	if err := s.fits(b.typed); err != nil {
 		c.report(b.spec, fmt.Sprintf("it and the node at %s read one source as different types of element: %v", s.Place, err))
 		return
 	}
+
 	if old.fingerprint != b.fingerprint {
-		c.report(s, fmt.Sprintf("it is bound twice with different fingerprints (%#x, %#x); run the generator again in every package", old.fingerprint, b.fingerprint))
+		c.report(s,
+			fmt.Sprintf("it is bound twice with different fingerprints (%#x, %#x); run the generator again in every package", old.fingerprint, b.fingerprint))
 	}
 }
 
@@ -194,77 +206,100 @@ func (c *compiler) visit(s *Spec) *vertex {
 	if v, ok := c.done[s]; ok {
 		return v
 	}
+
 	c.done[s] = nil // stays nil if s has a problem, so that s is checked only once
 	whole := len(s.problems) == 0
+
 	for _, what := range s.problems {
 		c.report(s, what)
 	}
+
 	b, ok := c.bound[s]
 	if !ok {
 		what := "it has no codec: Bind it, or, where generated code shall do that, assign it to a package-level variable and run the generator"
 		if s.Source != "" {
-			what = "the variable that it reads is no source here: either its type is no collection that graphs read (sets, counters, registers, maps, texts and lists are), or this node was not given the kinds of its package"
+			what = "the variable that it reads is no source here: either its type is no collection that graphs read (sets, counters, " +
+				"registers, maps, texts and lists are), or this node was not given the kinds of its package"
 		}
+
 		c.report(s, what)
 		whole = false
 	}
+
 	v := &vertex{spec: s, bound: b, build: s.build, info: NodeInfo{
 		Name: s.Name, Op: s.Op, Source: s.Source, Keyed: s.Keyed, Place: s.Place,
 	}}
+
 	// h becomes NodeInfo.Fingerprint, and code NodeInfo.Code. Both hash the node and then the same hash of each input.
-	h, code, coded := fnv.New64a(), fnv.New64a(), b.code != 0
+	h := fnv.New64a()
+	code := fnv.New64a()
+	coded := b.code != 0
 	fmt.Fprintf(io.MultiWriter(h, code), "%q %q %q %q", s.Op, s.Name, s.Source, s.param)
 	writeUint64(h, b.fingerprint)
 	writeUint64(code, b.code)
+
 	var misfit error
 	for i, in := range s.Inputs {
 		if in == nil {
 			continue // reported with the problems
 		}
+
 		// A fold that takes All has replaced this marked input by the plain one when it was declared (all.go).
 		if in.all != nil {
 			c.report(s, "only CountBy, SumBy and AverageBy take All; remove it here")
 			whole = false
 			continue
 		}
+
 		u := c.visit(in)
 		if u == nil {
 			whole = false
 			continue
 		}
+
 		if err := in.fits(u.bound.typed); err != nil && misfit == nil {
 			misfit = fmt.Errorf("input %d: %w", i, err)
 		}
+
 		v.inputs = append(v.inputs, u.bound.Boxed())
 		v.info.Inputs = append(v.info.Inputs, u.info.Name)
 		writeUint64(h, u.info.Fingerprint)
 		writeUint64(code, u.info.Code)
 		coded = coded && u.info.Code != 0
 	}
+
 	if !whole {
 		return nil
 	}
+
 	if s.ports != nil { // a fold over All reads these nodes. They precede its input, whose fingerprint covers them
-		v.inputs, v.info.Inputs = nil, nil
+		v.inputs = nil
+		v.info.Inputs = nil
 		for _, from := range s.ports {
 			u := c.visit(from)
 			v.inputs, v.info.Inputs = append(v.inputs, u.bound.Boxed()), append(v.info.Inputs, u.info.Name)
 		}
+
 		v.build = s.buildWith(func(between *Spec) codec { return c.visit(between).bound.Boxed() })
 	}
-	if v.info.Fingerprint = h.Sum64(); coded {
+
+	v.info.Fingerprint = h.Sum64()
+	if coded {
 		v.info.Code = code.Sum64()
 	}
 	if err := s.fits(b.typed); err != nil {
 		misfit = fmt.Errorf("output: %w", err)
 	}
+
 	if misfit != nil {
 		c.report(s, misfit.Error())
 		return nil
 	}
+
 	c.done[s] = v
 	c.graph.order = append(c.graph.order, v)
 	c.graph.named[s.Name] = v
+
 	return v
 }
 
@@ -281,6 +316,7 @@ func (g *Graph) Nodes() []NodeInfo {
 		infos[i] = v.info
 		infos[i].Inputs = slices.Clone(v.info.Inputs)
 	}
+
 	return infos
 }
 
@@ -290,6 +326,7 @@ func (g *Graph) Node(name string) (NodeInfo, bool) {
 	if !ok {
 		return NodeInfo{}, false
 	}
+
 	info := v.info
 	info.Inputs = slices.Clone(v.info.Inputs)
 	return info, true
@@ -301,6 +338,7 @@ func (g *Graph) New(name string) (*Operator, error) {
 	if !ok {
 		return nil, fmt.Errorf("flow: the graph has no node %q; it has %s", name, g.names())
 	}
+
 	v := g.named[name]
 	return &Operator{info, v.build(v.inputs, v.bound.Boxed())}, nil
 }
@@ -311,6 +349,7 @@ func CodecOf[E any](g *Graph, n Node[E]) (crdt.Codec[E], error) {
 	if n.spec == nil {
 		return none, errors.New("flow: the zero Node, which nobody declared, has no codec")
 	}
+
 	v, ok := g.named[n.spec.Name]
 	// The graph's node of that name must be n itself, or another source of the same variable.
 	if !ok || v.spec != n.spec && (n.spec.Source == "" || v.spec.Op != n.spec.Op) {
@@ -319,6 +358,7 @@ func CodecOf[E any](g *Graph, n Node[E]) (crdt.Codec[E], error) {
 	if err := n.spec.fits(v.bound.typed); err != nil {
 		return none, fmt.Errorf("flow: node %q at %s: %w", n.spec.Name, n.spec.Place, err)
 	}
+
 	return v.bound.typed.(crdt.Codec[E]), nil
 }
 
@@ -326,10 +366,12 @@ func (g *Graph) names() string {
 	if len(g.order) == 0 {
 		return "none"
 	}
+
 	names := make([]string, len(g.order))
 	for i, v := range g.order {
 		names[i] = v.info.Name
 	}
+
 	slices.Sort(names)
 	return strings.Join(names, ", ")
 }

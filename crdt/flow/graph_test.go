@@ -54,14 +54,17 @@ func flowFavorites() variables[string, *set[string]] { return favorites }
 
 func TestCompileOrdersNodesAndMergesSources(t *testing.T) {
 	t.Parallel()
+
 	bound := sample(6)
 	g, err := flow.Compile(bound)
 	require.NoError(t, err)
+
 	var names []string
 	for _, n := range g.Nodes() {
 		names = append(names, fmt.Sprintf("%s %s %v %q %v", n.Op, n.Name, n.Inputs, n.Source, n.Keyed))
 		require.Contains(t, n.Place, "graph_test.go:")
 	}
+
 	require.Equal(t, []string{
 		`from ads [] "ads" false`,
 		`map upper [ads] "" false`,
@@ -76,8 +79,10 @@ func TestCompileOrdersNodesAndMergesSources(t *testing.T) {
 	for i := range bound {
 		reversed = append(reversed, bound[len(bound)-1-i], bound[0])
 	}
+
 	again, err := flow.Compile(reversed)
 	require.NoError(t, err)
+
 	for i, n := range again.Nodes() {
 		want := g.Nodes()[i]
 		n.Place, want.Place = "", "" // which of the places of a source is of no matter either
@@ -87,15 +92,18 @@ func TestCompileOrdersNodesAndMergesSources(t *testing.T) {
 	op, err := g.New("upper")
 	require.NoError(t, err)
 	require.Equal(t, "upper", op.Node().Name)
+
 	out, err := op.Apply(0, change(textCodec, 1, "a"))
 	require.NoError(t, err)
 	require.Equal(t, change(textCodec, 1, "A"), out)
+
 	_, err = g.New("nobody")
 	require.ErrorContains(t, err, `no node "nobody"; it has ads, ads-by-name, favorite, favorites, lower, upper`)
 }
 
 func TestFingerprintCoversWhatComesBefore(t *testing.T) {
 	t.Parallel()
+
 	of := func(bound []flow.Bound, name string) uint64 {
 		g, err := flow.Compile(bound)
 		require.NoError(t, err)
@@ -106,6 +114,7 @@ func TestFingerprintCoversWhatComesBefore(t *testing.T) {
 	require.Equal(t, of(sample(6), "favorite"), of(sample(6), "favorite"))
 	require.NotEqual(t, of(sample(6), "favorite"), of(sample(7), "favorite"), "the source's element changed")
 	require.Equal(t, of(sample(6), "upper"), of(sample(7), "upper"))
+
 	top := func(n int) uint64 {
 		l := topOf(n)
 		return of(append(l.graph, l.node), "longest")
@@ -115,6 +124,7 @@ func TestFingerprintCoversWhatComesBefore(t *testing.T) {
 
 func TestCompileReportsAllProblemsWithTheirPlaces(t *testing.T) {
 	t.Parallel()
+
 	src := flow.Input[string]("src")
 	_, file, line, _ := runtime.Caller(0)
 	one := flow.Map("twice", src, strings.ToUpper)
@@ -137,6 +147,7 @@ func TestCompileReportsAllProblemsWithTheirPlaces(t *testing.T) {
 		flow.Bind(src, textCodec, 12),
 		flow.Bind(nothing, textCodec, 13), flow.Bind(nobody, likeCodec, 14),
 	})
+
 	var all *flow.GraphError
 	require.ErrorAs(t, err, &all)
 	at := func(n int) string { return fmt.Sprintf("%s:%d", file, line+n) }
@@ -158,6 +169,7 @@ func TestCompileReportsAllProblemsWithTheirPlaces(t *testing.T) {
 	} {
 		require.ErrorContains(t, err, want)
 	}
+
 	require.Len(t, all.Problems, 15) // those without a name are told so too
 }
 
@@ -187,29 +199,36 @@ func TestCompileRefusesOneNameForDifferentSources(t *testing.T) {
 
 func TestCodecOf(t *testing.T) {
 	t.Parallel()
+
 	g, err := flow.Compile(sample(6))
 	require.NoError(t, err)
+
 	for _, n := range []flow.Node[string]{upper, adsByName, flow.From(ads)} {
 		c, err := flow.CodecOf(g, n)
 		require.NoError(t, err)
 		require.Equal(t, "x", string(c.Append(nil, "x")))
 	}
+
 	_, err = flow.CodecOf(g, flow.Map("upper", flow.From(ads), strings.ToUpper))
 	require.ErrorContains(t, err, `node "upper" at `, "another node of that name")
 	require.ErrorContains(t, err, "is not in the graph; it has ads, ads-by-name")
+
 	_, err = flow.CodecOf(g, flow.Input[string]("new"))
 	require.ErrorContains(t, err, "is not in the graph")
 	_, err = flow.CodecOf(g, flow.From(setOf[int64]("ads")))
 	require.ErrorContains(t, err, "not a crdt.Codec[int64]")
+
 	_, err = flow.CodecOf(g, flow.Node[string]{})
 	require.ErrorContains(t, err, "zero Node")
 }
 
 func TestEmptyGraph(t *testing.T) {
 	t.Parallel()
+
 	g, err := flow.Compile(nil)
 	require.NoError(t, err)
 	require.Empty(t, g.Nodes())
+
 	_, err = g.New("x")
 	require.ErrorContains(t, err, "it has none")
 }

@@ -52,11 +52,13 @@ func (t *touchedGroups) find(key any) group {
 	if t.index != nil {
 		return t.index[key]
 	}
+
 	for i := range t.all {
 		if t.all[i].key == key {
 			return t.all[i].group
 		}
 	}
+
 	return nil
 }
 
@@ -77,6 +79,7 @@ func (f *groupFold) apply(in []item, steps *int64) ([]item, error) {
 	if err := f.seen.admit(in); err != nil {
 		return nil, err
 	}
+
 	touched := touchedGroups{all: make([]touchedGroup, 0, min(len(in), fewGroups))}
 	for _, it := range in {
 		*steps++
@@ -84,6 +87,7 @@ func (f *groupFold) apply(in []item, steps *int64) ([]item, error) {
 			f.move(it.Elem, d > 0, &touched, steps)
 		}
 	}
+
 	return f.replaced(in[:0], touched.all, steps), nil
 }
 
@@ -92,15 +96,18 @@ func (f *groupFold) move(e any, enters bool, touched *touchedGroups, steps *int6
 	*steps++
 	key, amount := f.by(e), any(nil)
 	g := f.touch(key, touched)
+
 	if f.of != nil {
 		amount = f.of(e)
 	}
+
 	if !f.indexed {
 		if !f.checks.move(e, enters, key, amount) {
 			panic(notPure(f.op))
 		}
 		e = amount
 	}
+
 	if enters {
 		g.enter(e, steps)
 	} else if g.empty() || !g.leave(e, steps) {
@@ -113,13 +120,16 @@ func (f *groupFold) touch(key any, touched *touchedGroups) group {
 	if g := touched.find(key); g != nil {
 		return g
 	}
+
 	t := touchedGroup{key: key}
-	if t.group, t.was = f.groups[key]; t.was {
+	t.group, t.was = f.groups[key]
+	if t.was {
 		t.value = t.group.value()
 	} else {
 		mustFind(key, f.op)
 		t.group = f.fresh()
 	}
+
 	touched.add(t)
 	return t.group
 }
@@ -132,14 +142,19 @@ func (f *groupFold) replaced(out []item, touched []touchedGroup, steps *int64) [
 		is := !old.group.empty()
 		if !is {
 			delete(f.groups, old.key)
-		} else if v = old.group.value(); !old.was {
-			f.groups[old.key] = old.group
+		} else {
+			v = old.group.value()
+			if !old.was {
+				f.groups[old.key] = old.group
+			}
 		}
+
 		// The entry is unchanged. Records cannot be compared by ==, so both entries are put out, and cancel when the batch
 		// is encoded if they are equal.
 		if is == old.was && !f.records && v == old.value {
 			continue
 		}
+
 		if old.was {
 			out = append(out, item{f.entry.of(old.key, old.value), -1})
 		}
@@ -147,6 +162,7 @@ func (f *groupFold) replaced(out []item, touched []touchedGroup, steps *int64) [
 			out = append(out, item{f.entry.of(old.key, v), +1})
 		}
 	}
+
 	return out
 }
 

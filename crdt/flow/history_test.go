@@ -19,7 +19,8 @@ import (
 type bag[E comparable] map[E]int64
 
 func (b bag[E]) add(e E, w int64) {
-	if b[e] += w; b[e] == 0 {
+	b[e] += w
+	if b[e] == 0 {
 		delete(b, e)
 	}
 }
@@ -40,6 +41,7 @@ func (b bag[E]) present() []E {
 			elems = append(elems, e)
 		}
 	}
+
 	return elems
 }
 
@@ -74,21 +76,26 @@ func (l law[A, B]) history(t *rapid.T) {
 	for i := range inputs {
 		inputs[i] = bag[A]{}
 	}
+
 	view := bag[B]{} // the sum of what came out
 	follower := flow.NewMaterialized(l.out)
 	weight := rapid.SampledFrom([]int64{1, 1, 1, 2, 3, -1, -1, -2})
+
 	emitted := func(out []byte, err error) {
 		require.NoError(t, err)
 		items, err := flow.DecodeBatch(out, l.out)
 		require.NoError(t, err)
 		was := follower.Len()
+
 		for _, it := range items {
 			view.add(it.Elem, it.Weight)
 		}
+
 		born, died, err := follower.Apply(out)
 		require.NoError(t, err)
 		require.Equal(t, was+len(born)-len(died), follower.Len())
 	}
+
 	for range rapid.IntRange(1, 25).Draw(t, "steps") {
 		switch rapid.IntRange(0, 9).Draw(t, "what") {
 		case 0: // an upstream was reset
@@ -100,16 +107,20 @@ func (l law[A, B]) history(t *rapid.T) {
 				}
 				next[i] = slices.Collect(flow.SplitBatch(inputs[i].encode(l.in), rapid.IntRange(0, 40).Draw(t, "cut")))
 			}
+
 			emitted(op.Replace(next))
 		case 1: // what is malformed changes nothing
-			before, work := collect(op, 0), op.Work()
+			before := collect(op, 0)
+			work := op.Work()
 			bad := append(change(l.in, 1, l.elem.Draw(t, "elem")), rapid.SliceOfN(rapid.Byte(), 1, 8).Draw(t, "garbage")...)
 			if _, err := flow.DecodeBatch(bad, l.in); err == nil {
 				continue
 			}
+
 			var malformed *flow.BatchError
 			_, err := op.Apply(0, bad)
 			require.ErrorAs(t, err, &malformed)
+
 			all := make([][][]byte, len(inputs))
 			all[len(all)-1] = [][]byte{bad}
 			_, err = op.Replace(all)
@@ -122,16 +133,21 @@ func (l law[A, B]) history(t *rapid.T) {
 			for range rapid.IntRange(1, 6).Draw(t, "items") {
 				delta.add(l.elem.Draw(t, "elem"), weight.Draw(t, "weight"))
 			}
+
 			for e, w := range delta {
 				inputs[port].add(e, w)
 			}
+
 			emitted(op.Apply(port, delta.encode(l.in)))
 		}
+
 		want := l.view(inputs)
 		require.Equal(t, want, view, "the sum of the changes")
 		require.ElementsMatch(t, want.present(), slices.Collect(follower.All()))
+
 		l.sameAs(t, op, inputs, want)
 	}
+
 	// Take everything back.
 	for port, in := range inputs {
 		back := bag[A]{}
@@ -140,6 +156,7 @@ func (l law[A, B]) history(t *rapid.T) {
 		}
 		emitted(op.Apply(port, back.encode(l.in)))
 	}
+
 	require.Empty(t, view)
 	require.Zero(t, op.Len())
 	require.Zero(t, op.Work().Entries, "an empty input leaves empty indexes")
@@ -150,29 +167,35 @@ func (l law[A, B]) sameAs(t *rapid.T, op *flow.Operator, inputs []bag[A], want b
 	whole := want.encode(l.out)
 	require.Len(t, want.present(), op.Len())
 	require.True(t, bytes.Equal(whole, bytes.Join(collect(op, 0), nil)), "the snapshot")
+
 	limit := rapid.IntRange(1, 100).Draw(t, "limit")
 	parts := collect(op, limit)
 	require.True(t, bytes.Equal(whole, bytes.Join(parts, nil)), "the parts of the snapshot")
+
 	for _, p := range parts {
 		items, err := flow.DecodeBatch(p, l.out)
 		require.NoError(t, err)
 		require.True(t, len(p) <= limit || len(items) == 1, "%d bytes, limit %d", len(p), limit)
 	}
+
 	all := make([][][]byte, len(inputs))
 	for i, in := range inputs {
 		all[i] = [][]byte{in.encode(l.in)}
 	}
+
 	fresh := l.new(t)
 	out, err := fresh.Replace(all)
 	require.NoError(t, err)
 	require.True(t, bytes.Equal(whole, out), "replacing nothing gives the view")
 	require.Equal(t, op.Work().Entries, fresh.Work().Entries, "history leaves nothing behind")
+
 	state, err := op.AppendState(nil)
 	require.NoError(t, err)
 	restored := l.new(t)
 	require.NoError(t, restored.Restore(state))
 	require.True(t, bytes.Equal(whole, bytes.Join(collect(restored, 0), nil)), "the view of the restored state")
 	require.Equal(t, op.Work().Entries, restored.Work().Entries)
+
 	back, err := restored.AppendState(nil)
 	require.NoError(t, err)
 	require.True(t, bytes.Equal(state, back), "equal states have equal bytes")
@@ -281,6 +304,7 @@ func togetherBy(name string, group, item func(like) string) law[like, flow.Entry
 				}
 				groups[group(e)][item(e)] = true
 			}
+
 			counts := map[pair]int64{}
 			for _, items := range groups {
 				for a := range items {
@@ -291,6 +315,7 @@ func togetherBy(name string, group, item func(like) string) law[like, flow.Entry
 					}
 				}
 			}
+
 			return entries(counts)
 		},
 	}
@@ -311,12 +336,15 @@ func topOf(n int) law[like, flow.Entry[string, like]] {
 			slices.SortFunc(elems, func(a, b like) int {
 				return cmp.Or(byLength(b, a), strings.Compare(a.Value, b.Value))
 			})
-			out, taken := bag[flow.Entry[string, like]]{}, map[string]int{}
+			out := bag[flow.Entry[string, like]]{}
+			taken := map[string]int{}
 			for _, e := range elems {
-				if taken[e.Key]++; taken[e.Key] <= n {
+				taken[e.Key]++
+				if taken[e.Key] <= n {
 					out.add(flow.Entry[string, like]{Key: e.Key, Value: e}, 1)
 				}
 			}
+
 			return out
 		},
 	}

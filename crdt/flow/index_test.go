@@ -19,13 +19,17 @@ func (w *treeNode) balancedSize(t require.TestingT) int {
 	if w == nil {
 		return 0
 	}
+
 	require.LessOrEqual(t, max(w.balanceFactor(), -w.balanceFactor()), 1)
 	require.Equal(t, 1+max(w.left.h(), w.right.h()), w.height)
 	return w.left.balancedSize(t) + 1 + w.right.balancedSize(t)
 }
 
 func (t *tree) list() (all []int) {
-	t.each(func(e any) bool { all = append(all, e.(int)); return true })
+	t.each(func(e any) bool {
+		all = append(all, e.(int))
+		return true
+	})
 	return all
 }
 
@@ -50,9 +54,11 @@ func TestTreeIsASortedList(t *testing.T) {
 			default:
 				require.False(t, tr.remove(e, ascending, &steps))
 			}
+
 			require.Equal(t, len(list), tr.root.balancedSize(t))
 			require.Equal(t, len(list), tr.n)
 			require.True(t, slices.Equal(list, tr.list()))
+
 			if len(list) > 0 {
 				require.Equal(t, list[0], tr.min(&steps))
 				require.Equal(t, list[len(list)-1], tr.max(&steps))
@@ -63,6 +69,7 @@ func TestTreeIsASortedList(t *testing.T) {
 
 func TestTreeStaysLowWhateverTheOrder(t *testing.T) {
 	t.Parallel()
+
 	const n = 10_000
 	low := int(1.4405*math.Log2(n+2)) + 1 // Adelson-Velsky and Landis
 	for name, at := range map[string]func(i int) int{
@@ -77,11 +84,13 @@ func TestTreeStaysLowWhateverTheOrder(t *testing.T) {
 			tr.insert(at(i), ascending, &steps)
 			require.LessOrEqual(t, steps-before, int64(low), name)
 		}
+
 		for i := range n {
 			before := steps
 			require.True(t, tr.remove(at(i), ascending, &steps), name)
 			require.LessOrEqual(t, steps-before, int64(low), name)
 		}
+
 		require.Nil(t, tr.root)
 	}
 }
@@ -89,9 +98,11 @@ func TestTreeStaysLowWhateverTheOrder(t *testing.T) {
 // Items that come and go must not use up numbers while others stay.
 func TestTogetherGivesNumbersAgain(t *testing.T) {
 	t.Parallel()
+
 	type fact = Entry[string, string]
 	type counted = Entry[Pair[string, string], int64]
-	build := CountTogether("together", Input[fact]("facts"), func(f fact) string { return f.Key }, func(f fact) string { return f.Value }, strings.Compare).spec.build
+	build := CountTogether("together", Input[fact]("facts"), func(f fact) string { return f.Key },
+		func(f fact) string { return f.Value }, strings.Compare).spec.build
 	text := crdt.StringCodec[string]()
 	op := build([]codec{boxedCodec(EntryCodec(text, text))}, codec{}).(*coreEngine).core.(*together)
 	var steps int64
@@ -100,19 +111,23 @@ func TestTogetherGivesNumbersAgain(t *testing.T) {
 		for _, i := range items {
 			in = append(in, item{fact{"g", i}, weight})
 		}
+
 		out, err := op.apply(in, &steps)
 		require.NoError(t, err)
 		return out
 	}
+
 	put(+1, "stays")
 	for i := range 1000 {
 		name := fmt.Sprint(i)
 		born := put(+1, name)
 		require.Equal(t, []item{{counted{Pair[string, string]{name, "stays"}, 1}, 1}}, born)
+
 		died := put(-1, name)
 		require.Equal(t, born[0].Elem, died[0].Elem)
 		require.LessOrEqual(t, len(op.items), 2)
 	}
+
 	put(-1, "stays")
 	require.Zero(t, op.entries())
 	require.Empty(t, op.items)

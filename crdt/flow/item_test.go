@@ -18,12 +18,14 @@ func TestShortItemsAreReadLikeAllOthers(t *testing.T) {
 			t.Fatalf("the two read %x differently", b)
 		}
 	}
+
 	for _, size := range []int{0, 1, maxShortElem, maxShortElem + 1} {
 		for _, weight := range []int64{-65, -64, 1, 63, 64} {
 			item := appendItem(nil, make([]byte, size), weight)
 			elem, got, next, err := readAnyItem(item, 0)
 			require.NoError(t, err)
 			require.Equal(t, []any{size, weight, len(item)}, []any{len(elem), got, next})
+
 			for _, at := range []int{0, 1, 2, 3, len(item) - 2, len(item) - 1} {
 				compare(item[:at])
 				for b := range 256 {

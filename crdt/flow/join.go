@@ -54,21 +54,25 @@ func (j *join) apply(port int, in []item, steps *int64) (out []item, err error) 
 	if err := own.admit(in); err != nil {
 		return nil, err
 	}
+
 	for _, it := range in {
 		k, d := own.cross(it, steps)
 		if d == 0 {
 			continue
 		}
+
 		*steps++
 		partners := other.groups[k]
 		if j.needBoth.On() && d > 0 && len(partners) == 0 {
 			own.cross(item{it.Elem, -it.Weight}, steps)
 			continue
 		}
+
 		j.pairs += d * len(partners)
 		if j.held {
 			continue
 		}
+
 		var parts [2]any
 		for _, partner := range partners {
 			*steps++
@@ -76,6 +80,7 @@ func (j *join) apply(port int, in []item, steps *int64) (out []item, err error) 
 			out = append(out, item{j.pair.of(parts[0], parts[1]), int64(d)})
 		}
 	}
+
 	return out, nil
 }
 
@@ -147,23 +152,27 @@ func (s *side) cross(it item, steps *int64) (k any, d int) {
 	switch {
 	case was.weight <= 0 && is.weight > 0:
 		*steps++
-		k, d = s.by(it.Elem), +1
+		k = s.by(it.Elem)
+		d = +1
 		mustFind(k, s.op)
 		is.at = len(s.groups[k])
 		s.groups[k] = append(s.groups[k], it.Elem)
 		s.n++
 	case was.weight > 0 && is.weight <= 0:
 		*steps += 2
-		k, d = s.by(it.Elem), -1
+		k = s.by(it.Elem)
+		d = -1
 		s.vacate(k, e, was.at)
 		is.at = 0
 		s.n--
 	}
+
 	if is.weight == 0 {
 		delete(s.held, e)
 	} else {
 		s.held[e] = is
 	}
+
 	return k, d
 }
 
@@ -173,14 +182,17 @@ func (s *side) vacate(k any, e any, at int) {
 	if at >= len(g) || keyOf(s.codec, g[at]) != e {
 		panic(notPure(s.op))
 	}
+
 	last := len(g) - 1
 	if at != last {
 		g[at] = g[last]
 		moved := keyOf(s.codec, g[at])
 		s.held[moved] = sideEntry{s.held[moved].weight, at}
 	}
+
 	g[last] = nil
-	switch g = g[:last]; {
+	g = g[:last]
+	switch {
 	case last == 0:
 		delete(s.groups, k)
 	case cap(g) > 32 && last < cap(g)/4: // what a group once was must not be held for ever

@@ -39,7 +39,10 @@ type meets struct {
 }
 
 var (
-	joinMeets    = meets{flow.Join("priced", source, wine, prices, func(p price) string { return p.Key }), func(l like, p price) bool { return l.Value == p.Key }}
+	joinMeets = meets{
+		flow.Join("priced", source, wine, prices, func(p price) string { return p.Key }),
+		func(l like, p price) bool { return l.Value == p.Key },
+	}
 	productMeets = meets{flow.Product("every", source, prices), func(like, price) bool { return true }}
 )
 
@@ -60,6 +63,7 @@ func (m meets) view(likes bag[like], prices bag[price]) bag[priced] {
 			}
 		}
 	}
+
 	return out
 }
 
@@ -69,6 +73,7 @@ func draw[E comparable](t *rapid.T, g *rapid.Generator[E], most int) bag[E] {
 	for range rapid.IntRange(0, most).Draw(t, "items") {
 		out.add(g.Draw(t, "elem"), weight.Draw(t, "weight"))
 	}
+
 	return out
 }
 
@@ -82,31 +87,39 @@ func (b bag[E]) plus(o bag[E], sign int64) bag[E] {
 // history is that of law, for inputs of two types.
 func (m meets) history(t *rapid.T) {
 	op := m.new(t)
-	likes, prices, view := bag[like]{}, bag[price]{}, bag[priced]{}
+	likes := bag[like]{}
+	prices := bag[price]{}
+
+	view := bag[priced]{}
 	emitted := func(out []byte, err error) {
 		require.NoError(t, err)
 		items, err := flow.DecodeBatch(out, pricedCodec)
 		require.NoError(t, err)
+
 		for _, it := range items {
 			view.add(it.Elem, it.Weight)
 		}
 	}
+
 	for range rapid.IntRange(1, 25).Draw(t, "steps") {
 		switch rapid.IntRange(0, 9).Draw(t, "what") {
 		case 0: // an upstream was reset
-			likes, prices = draw(t, genLike, 6), draw(t, genPrice, 6)
+			likes = draw(t, genLike, 6)
+			prices = draw(t, genPrice, 6)
 			emitted(op.Replace([][][]byte{
 				slices.Collect(flow.SplitBatch(likes.encode(likeCodec), 30)),
 				slices.Collect(flow.SplitBatch(prices.encode(countCodec), 30)),
 			}))
 		case 1: // what is malformed changes nothing
-			before, work := collect(op, 0), op.Work()
+			before := collect(op, 0)
+			work := op.Work()
 			port := rapid.IntRange(0, 1).Draw(t, "port")
 			bad := [][]byte{change(likeCodec, 1, genLike.Draw(t, "like")), change(countCodec, 1, genPrice.Draw(t, "price"))}
 			bad[port] = append(bad[port], 0)
 			var malformed *flow.BatchError
 			_, err := op.Apply(port, bad[port])
 			require.ErrorAs(t, err, &malformed)
+
 			_, err = op.Replace([][][]byte{{bad[0]}, {bad[1]}})
 			require.ErrorAs(t, err, &malformed)
 			require.Equal(t, before, collect(op, 0))
@@ -120,10 +133,12 @@ func (m meets) history(t *rapid.T) {
 			prices.plus(delta, +1)
 			emitted(op.Apply(1, delta.encode(countCodec)))
 		}
+
 		want := m.view(likes, prices)
 		require.Equal(t, want, view, "the sum of the changes")
 		m.sameAs(t, op, likes, prices, want)
 	}
+
 	// Take everything back.
 	emitted(op.Apply(0, bag[like]{}.plus(likes, -1).encode(likeCodec)))
 	emitted(op.Apply(1, bag[price]{}.plus(prices, -1).encode(countCodec)))
@@ -136,24 +151,33 @@ func (m meets) sameAs(t *rapid.T, op *flow.Operator, likes bag[like], prices bag
 	whole := want.encode(pricedCodec)
 	require.Len(t, want, op.Len())
 	require.True(t, bytes.Equal(whole, bytes.Join(collect(op, rapid.IntRange(0, 99).Draw(t, "limit")), nil)), "the snapshot")
+
 	fresh := m.new(t)
 	inputs := [][][]byte{{likes.encode(likeCodec)}, {prices.encode(countCodec)}}
 	out, err := fresh.Replace(inputs)
 	require.NoError(t, err)
 	require.True(t, bytes.Equal(whole, out), "replacing nothing gives the view")
 	require.Equal(t, op.Work().Entries, fresh.Work().Entries, "history leaves nothing behind")
+
 	state, err := op.AppendState(nil)
 	require.NoError(t, err)
 	restored := m.new(t)
 	require.NoError(t, restored.Restore(state))
 	require.True(t, bytes.Equal(whole, bytes.Join(collect(restored, 0), nil)), "the view of the restored state")
+
 	again, err := restored.Replace(inputs)
 	require.NoError(t, err)
 	require.Nil(t, again, "replacing by the same changes nothing")
 }
 
-func TestJoinFollowsItsLaw(t *testing.T)    { t.Parallel(); rapid.Check(t, joinMeets.history) }
-func TestProductFollowsItsLaw(t *testing.T) { t.Parallel(); rapid.Check(t, productMeets.history) }
+func TestJoinFollowsItsLaw(t *testing.T) {
+	t.Parallel()
+	rapid.Check(t, joinMeets.history)
+}
+func TestProductFollowsItsLaw(t *testing.T) {
+	t.Parallel()
+	rapid.Check(t, productMeets.history)
+}
 
 // firstOnOneSide fills one input while the other is empty, and says whether the pair appears when the
 // other comes.
@@ -162,6 +186,7 @@ func firstOnOneSide(t *testing.T, op *flow.Operator, first int) bool {
 	out, err := op.Apply(first, batches[first])
 	require.NoError(t, err)
 	require.Nil(t, out)
+
 	out, err = op.Apply(1-first, batches[1-first])
 	require.NoError(t, err)
 	return out != nil
@@ -170,6 +195,7 @@ func firstOnOneSide(t *testing.T, op *flow.Operator, first int) bool {
 func TestElementAddedWhileTheOtherInputIsEmptyMeetsItLater(t *testing.T) {
 	t.Parallel()
 	faults.Need(t)
+
 	for _, m := range []meets{joinMeets, productMeets} {
 		for port := range 2 {
 			require.True(t, firstOnOneSide(t, m.new(t), port))
@@ -182,7 +208,9 @@ func TestElementAddedWhileTheOtherInputIsEmptyMeetsItLater(t *testing.T) {
 
 func TestElementRemovedOnOneSideLeavesWhatBothMade(t *testing.T) {
 	t.Parallel()
-	l, p := like{"ann", "barolo"}, price{Key: "barolo", Value: 1}
+
+	l := like{"ann", "barolo"}
+	p := price{Key: "barolo", Value: 1}
 	for _, m := range []meets{joinMeets, productMeets} {
 		for port, batch := range [][]byte{change(likeCodec, -1, l), change(countCodec, -1, p)} {
 			op := m.new(t)
@@ -193,15 +221,19 @@ func TestElementRemovedOnOneSideLeavesWhatBothMade(t *testing.T) {
 			require.Zero(t, op.Len())
 		}
 	}
+
 	for port := range 2 {
-		op, view := intersectionLaw.new(t), flow.NewMaterialized(likeCodec)
+		op := intersectionLaw.new(t)
+		view := flow.NewMaterialized(likeCodec)
 		apply(t, op, 0, view, likeCodec, +2, l)
 		born, _ := apply(t, op, 1, view, likeCodec, +2, l)
 		require.Equal(t, []like{l}, born)
+
 		_, died := apply(t, op, port, view, likeCodec, -1, l)
 		require.Empty(t, died, "one support is left on either side")
 		_, died = apply(t, op, port, view, likeCodec, -1, l)
 		require.Equal(t, []like{l}, died)
+
 		born, _ = apply(t, op, port, view, likeCodec, +1, l)
 		require.Equal(t, []like{l}, born, "added again")
 	}
@@ -209,9 +241,13 @@ func TestElementRemovedOnOneSideLeavesWhatBothMade(t *testing.T) {
 
 func TestDifferenceShowsWhatIsWithdrawnLater(t *testing.T) {
 	t.Parallel()
-	op, view, e := differenceLaw.new(t), flow.NewMaterialized(likeCodec), like{"ann", "barolo"}
+
+	op := differenceLaw.new(t)
+	view := flow.NewMaterialized(likeCodec)
+	e := like{"ann", "barolo"}
 	born, _ := apply(t, op, 0, view, likeCodec, +1, e)
 	require.Equal(t, []like{e}, born)
+
 	_, died := apply(t, op, 1, view, likeCodec, +1, e)
 	require.Equal(t, []like{e}, died, "an addition takes out: not monotone")
 	require.Equal(t, "difference-non-monotone", op.Node().Op)
@@ -223,7 +259,8 @@ func TestProductHoldsNoPairs(t *testing.T) {
 	op := one(t, flow.Product("all-pairs", source, other), likesPair)
 	var left, right []like
 	for i := range n {
-		left, right = append(left, like{"l", fmt.Sprint(i)}), append(right, like{"r", fmt.Sprint(i)})
+		left = append(left, like{"l", fmt.Sprint(i)})
+		right = append(right, like{"r", fmt.Sprint(i)})
 	}
 	_, err := op.Apply(0, change(likeCodec, +1, left...))
 	require.NoError(t, err)
@@ -254,16 +291,19 @@ func TestProductHoldsNoPairs(t *testing.T) {
 // A group that was large must not hold its room when most have left.
 func TestJoinFindsItsElementsAfterManyLeft(t *testing.T) {
 	t.Parallel()
+
 	op := one(t, flow.Join("same", source, all, other, all), likesPair)
 	likes := crowd(1000)
 	filled(t, op, like{"x", "y"})
 	_, err := op.Apply(0, change(likeCodec, +1, likes...))
 	require.NoError(t, err)
+
 	for i := range likes {
 		out, err := op.Apply(0, change(likeCodec, -1, likes[(i*7)%len(likes)]))
 		require.NoError(t, err)
 		require.Equal(t, change(likesPair, -1, flow.Pair[like, like]{A: likes[(i*7)%len(likes)], B: like{"x", "y"}}), out)
 	}
+
 	_, err = op.Apply(1, change(likeCodec, -1, like{"x", "y"}))
 	require.NoError(t, err)
 	require.Zero(t, op.Work().Entries)
@@ -275,10 +315,13 @@ func TestOperatorsOverReplicatedSets(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		const replicas = 3
-		sets, minters := make([]*crdt.Set[like], replicas), make([]*crdt.Minter, replicas)
+		sets := make([]*crdt.Set[like], replicas)
+		minters := make([]*crdt.Minter, replicas)
 		for i := range sets {
-			sets[i], minters[i] = crdt.NewSet[like](), &crdt.Minter{Actor: crdt.Actor(i + 1)}
+			sets[i] = crdt.NewSet[like]()
+			minters[i] = &crdt.Minter{Actor: crdt.Actor(i + 1)}
 		}
+
 		var deltas []*crdt.Set[like]
 		seen, known := crdt.NewSet[like](), bag[like]{} // what the ingress holds
 		prices := bag[price]{}
@@ -303,19 +346,23 @@ func TestOperatorsOverReplicatedSets(t *testing.T) {
 				if len(deltas) == 0 {
 					continue
 				}
+
 				seen.Join(rapid.SampledFrom(deltas).Draw(t, "delta").Clone())
 				now := bag[like]{}
 				for _, e := range seen.AllDots() {
 					now.add(e, 1)
 				}
+
 				_, err := op.Apply(0, maps.Clone(now).plus(known, -1).encode(likeCodec))
 				require.NoError(t, err)
 				known = now
 			}
+
 			once := bag[like]{}
 			for e := range seen.All() {
 				once.add(e, 1)
 			}
+
 			require.True(t, bytes.Equal(joinMeets.view(once, prices).encode(pricedCodec), bytes.Join(collect(op, 0), nil)))
 		}
 	})

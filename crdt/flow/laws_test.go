@@ -35,6 +35,7 @@ var flatLaw = on(flow.FlatMap("letters", source, letters), textCodec, func(in []
 			out.add(s, w)
 		}
 	}
+
 	return out
 })
 
@@ -45,6 +46,7 @@ func where(in []bag[like], keep func(like) bool) bag[like] {
 			out.add(e, 1)
 		}
 	}
+
 	return out
 }
 
@@ -99,9 +101,11 @@ var averageCodec = crdt.Codec[flow.Average]{
 		if n < 0 || n != protowire.SizeBytes(len(sum)) {
 			return a, errNotNumber
 		}
+
 		var err2 error
 		a.Sum, err = numberCodec.Decode(sum)
 		a.Count, err2 = numberCodec.Decode(b[n:])
+
 		return a, errors.Join(err, err2)
 	},
 }
@@ -187,6 +191,7 @@ func joinOfCrowd(t testing.TB) *flow.Operator {
 			others = append(others, like{fmt.Sprint("user-", i), fmt.Sprint(j)})
 		}
 	}
+
 	return filled(t, one(t, flow.Join("meets", source, user, other, user), likesPair), others...)
 }
 
@@ -196,6 +201,7 @@ func productOfCrowd(t testing.TB) *flow.Operator {
 
 func TestSumByOutOfRangeComesBack(t *testing.T) {
 	t.Parallel()
+
 	huge := func(l like) int64 {
 		return map[string]int64{"+": math.MaxInt64, "-": math.MinInt64, "1": 1}[l.Value]
 	}

@@ -37,11 +37,13 @@ type weightBound int64
 func admit(sofar *weightBound, in []item, c codec, weight func(any) int64) error {
 	total := *sofar
 	for i := range in {
-		if total += weightBound(max(in[i].Weight, -in[i].Weight)); total > maxHeld {
+		total += weightBound(max(in[i].Weight, -in[i].Weight))
+		if total > maxHeld {
 			*sofar = maxHeld // from now on any weight may be near the limit
 			return admitExactly(in, c, weight)
 		}
 	}
+
 	*sofar = total
 	return nil
 }
@@ -57,16 +59,21 @@ func admitExactly(in []item, c codec, weight func(any) int64) error {
 		if !ok {
 			sum = weight(it.Elem)
 		}
-		if sum += it.Weight; sum > far || sum < -far {
+
+		sum += it.Weight
+		if sum > far || sum < -far {
 			return &WeightError{fmt.Sprint(it.Elem), sum}
 		}
+
 		sums[key] = sum
 	}
+
 	for _, it := range in {
 		if sum := sums[keyOf(c, it.Elem)]; sum > maxHeld || sum < -maxHeld {
 			return &WeightError{fmt.Sprint(it.Elem), sum}
 		}
 	}
+
 	return nil
 }
 
@@ -83,6 +90,7 @@ func equalThemselves(items []item, c codec) (at int, ok bool) {
 			return i, false
 		}
 	}
+
 	return 0, true
 }
 
@@ -91,9 +99,11 @@ func mustBeReadable(made []item, c codec) {
 	if _, ok := equalThemselves(made, c); !ok {
 		panic(notItself("the operator"))
 	}
+
 	if !holdsRecords(c) {
 		return
 	}
+
 	var b []byte
 	for _, it := range made {
 		b = c.Append(b[:0], it.Elem)

@@ -22,22 +22,26 @@ const (
 
 func panicked(t *testing.T, f func()) (p *flow.Panicked) {
 	t.Helper()
+
 	defer func() {
 		t.Helper()
 		v := recover()
 		require.IsType(t, p, v)
 		p = v.(*flow.Panicked)
 	}()
+
 	f()
 	return nil
 }
 
 // onto gives the operators that hold weights, each fed by numbers, the input of each port with its codec.
 func onto(t *testing.T) map[string]func() *flow.Operator {
-	in, same := flow.Input[int64]("in"), flow.Input[int64]("same")
+	in := flow.Input[int64]("in")
+	same := flow.Input[int64]("same")
 	one := func(int64) int64 { return 1 }
 	less := func(a, b int64) int { return int(a - b) }
-	entry, pair := flow.EntryCodec(numberCodec, numberCodec), flow.PairCodec(numberCodec, numberCodec)
+	entry := flow.EntryCodec(numberCodec, numberCodec)
+	pair := flow.PairCodec(numberCodec, numberCodec)
 	ops := map[string]func() *flow.Operator{}
 	for _, b := range []flow.Bound{
 		flow.Bind(flow.Map("map", in, one), numberCodec, 2),
@@ -57,12 +61,14 @@ func onto(t *testing.T) map[string]func() *flow.Operator {
 	} {
 		g, err := flow.Compile([]flow.Bound{flow.Bind(in, numberCodec, 1), flow.Bind(same, numberCodec, 1), b})
 		require.NoError(t, err)
+
 		ops[b.Spec().Name] = func() *flow.Operator {
 			op, err := g.New(b.Spec().Name)
 			require.NoError(t, err)
 			return op
 		}
 	}
+
 	return ops
 }
 
@@ -82,9 +88,11 @@ func TestWeightsOutOfRangeAreRefusedWhole(t *testing.T) {
 					require.NoError(t, next.Restore(state))
 					require.Equal(t, state, stateOf(t, next))
 				}
+
 				require.Zero(t, op.Len())
 				_, err := op.Apply(port, change(numberCodec, mostHeld, 7))
 				require.NoError(t, err)
+
 				before := stateOf(t, op)
 				for _, more := range []int64{1, mostHeld, mostOfItem} {
 					_, err = op.Apply(port, change(numberCodec, more, 7))
@@ -94,6 +102,7 @@ func TestWeightsOutOfRangeAreRefusedWhole(t *testing.T) {
 					require.NotErrorIs(t, err, flow.ErrBroken)
 					require.Equal(t, before, stateOf(t, op), "nothing has changed")
 				}
+
 				_, err = op.Apply(port, change(numberCodec, -mostHeld, 7))
 				require.NoError(t, err, "and it goes on")
 			}
@@ -109,6 +118,7 @@ func TestALargeChangeCountsTowardsTheLimit(t *testing.T) {
 		_, err := op.Apply(0, change(numberCodec, mostHeld, 7, 8))
 		require.NoError(t, err)
 		require.NoError(t, restored.Restore(stateOf(t, op)))
+
 		for _, op := range []*flow.Operator{op, restored} {
 			_, err = op.Apply(0, change(numberCodec, 1, 7))
 			require.ErrorAs(t, err, new(*flow.WeightError))
@@ -124,22 +134,27 @@ func TestWeightsThatMeetAreRefusedWhole(t *testing.T) {
 		var refused *flow.WeightError
 		_, err := op.Apply(0, change(numberCodec, mostHeld, 1, 2))
 		require.ErrorAs(t, err, &refused)
+
 		_, err = op.Apply(0, change(numberCodec, mostHeld, 1))
 		require.NoError(t, err)
 		_, err = op.Apply(0, change(numberCodec, 1, 2))
 		require.ErrorAs(t, err, &refused)
+
 		var many []int64
 		for i := range int64(1 << 16) { // together beyond int64
 			many = append(many, i)
 		}
+
 		_, err = op.Apply(0, change(numberCodec, mostOfItem, many...))
 		require.ErrorAs(t, err, &refused)
 		require.EqualValues(t, mostHeld, weightOf(t, op, 1))
+
 		m := flow.NewMaterialized(numberCodec)
 		_, _, err = m.Reset(collect(op, 0))
 		require.NoError(t, err)
 		_, _, err = m.Apply(change(numberCodec, 1, 1))
 		require.ErrorAs(t, err, &refused)
+
 		_, _, err = m.Reset([][]byte{change(numberCodec, mostHeld, 1), change(numberCodec, 1, 1)})
 		require.ErrorAs(t, err, &refused)
 		require.EqualValues(t, mostHeld, m.Weight(1))
@@ -157,6 +172,7 @@ func weightOf(t *testing.T, op *flow.Operator, n int64) int64 {
 // which says so from then on.
 func TestNetworkRefusesWeightsOutOfRange(t *testing.T) {
 	t.Parallel()
+
 	in := flow.Input[int64]("in")
 	one := flow.Map("one", in, func(int64) int64 { return 1 })
 	last := flow.Distinct("last", one)
@@ -164,6 +180,7 @@ func TestNetworkRefusesWeightsOutOfRange(t *testing.T) {
 	require.NoError(t, err)
 	n, err := g.NewNetwork()
 	require.NoError(t, err)
+
 	var refused *flow.WeightError
 	require.ErrorAs(t, n.Push("in", 1, change(numberCodec, mostOfItem, 1)), &refused)
 	require.NoError(t, n.Push("in", 1, change(numberCodec, mostHeld, 1)), "the number is not used up")
@@ -175,6 +192,7 @@ func TestNetworkRefusesWeightsOutOfRange(t *testing.T) {
 	require.NoError(t, n.Push("in", 2, change(numberCodec, mostHeld, 2)))
 	_, err = n.Run()
 	require.ErrorAs(t, err, &refused)
+
 	brokenAt(t, n, "one")
 	require.NoError(t, n.Restore(state))
 	require.NoError(t, n.Push("in", 2, change(numberCodec, -mostHeld, 1)))
@@ -199,14 +217,17 @@ func brokenAt(t *testing.T, n *flow.Network, node string) {
 
 func TestNetworkWhoseFunctionPanickedSaysSo(t *testing.T) {
 	t.Parallel()
+
 	in := flow.Input[string]("in")
 	first := flow.Map("first", in, func(s string) string { return s[:1] })
 	g, err := flow.Compile([]flow.Bound{flow.Bind(in, textCodec, 1), flow.Bind(first, textCodec, 2)})
 	require.NoError(t, err)
 	n, err := g.NewNetwork()
 	require.NoError(t, err)
+
 	state, err := n.AppendState(nil)
 	require.NoError(t, err)
+
 	for name, run := range map[string]func(){"run": func() { _, _ = n.Run() }, "step": func() { _, _ = n.Step(0) }} {
 		require.NoError(t, n.Push("in", 1, change(textCodec, 1, "")))
 		p := panicked(t, run)
@@ -215,10 +236,12 @@ func TestNetworkWhoseFunctionPanickedSaysSo(t *testing.T) {
 		require.ErrorContains(t, p, `node "first"`)
 		require.Equal(t, "", p.Element, name)
 		require.ErrorContains(t, errors.Unwrap(p), "out of range")
+
 		brokenAt(t, n, "first")
 		require.NoError(t, n.Restore(state))
 		require.Zero(t, n.Pending())
 	}
+
 	require.NoError(t, n.Push("in", 1, change(textCodec, 1, "x")))
 	_, err = n.Run()
 	require.NoError(t, err)
@@ -227,6 +250,7 @@ func TestNetworkWhoseFunctionPanickedSaysSo(t *testing.T) {
 // Where a gate applies several changes as one and refuses a later one, it does not go on with half of them.
 func TestGateThatTookHalfIsBroken(t *testing.T) {
 	t.Parallel()
+
 	in := flow.Input[int64]("in")
 	left := flow.Filter("left", in, func(int64) bool { return true })
 	both := flow.Union("both", in, left)
@@ -234,13 +258,16 @@ func TestGateThatTookHalfIsBroken(t *testing.T) {
 	require.NoError(t, err)
 	gate, err := g.NewGate("both")
 	require.NoError(t, err)
+
 	c := flow.Change{From: flow.Frontier{"in": 0}, To: flow.Frontier{"in": 1}, Batch: change(numberCodec, mostHeld, 1)}
 	_, fired, err := gate.Take(0, c)
 	require.NoError(t, err)
 	require.False(t, fired)
+
 	var refused *flow.WeightError
 	_, _, err = gate.Take(1, c)
 	require.ErrorAs(t, err, &refused)
+
 	_, _, err = gate.Take(1, c)
 	require.ErrorIs(t, err, flow.ErrBroken)
 }
@@ -248,6 +275,7 @@ func TestGateThatTookHalfIsBroken(t *testing.T) {
 // What does not equal itself can be put into an index and never be found there again.
 func TestWhatDoesNotEqualItselfIsRefused(t *testing.T) {
 	t.Parallel()
+
 	floats := crdt.Codec[float64]{
 		Append: func(b []byte, f float64) []byte { return binary.BigEndian.AppendUint64(b, math.Float64bits(f)) },
 		Decode: func(b []byte) (float64, error) {
@@ -257,9 +285,11 @@ func TestWhatDoesNotEqualItselfIsRefused(t *testing.T) {
 			return math.Float64frombits(binary.BigEndian.Uint64(b)), nil
 		},
 	}
+
 	in := flow.Input[float64]("in")
 	root := func(f float64) float64 { return math.Sqrt(f) } // of what is negative a NaN
-	entry, pair := flow.EntryCodec(floats, floats), flow.PairCodec(floats, floats)
+	entry := flow.EntryCodec(floats, floats)
+	pair := flow.PairCodec(floats, floats)
 	same := func(f float64) float64 { return f }
 	order := func(a, b float64) int { return 0 }
 	for _, b := range []flow.Bound{
@@ -278,10 +308,12 @@ func TestWhatDoesNotEqualItselfIsRefused(t *testing.T) {
 		require.NoError(t, err)
 		_, err = op.Apply(0, change(floats, 1, 4))
 		require.NoError(t, err)
+
 		var malformed *flow.BatchError
 		_, err = op.Apply(0, change(floats, 1, 1, 2, math.NaN()))
 		require.ErrorAs(t, err, &malformed)
 		require.Equal(t, len(change(floats, 1, 1, 2)), malformed.Offset)
+
 		_, err = op.Replace(make([][][]byte, op.Ports()))
 		require.NoError(t, err)
 		p := panicked(t, func() { _, _ = op.Apply(0, change(floats, 1, -4)) })
@@ -293,6 +325,7 @@ func TestWhatDoesNotEqualItselfIsRefused(t *testing.T) {
 
 func TestSortedIsTheOrderOfTheEncodings(t *testing.T) {
 	t.Parallel()
+
 	m := flow.NewMaterialized(textCodec)
 	_, _, err := m.Apply(change(textCodec, 1, "c", "a", "d", "b"))
 	require.NoError(t, err)

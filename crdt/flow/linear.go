@@ -21,6 +21,7 @@ func Map[A, B any](name string, in Node[A], f func(A) B) Node[B] {
 func FlatMap[A, B any](name string, in Node[A], f func(A) iter.Seq[B]) Node[B] {
 	s := declare("flat-map", name, in.spec)
 	s.refuse(f == nil, "its function is nil")
+
 	return node[B](s, buildFlat(s, func(a any, each func(any)) {
 		for b := range f(as[A](a)) {
 			each(b)
@@ -47,9 +48,11 @@ func Union[E any](name string, ins ...Node[E]) Node[E] {
 	for i, in := range ins {
 		specs[i] = in.spec
 	}
+
 	s := declare("union", name, specs...)
 	s.refuse(len(ins) == 0, "it has no input; a union needs at least one")
 	s.yields = unchanged
+
 	return node[E](s, buildUnion)
 }
 
@@ -65,6 +68,7 @@ func buildFilter(s *Spec, keep func(any) bool) builder {
 			each(e)
 		}
 	}
+
 	return buildMapping(s.yields, true)
 }
 
@@ -102,9 +106,11 @@ func (l *linear) load(more []item) error {
 	if err := l.view.admit(more); err != nil {
 		return err
 	}
+
 	for _, it := range more {
 		l.view.add(it.Elem, it.Weight)
 	}
+
 	return nil
 }
 
@@ -124,6 +130,7 @@ func (m *mapping) apply(in []item, steps *int64) ([]item, error) {
 	for _, it := range in {
 		keys = m.appendResults(keys, it)
 	}
+
 	out := keys
 	if holdsRecords(m.view.codec) {
 		out = make([]item, len(keys))
@@ -131,6 +138,7 @@ func (m *mapping) apply(in []item, steps *int64) ([]item, error) {
 			out[i] = item{mustRead([]byte(key.Elem.(string)), m.view.codec), key.Weight}
 		}
 	}
+
 	*steps += int64(len(in) + len(out))
 	if err := m.view.admit(out); err != nil {
 		for _, it := range in { // This takes the change of the memo back.
@@ -138,9 +146,11 @@ func (m *mapping) apply(in []item, steps *int64) ([]item, error) {
 		}
 		return nil, err
 	}
+
 	for _, key := range keys {
 		m.view.addKey(key.Elem, key.Weight)
 	}
+
 	return out, nil
 }
 
@@ -150,6 +160,7 @@ func (m *mapping) appendResults(keys []item, it item) []item {
 			return append(keys, item{key, it.Weight})
 		}
 	}
+
 	return m.memo.add(keys, it, m.f)
 }
 

@@ -73,10 +73,12 @@ func unboxed[E any](boxed []any) []E {
 	if len(boxed) == 0 {
 		return nil
 	}
+
 	all := make([]E, len(boxed))
 	for i, e := range boxed {
 		all[i] = as[E](e)
 	}
+
 	return all
 }
 
@@ -88,9 +90,11 @@ func (m *materialized) apply(batch []byte) (born, died []any, err error) {
 	if err == nil {
 		err = m.view.admit(items)
 	}
+
 	if err != nil {
 		return nil, nil, err
 	}
+
 	// Two items may decode to one element, such as a migrated value with different earlier versions. Additions come first, so
 	// that such an element does not leave and enter in one change.
 	for _, it := range items {
@@ -98,11 +102,13 @@ func (m *materialized) apply(batch []byte) (born, died []any, err error) {
 			born = append(born, it.Elem)
 		}
 	}
+
 	for _, it := range items {
 		if it.Weight < 0 && m.view.cross(it.Elem, it.Weight) < 0 {
 			died = append(died, it.Elem)
 		}
 	}
+
 	return born, died, nil
 }
 
@@ -113,13 +119,16 @@ func (m *materialized) reset(snapshots [][]byte) (born, died []any, err error) {
 		if err == nil {
 			err = next.admit(items)
 		}
+
 		if err != nil {
 			return nil, nil, fmt.Errorf("flow: snapshot batch %d of %d: %w", i+1, len(snapshots), err)
 		}
+
 		for _, it := range items {
 			next.add(it.Elem, it.Weight)
 		}
 	}
+
 	old := m.view
 	m.view = next
 	return m.missing(next, old), m.missing(old, next), nil
@@ -133,6 +142,7 @@ func (m *materialized) missing(a, b weights) []any {
 			only = append(only, elementOf(a.codec, key))
 		}
 	}
+
 	sortByBytes(only, m.view.codec)
 	return only
 }

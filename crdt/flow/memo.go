@@ -21,10 +21,12 @@ func (d *digester) digest(e any) digest {
 	if d.seeds[0] == (maphash.Seed{}) {
 		d.seeds = [2]maphash.Seed{maphash.MakeSeed(), maphash.MakeSeed()}
 	}
+
 	b := d.codec.Append(d.buf[:0], e)
 	if cap(b) <= maxBufferKept {
 		d.buf = b
 	}
+
 	return digest{maphash.Bytes(d.seeds[0], b), maphash.Bytes(d.seeds[1], b)}
 }
 
@@ -48,7 +50,8 @@ type several []any
 
 // add changes the weight of an element, and appends its results to out, each with that change. It calls f only if the weight was zero.
 func (m *memo) add(out []item, it item, f path) []item {
-	id, first := m.digest(it.Elem), len(out)
+	id := m.digest(it.Elem)
+	first := len(out)
 	entry, known := m.of[id]
 	if !known {
 		f(it.Elem, func(result any) { out = append(out, item{result, it.Weight}) })
@@ -63,14 +66,18 @@ func (m *memo) add(out []item, it item, f path) []item {
 	} else {
 		out = append(out, item{entry.results, it.Weight})
 	}
+
 	if m.of == nil {
 		m.of = make(map[digest]memoEntry)
 	}
-	if entry.weight += it.Weight; entry.weight == 0 {
+
+	entry.weight += it.Weight
+	if entry.weight == 0 {
 		delete(m.of, id)
 	} else {
 		m.of[id] = entry
 	}
+
 	return out
 }
 
@@ -79,10 +86,12 @@ func resultsOf(made []item) any {
 	if len(made) == 1 {
 		return made[0].Elem
 	}
+
 	var all several
 	for _, it := range made {
 		all = append(all, it.Elem)
 	}
+
 	return all
 }
 
@@ -99,11 +108,13 @@ func (c *checklist) move(e any, enters bool, first, second any) bool {
 		element       digest
 		first, second any
 	}
+
 	element := c.digest(e)
 	hash := maphash.Comparable(c.seeds[0], checked{element, first, second})
 	if c.counts == nil {
 		c.counts = make(map[uint64]int64)
 	}
+
 	switch n := c.counts[hash]; {
 	case enters:
 		c.counts[hash] = n + 1
@@ -114,5 +125,6 @@ func (c *checklist) move(e any, enters bool, first, second any) bool {
 	default:
 		c.counts[hash] = n - 1
 	}
+
 	return true
 }

@@ -53,6 +53,7 @@ func TestAnElementLeavesWithTheResultsThatItHad(t *testing.T) {
 				now++
 				return collect(op, 0)
 			}
+
 			now = first
 			onlyAnn := apply(+1, ann)
 			apply(+1, bob)
@@ -63,6 +64,7 @@ func TestAnElementLeavesWithTheResultsThatItHad(t *testing.T) {
 			require.Equal(t, onlyAnn, apply(-2, bob), name)
 			require.Empty(t, apply(-1, ann), name)
 			require.Zero(t, op.Work().Entries, name)
+
 			if op != sum {
 				require.Zero(t, flow.Remembered(op), name)
 			}
@@ -73,6 +75,7 @@ func TestAnElementLeavesWithTheResultsThatItHad(t *testing.T) {
 // Both groups exist throughout, so only the checklist can notice the change.
 func TestAChangedKeyOrAmountIsNoticed(t *testing.T) {
 	t.Parallel()
+
 	var later bool
 	moved := func(l like) string {
 		if later {
@@ -80,6 +83,7 @@ func TestAChangedKeyOrAmountIsNoticed(t *testing.T) {
 		}
 		return l.Key
 	}
+
 	amount := func(l like) int64 { return int64(moved(l)[0]) }
 	same := func(like) string { return "" }
 	for _, op := range []*flow.Operator{
@@ -107,6 +111,7 @@ func TestARefusedChangeIsNotRemembered(t *testing.T) {
 
 func TestARestoredMapCallsItsFunctionAgain(t *testing.T) {
 	t.Parallel()
+
 	op := mapLaw.new(t)
 	_, err := op.Apply(0, change(likeCodec, +1, ann))
 	require.NoError(t, err)

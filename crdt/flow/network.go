@@ -51,15 +51,18 @@ func (g *Graph) NewNetwork() (*Network, error) {
 		if err != nil {
 			return nil, err
 		}
+
 		to := &netNode{gate: gate}
 		n.nodes = append(n.nodes, to)
 		n.named[v.info.Name] = to
+
 		for port, in := range v.info.Inputs {
 			e := &edge{to: to, port: port}
 			n.edges = append(n.edges, e)
 			n.named[in].out = append(n.named[in].out, e)
 		}
 	}
+
 	return n, nil
 }
 
@@ -81,6 +84,7 @@ func (n *Network) Push(source string, number uint64, batch []byte) error {
 	if err := n.checkIntact(); err != nil {
 		return err
 	}
+
 	node, ok := n.named[source]
 	if !ok || len(node.gate.op.node.Inputs) > 0 {
 		return fmt.Errorf("flow: the network has no source %q", source)
@@ -88,6 +92,7 @@ func (n *Network) Push(source string, number uint64, batch []byte) error {
 	if number == 0 {
 		return fmt.Errorf("flow: source %q: numbers begin at 1", source)
 	}
+
 	return n.take(node, 0, Change{Frontier{source: number - 1}, Frontier{source: number}, batch})
 }
 
@@ -105,9 +110,11 @@ func (n *Network) arrive(e *edge) error {
 	c := e.queue[0]
 	e.queue = e.queue[1:]
 	n.broken = e.to.gate.op.node.Name
+
 	if err := n.take(e.to, e.port, c); err != nil {
 		return err
 	}
+
 	n.broken = ""
 	return nil
 }
@@ -117,9 +124,11 @@ func (n *Network) take(node *netNode, port int, c Change) error {
 	if err != nil || !fired {
 		return err
 	}
+
 	for _, e := range node.out {
 		e.queue = append(e.queue, out)
 	}
+
 	n.fired = append(n.fired, Fired{node.gate.op.node.Name, out})
 	return nil
 }
@@ -132,6 +141,7 @@ func (n *Network) Pending() int {
 			count++
 		}
 	}
+
 	return count
 }
 
@@ -141,16 +151,21 @@ func (n *Network) Step(i int) ([]Fired, error) {
 	if err := n.checkIntact(); err != nil {
 		return n.handOut(), err
 	}
+
 	for _, e := range n.edges {
 		if len(e.queue) == 0 {
 			continue
 		}
-		if i--; i >= 0 {
+
+		i--
+		if i >= 0 {
 			continue
 		}
+
 		err := n.arrive(e)
 		return n.handOut(), err
 	}
+
 	return nil, fmt.Errorf("flow: Step asks for pending edge number %d of %d", i+n.Pending(), n.Pending())
 }
 
@@ -164,6 +179,7 @@ func (n *Network) Run() ([]Fired, error) {
 	if err := n.checkIntact(); err != nil {
 		return n.handOut(), err
 	}
+
 	// Edges are in the order of the nodes that they lead to, so one pass is enough.
 	for _, e := range n.edges {
 		for len(e.queue) > 0 {
@@ -171,8 +187,10 @@ func (n *Network) Run() ([]Fired, error) {
 				return n.handOut(), err
 			}
 		}
+
 		e.queue = nil
 	}
+
 	return n.handOut(), nil
 }
 
@@ -196,6 +214,7 @@ func (n *Network) AppendState(b []byte) ([]byte, error) {
 	if n.Pending() > 0 {
 		return b, ErrUnsettled
 	}
+
 	whole := protowire.AppendTag(nil, 1, protowire.VarintType)
 	whole = protowire.AppendVarint(whole, stateVersion)
 	for _, node := range n.nodes {
@@ -204,10 +223,12 @@ func (n *Network) AppendState(b []byte) ([]byte, error) {
 		if len(info.Inputs) == 0 {
 			number = node.gate.at[info.Name]
 		}
+
 		state, err := node.gate.op.AppendState(nil)
 		if err != nil {
 			return b, err
 		}
+
 		field := protowire.AppendTag(nil, 1, protowire.VarintType)
 		field = protowire.AppendVarint(field, number)
 		field = protowire.AppendTag(field, 2, protowire.BytesType)
@@ -215,6 +236,7 @@ func (n *Network) AppendState(b []byte) ([]byte, error) {
 		whole = protowire.AppendTag(whole, 2, protowire.BytesType)
 		whole = protowire.AppendBytes(whole, field)
 	}
+
 	return append(b, whole...), nil
 }
 
@@ -226,21 +248,26 @@ func (n *Network) Restore(state []byte) error {
 	if v := r.varint(1); v != stateVersion {
 		r.fail(fmt.Sprintf("its version is %d, not %d", v, stateVersion))
 	}
+
 	next, err := n.graph.NewNetwork()
 	if err != nil {
 		return err
 	}
+
 	for _, node := range next.nodes {
 		if err := next.restoreNode(&r, node); err != nil {
 			return err
 		}
 	}
+
 	if r.more() {
 		r.fail("more follows than the nodes of this graph")
 	}
+
 	if r.fault != "" {
 		return r.stateError("")
 	}
+
 	next.fired = n.fired
 	*n = *next
 	return nil
@@ -252,32 +279,40 @@ func (n *Network) restoreNode(r *reader, node *netNode) error {
 	if r.fault != "" {
 		return r.stateError("")
 	}
+
 	gate := node.gate
 	in := reader{b: field}
-	number, state := in.varint(1), in.bytes(2)
+	number := in.varint(1)
+	state := in.bytes(2)
+
 	if in.more() {
 		in.fail("more follows than a node")
 	}
+
 	source := len(gate.op.node.Inputs) == 0
 	if !source && number != 0 {
 		in.fail("a node that is no source has a number")
 	}
+
 	if in.fault != "" {
 		return in.stateError(gate.op.node.Name)
 	}
 	if err := gate.op.Restore(state); err != nil {
 		return err
 	}
+
 	if source {
 		gate.at = Frontier{gate.op.node.Name: number}
 		gate.ports[0].held = maps.Clone(gate.at)
 		return nil
 	}
+
 	// Only sources have their numbers saved. Nothing was on its way, so each other node has reached the frontiers of its
 	// inputs.
 	for i, input := range gate.op.node.Inputs {
 		gate.ports[i].held = maps.Clone(n.named[input].gate.at)
 		maps.Copy(gate.at, gate.ports[i].held)
 	}
+
 	return nil
 }

@@ -46,16 +46,19 @@ func batchViews(likes bag[like], prices bag[price]) map[string][]byte {
 	for p := range paired {
 		sums[p.A.Key] += p.B.Value
 	}
+
 	same := bag[flow.Pair[count, like]]{}
 	for _, l := range likes.present() {
 		if n, ok := sums[l.Key]; ok {
 			same.add(flow.Pair[count, like]{A: count{Key: l.Key, Value: n}, B: l}, 1)
 		}
 	}
+
 	split := map[bool]bag[like]{true: {}, false: {}}
 	for l, w := range likes {
 		split[even(l)].add(l, w)
 	}
+
 	return map[string][]byte{
 		"source": likes.encode(likeCodec), "prices": prices.encode(countCodec),
 		"even": split[true].encode(likeCodec), "odd": split[false].encode(likeCodec),
@@ -74,7 +77,9 @@ func newPast() *past { return &past{[]bag[like]{{}}, []bag[price]{{}}} }
 
 // push gives a source of all networks its next batch, which may be empty.
 func (p *past) push(t *rapid.T, nets ...*flow.Network) {
-	name, number, batch := "", 0, []byte(nil)
+	name := ""
+	number := 0
+	var batch []byte
 	if rapid.Bool().Draw(t, "likes") {
 		delta := draw(t, genLike, 3)
 		name, number, batch = "source", len(p.likes), delta.encode(likeCodec)
@@ -84,6 +89,7 @@ func (p *past) push(t *rapid.T, nets ...*flow.Network) {
 		name, number, batch = "prices", len(p.prices), delta.encode(countCodec)
 		p.prices = append(p.prices, maps.Clone(p.prices[number-1]).plus(delta, +1))
 	}
+
 	for _, n := range nets {
 		require.NoError(t, n.Push(name, uint64(number), batch))
 	}
@@ -111,6 +117,7 @@ func (f *followed) take(t *rapid.T, fired []flow.Fired, err error) {
 		if at, ok := f.at[one.Node]; ok {
 			require.Equal(t, at, one.Change.From, one.Node)
 		}
+
 		require.True(t, one.Change.To.Covers(one.Change.From))
 		require.NotEqual(t, one.Change.From, one.Change.To, "a firing goes on")
 		f.at[one.Node] = one.Change.To
@@ -127,13 +134,15 @@ func viewOf[E comparable](t *rapid.T, batches [][]byte, c crdt.Codec[E]) []byte 
 			sum.add(it.Elem, it.Weight)
 		}
 	}
+
 	return sum.encode(c)
 }
 
 func TestNetworkAtFrontierFEqualsTheBatchOperatorsAtF(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
-		n, p := newNet(t), newPast()
+		n := newNet(t)
+		p := newPast()
 		f := &followed{map[string]flow.Frontier{}, map[string][][]byte{}}
 		for range rapid.IntRange(1, 40).Draw(t, "steps") {
 			if pending := n.Pending(); pending > 0 && rapid.IntRange(0, 3).Draw(t, "what") > 0 {
@@ -142,17 +151,22 @@ func TestNetworkAtFrontierFEqualsTheBatchOperatorsAtF(t *testing.T) {
 			} else {
 				p.push(t, n)
 			}
+
 			p.check(t, n)
 		}
+
 		fired, err := n.Run()
 		f.take(t, fired, err)
 		p.check(t, n)
 		require.Zero(t, n.Pending())
+
 		last := flow.Frontier{"source": uint64(len(p.likes) - 1), "prices": uint64(len(p.prices) - 1)}
 		require.Equal(t, last, n.Node("same").Frontier())
+
 		for name := range batchViews(nil, nil) {
 			require.Zero(t, n.Node(name).Waiting(), "all that was pushed has arrived")
 		}
+
 		require.Equal(t, string(bytes.Join(collect(n.Node("same").Operator(), 0), nil)), string(viewOf(t, f.sums["same"], sameCodec)))
 		require.Equal(t, string(bytes.Join(collect(n.Node("sums").Operator(), 0), nil)), string(viewOf(t, f.sums["sums"], countCodec)))
 
@@ -162,6 +176,7 @@ func TestNetworkAtFrontierFEqualsTheBatchOperatorsAtF(t *testing.T) {
 		again := newNet(t)
 		require.NoError(t, again.Restore(state))
 		p.check(t, again)
+
 		for range 3 {
 			p.push(t, n, again)
 			p.push(t, n, again)
@@ -171,6 +186,7 @@ func TestNetworkAtFrontierFEqualsTheBatchOperatorsAtF(t *testing.T) {
 			require.NoError(t, err)
 			require.Equal(t, one, two)
 		}
+
 		p.check(t, again)
 		first, err := n.AppendState(nil)
 		require.NoError(t, err)
@@ -190,6 +206,7 @@ func glitches(t *testing.T, eager bool) (seen int) {
 		if eager {
 			n.Eager()
 		}
+
 		require.NoError(t, n.Push("source", 1, change(likeCodec, +1, like{"ann", "barolo"})))
 		glitch := false
 		for _, edge := range path {
@@ -199,6 +216,7 @@ func glitches(t *testing.T, eager bool) (seen int) {
 				glitch = glitch || f.Node == "nothing" && f.Change.Batch != nil
 			}
 		}
+
 		if pending := n.Pending(); pending > 0 && len(path) < 4 {
 			for edge := range pending {
 				try(append(path[:len(path):len(path)], edge))
@@ -207,6 +225,7 @@ func glitches(t *testing.T, eager bool) (seen int) {
 			seen++
 		}
 	}
+
 	try(nil)
 	return seen
 }
@@ -220,11 +239,13 @@ func TestDiamondShowsNoGlitch(t *testing.T) {
 func TestNetworkDetectsRepetitionsAndGaps(t *testing.T) {
 	t.Parallel()
 	n := newNet(t)
-	first, second := change(likeCodec, +1, like{"ann", "barolo"}), change(likeCodec, +1, like{"bob", "barolo"})
+	first := change(likeCodec, +1, like{"ann", "barolo"})
+	second := change(likeCodec, +1, like{"bob", "barolo"})
 	var gap *flow.GapError
 	require.ErrorAs(t, n.Push("source", 2, second), &gap)
 	require.Equal(t, flow.Frontier{"source": 0}, gap.Held)
-	require.EqualError(t, gap, `flow: node "source", port 0: a change from [source:1] to [source:2] does not follow [source:0]; ask for what is missing, or restore a snapshot`)
+	require.EqualError(t, gap,
+		`flow: node "source", port 0: a change from [source:1] to [source:2] does not follow [source:0]; ask for what is missing, or restore a snapshot`)
 	require.NoError(t, n.Push("source", 1, first))
 	require.NoError(t, n.Push("source", 1, first))
 	require.EqualValues(t, 1, n.Node("source").Repeated())
@@ -252,6 +273,7 @@ func TestNetworkDetectsRepetitionsAndGaps(t *testing.T) {
 
 func TestGateTakesEachChangeOnceAndInOrder(t *testing.T) {
 	t.Parallel()
+
 	g, err := flow.Compile(netBound)
 	require.NoError(t, err)
 	gate, err := g.NewGate("nothing")
@@ -260,16 +282,19 @@ func TestGateTakesEachChangeOnceAndInOrder(t *testing.T) {
 	to := func(from, to uint64, batch []byte) flow.Change {
 		return flow.Change{From: flow.Frontier{"source": from}, To: flow.Frontier{"source": to}, Batch: batch}
 	}
+
 	take := func(port int, c flow.Change) (flow.Change, bool) {
 		out, fired, err := gate.Take(port, c)
 		require.NoError(t, err)
 		return out, fired
 	}
+
 	_, fired := take(0, to(0, 1, change(likeCodec, +1, e)))
 	require.False(t, fired, "it waits for the other way")
 	_, fired = take(0, to(0, 1, change(likeCodec, +1, e)))
 	require.False(t, fired)
 	require.EqualValues(t, 1, gate.Repeated(), "what waits is not taken again either")
+
 	_, fired = take(0, to(1, 2, nil))
 	require.False(t, fired)
 	require.Equal(t, 2, gate.Waiting())
@@ -283,18 +308,22 @@ func TestGateTakesEachChangeOnceAndInOrder(t *testing.T) {
 	var gap *flow.GapError
 	_, _, err = gate.Take(1, to(3, 4, nil))
 	require.ErrorAs(t, err, &gap)
+
 	_, _, err = gate.Take(1, to(1, 3, nil))
 	require.ErrorAs(t, err, &gap, "it overlaps what was taken")
 	require.Equal(t, 1, gap.Port)
+
 	var malformed *flow.BatchError
 	_, _, err = gate.Take(1, to(2, 3, []byte{1}))
 	require.ErrorAs(t, err, &malformed)
+
 	for _, bad := range []flow.Change{
 		{}, to(3, 2, nil), {From: flow.Frontier{"source": 2}, To: flow.Frontier{"prices": 3}},
 	} {
 		_, _, err = gate.Take(1, bad)
 		require.ErrorContains(t, err, "is none of this input")
 	}
+
 	_, _, err = gate.Take(2, to(2, 3, nil))
 	require.ErrorContains(t, err, "has no port 2: it has ports 0 and 1")
 	_, err = g.NewGate("nobody")

@@ -51,7 +51,8 @@ type builder func(inputs []codec, output codec) engine
 
 // node completes a declaration.
 func node[E any](s *Spec, build builder) Node[E] {
-	s.zeroCodec, s.build = crdt.Codec[E]{}, build
+	s.zeroCodec = crdt.Codec[E]{}
+	s.build = build
 	return Node[E]{s}
 }
 
@@ -61,10 +62,12 @@ func declare(op, name string, inputs ...*Spec) *Spec {
 	if _, file, line, ok := runtime.Caller(2); ok {
 		s.Place = fmt.Sprintf("%s:%d", file, line)
 	}
+
 	s.refuse(name == "", "it has no name; give it one that is unique in the graph")
 	for i, in := range inputs {
 		s.refuse(in == nil, fmt.Sprintf("its input %d is the zero Node, which nobody declared", i))
 	}
+
 	return s
 }
 
@@ -113,10 +116,12 @@ func From[H Collection[E], E any](v source[H]) Node[E] {
 	if v != nil {
 		name, _ = v.declared()
 	}
+
 	s := declare("from", name)
 	s.refuse(v == nil, "it reads no variable, but nil")
 	s.Source = name
 	s.repeats = isSequence(h)
+
 	return node[E](s, buildSource)
 }
 
@@ -128,10 +133,13 @@ func Each[K comparable, H Collection[E], E any](f keyed[K, H]) Node[Entry[K, E]]
 	if f != nil {
 		name, _, _ = f.family()
 	}
+
 	s := declare("each", name)
 	s.refuse(f == nil, "it reads no family, but nil")
-	s.Source, s.Keyed = name, true
+	s.Source = name
+	s.Keyed = true
 	s.repeats = isSequence(h)
+
 	return node[Entry[K, E]](s, buildSource)
 }
 

@@ -14,7 +14,8 @@ import (
 // ErrBroken says that an operator, a gate or a network stopped in the middle of a change, so its contents are in
 // doubt. A function panicked (Panicked), or a node in the middle of the graph refused its input. Make a new one and
 // give it its inputs again, or Restore a state.
-var ErrBroken = errors.New("a function panicked, or a change was refused, in the middle of a change; make it anew and give it its inputs again, or restore a state")
+var ErrBroken = errors.New("a function panicked, or a change was refused, in the middle of a change; " +
+	"make it anew and give it its inputs again, or restore a state")
 
 // Panicked is the value with which an operator panics if one of its functions has panicked.
 type Panicked struct {
@@ -87,15 +88,18 @@ func (o *Operator) Apply(port int, batch []byte) ([]byte, error) {
 	if port < 0 || port >= o.e.ports() {
 		return nil, noPort(o.node.Name, port, o.e.ports())
 	}
+
 	defer o.wrapPanic(func() [][][]byte {
 		inputs := make([][][]byte, o.e.ports())
 		inputs[port] = [][]byte{batch}
 		return inputs
 	})
+
 	out, err := o.e.apply(port, batch)
 	if err != nil {
 		return nil, fmt.Errorf("flow: node %q, port %d: %w", o.node.Name, port, err)
 	}
+
 	return out, nil
 }
 
@@ -109,10 +113,12 @@ func (o *Operator) Replace(inputs [][][]byte) ([]byte, error) {
 		return nil, fmt.Errorf("flow: node %q has %d ports, %d inputs are given", o.node.Name, o.e.ports(), len(inputs))
 	}
 	defer o.wrapPanic(func() [][][]byte { return inputs })
+
 	out, err := o.e.replace(inputs)
 	if err != nil {
 		return nil, fmt.Errorf("flow: node %q, replacing inputs: %w", o.node.Name, err)
 	}
+
 	return out, nil
 }
 
@@ -133,6 +139,7 @@ func noPort(node string, port, ports int) error {
 	if ports == 2 {
 		has = "it has ports 0 and 1"
 	}
+
 	return fmt.Errorf("flow: node %q has no port %d: %s", node, port, has)
 }
 
@@ -192,22 +199,27 @@ func (s *coreEngine) apply(port int, batch []byte) ([]byte, error) {
 	if s.broken {
 		return nil, ErrBroken
 	}
+
 	in, err := decodeInput(s.items, batch, s.in[port])
 	if err != nil {
 		return nil, err
 	}
+
 	s.broken = true
 	out, err := s.core.apply(in, &s.done.Steps)
 	mustBeReadable(out, s.out)
 	s.broken = false
+
 	if err != nil {
 		return nil, err
 	}
+
 	encoded, n := appendBatch(nil, out, s.out, &s.batchBuffer)
 	s.done.In += int64(len(in))
 	s.done.Out += int64(n)
 	clear(out) // it may reach beyond in, within its capacity
 	s.items = emptied(in)
+
 	return encoded, nil
 }
 
@@ -224,6 +236,7 @@ func (s *coreEngine) replace(inputs [][][]byte) ([]byte, error) {
 	if s.broken {
 		return nil, ErrBroken
 	}
+
 	next := s.fresh()
 	done := s.done
 	for port, batches := range inputs {
@@ -234,27 +247,34 @@ func (s *coreEngine) replace(inputs [][][]byte) ([]byte, error) {
 				out, err = next.apply(in, &done.Steps)
 				mustBeReadable(out, s.out)
 			}
+
 			if err != nil {
 				return nil, fmt.Errorf("port %d, batch %d: %w", port, i, err)
 			}
+
 			done.In += int64(len(in))
 		}
 	}
+
 	diff := make([]item, 0, next.entries())
 	for it := range next.all() {
 		diff = append(diff, it)
 	}
+
 	for it := range s.core.all() {
 		diff = append(diff, item{it.Elem, -it.Weight})
 	}
+
 	encoded, n := appendBatch(nil, diff, s.out, &s.batchBuffer)
 	done.Out += int64(n)
 	s.core, s.done = next, done
+
 	return encoded, nil
 }
 
 func (s *coreEngine) trial() trial {
-	core, steps := s.fresh(), int64(0)
+	core := s.fresh()
+	steps := int64(0)
 	return func(port int, batch []byte, each func(elem any, take func())) {
 		in, _ := decodeInput(nil, batch, s.in[port])
 		try(in, each, func(in []item) {
@@ -278,6 +298,7 @@ func (s *coreEngine) state() ([][]byte, error) {
 	if k, ok := s.core.(interface{ kept() iter.Seq[item] }); ok {
 		return [][]byte{encodeAll(k.kept(), s.in[0])}, nil
 	}
+
 	return [][]byte{s.snapshot()}, nil
 }
 
@@ -285,12 +306,15 @@ func (s *coreEngine) restore(state [][]byte) error {
 	if len(state) != 1 {
 		return fmt.Errorf("%d collections are held, not one", len(state))
 	}
-	next, done := s.fresh(), s.done
+
+	next := s.fresh()
+	done := s.done
 	if l, ok := next.(interface{ load([]item) error }); ok {
 		view, err := decodeInput(nil, state[0], s.out)
 		if err == nil {
 			err = l.load(view)
 		}
+
 		if err != nil {
 			return fmt.Errorf("the view: %w", err)
 		}
@@ -299,10 +323,12 @@ func (s *coreEngine) restore(state [][]byte) error {
 		if err == nil {
 			_, err = next.apply(in, &done.Steps)
 		}
+
 		if err != nil {
 			return fmt.Errorf("the input: %w", err)
 		}
 	}
+
 	s.core, s.done, s.broken = next, done, false
 	return nil
 }

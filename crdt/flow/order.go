@@ -22,8 +22,10 @@ const OpOrderBy = "order-by"
 func OrderBy[K comparable, E any](name string, in Node[E], by func(E) K, cmp func(a, b E) int) Node[Entry[K, E]] {
 	s := declare(OpOrderBy, name, in.spec)
 	s.refuse(by == nil || cmp == nil, "one of its functions is nil")
-	order, entry := boxedOrder(cmp), entries[K, E]()
+	order := boxedOrder(cmp)
+	entry := entries[K, E]()
 	s.order = byValues(entry, order)
+
 	return node[Entry[K, E]](s, buildTop("OrderBy", boxedFunc(by), math.MaxInt, order, entry))
 }
 
@@ -45,6 +47,7 @@ func (b Bound) Order() (compare func(x, y string) (int, error)) {
 	if s == nil || s.order == nil {
 		return nil
 	}
+
 	key, _, _ := splitTwo(b.boxed.Append(nil, nil)) // of the zero entry
 	text := crdt.StringCodec[string]()
 	entryOf := func(value string) []byte { return appendTwo(nil, string(key), value, text, text) }
@@ -56,18 +59,24 @@ func (b Bound) Order() (compare func(x, y string) (int, error)) {
 			if err != nil {
 				return 0, err
 			}
-			last, decoded = y, e
+
+			last = y
+			decoded = e
 		}
+
 		e, err := b.boxed.Decode(entryOf(x))
 		if err != nil {
 			return 0, err
 		}
+
 		defer func() {
 			if v := recover(); v != nil {
 				err = &Panicked{Node: s.Name, Place: s.Place, Value: v}
 			}
 		}()
-		switch order = s.order(e, decoded); {
+
+		order = s.order(e, decoded)
+		switch {
 		case x == y:
 			return 0, nil
 		case order != 0:
@@ -75,6 +84,7 @@ func (b Bound) Order() (compare func(x, y string) (int, error)) {
 		case s.stored != nil:
 			return bytes.Compare(entryOf(x), entryOf(y)), nil
 		}
+
 		return strings.Compare(y, x), nil
 	}
 }
@@ -86,11 +96,13 @@ func (o *Operator) Page(from []byte, after bool, each func(entry []byte) bool) (
 	if o.node.Op != OpOrderBy {
 		return 0, fmt.Errorf("flow: node %q is a %s and has no pages; put an OrderBy behind it", o.node.Name, o.node.Op)
 	}
+
 	defer func() {
 		if v := recover(); v != nil { // of cmp, at an entry that anybody may have made up; nothing has changed
 			err = &Panicked{Node: o.node.Name, Place: o.node.Place, Value: v}
 		}
 	}()
+
 	return o.e.(*coreEngine).page(from, after, each)
 }
 
@@ -98,10 +110,12 @@ func (s *coreEngine) page(from []byte, after bool, each func([]byte) bool) (int,
 	if s.broken {
 		return 0, ErrBroken
 	}
+
 	first, err := s.out.Decode(from)
 	if err != nil {
 		return 0, fmt.Errorf("flow: the start of a page: %w", err)
 	}
+
 	return s.core.(*topBy).page(first, after, func(e any) bool { return each(s.out.Append(nil, e)) }), nil
 }
 
@@ -111,6 +125,7 @@ func (t *topBy) page(from any, after bool, each func(entry any) bool) int {
 	if g == nil {
 		return 0
 	}
+
 	skips := func(e any) bool { return after && t.order(e, last) <= 0 }
 	g.top.root.from(skips, func(e any) bool { return each(t.entry.of(k, e)) })
 	return g.top.n

@@ -32,21 +32,26 @@ func pageOf(t *testing.T, op *flow.Operator, from int64, after bool, size int) (
 		items = append(items, e.Value)
 		return len(items) < size
 	})
+
 	return items, total, err
 }
 
 func TestPagesEqualSortingFromScratch(t *testing.T) {
 	t.Parallel()
-	in, rng := flow.Input[int64]("in"), rand.New(rand.NewPCG(1, 2))
+
+	in := flow.Input[int64]("in")
+	rng := rand.New(rand.NewPCG(1, 2))
 	byTens := func(a, b int64) int { return cmp.Compare(b/10, a/10) }
 	order := func(a, b int64) int { return cmp.Or(byTens(a, b), cmp.Compare(b, a)) } // numbers below 64 sort as their encodings
 	n := flow.OrderBy("sorted", in, func(n int64) int64 { return n % 2 }, byTens)
-	op, held := groupsOperator(t, in, n), map[int64]int64{}
+	op := groupsOperator(t, in, n)
+	held := map[int64]int64{}
 	for step := range 1000 {
 		change := flow.Weighted[int64]{Elem: rng.Int64N(60), Weight: 1}
 		if held[change.Elem] > 0 && rng.IntN(4) > 0 {
 			change.Weight = -1
 		}
+
 		held[change.Elem] += change.Weight
 		_, err := op.Apply(0, flow.AppendBatch(nil, []flow.Weighted[int64]{change}, numberCodec))
 		require.NoError(t, err)
@@ -57,11 +62,14 @@ func TestPagesEqualSortingFromScratch(t *testing.T) {
 			require.NoError(t, op.Restore(saved))
 		}
 
-		from, after, size := rng.Int64N(60), rng.IntN(4) > 0, 1+rng.IntN(8)
+		from := rng.Int64N(60)
+		after := rng.IntN(4) > 0
+		size := 1 + rng.IntN(8)
 		got, total, err := pageOf(t, op, from, after, size)
 		require.NoError(t, err)
 		want := slices.DeleteFunc(slices.SortedFunc(maps.Keys(held), order), func(e int64) bool { return held[e] == 0 || e%2 != from%2 })
 		require.Len(t, want, total)
+
 		want = slices.DeleteFunc(want, func(e int64) bool { return after && order(e, from) <= 0 })
 		require.Equal(t, fmt.Sprint(want[:min(size, len(want))]), fmt.Sprint(got), "step %d", step)
 	}
@@ -69,7 +77,8 @@ func TestPagesEqualSortingFromScratch(t *testing.T) {
 
 func TestPageRefusesBadQuestionsAndGoesOn(t *testing.T) {
 	t.Parallel()
-	in, one := flow.Input[int64]("in"), func(int64) int64 { return 0 }
+	in := flow.Input[int64]("in")
+	one := func(int64) int64 { return 0 }
 	op := groupsOperator(t, in, flow.OrderBy("sorted", in, one, func(a, b int64) int { return cmp.Compare(8/a, 8/b) }))
 	_, err := op.Apply(0, flow.AppendBatch(nil, []flow.Weighted[int64]{{Elem: 2, Weight: 1}}, numberCodec))
 	require.NoError(t, err)
@@ -89,18 +98,23 @@ func TestPageRefusesBadQuestionsAndGoesOn(t *testing.T) {
 
 func TestOrderIsThatOfThePages(t *testing.T) {
 	t.Parallel()
+
 	words := flow.Input[string]("words")
-	one, vowels := func(string) string { return "" }, func(word string) int64 { return int64(strings.Count(word, "a")) }
+	one := func(string) string { return "" }
+	vowels := func(word string) int64 { return int64(strings.Count(word, "a")) }
 	entries := flow.EntryCodec(textCodec, textCodec)
 	require.Nil(t, flow.Bind(words, textCodec, 0).Order())
+
 	for _, view := range []flow.Node[flow.Entry[string, string]]{
 		flow.OrderBy("view", words, one, func(a, b string) int { return int(vowels(a) - vowels(b)) }), flow.StoreBy("view", words, one, vowels),
 	} {
-		bound, all := flow.Bind(view, entries, 0), strings.Fields("banana fig apple kiwi pear papaya lime mango")
+		bound := flow.Bind(view, entries, 0)
+		all := strings.Fields("banana fig apple kiwi pear papaya lime mango")
 		g, err := flow.Compile([]flow.Bound{flow.Bind(words, textCodec, 0), bound})
 		require.NoError(t, err)
 		op, err := g.New("view")
 		require.NoError(t, err)
+
 		_, err = op.Apply(0, change(textCodec, 1, all...))
 		require.NoError(t, err)
 		var paged []string
@@ -110,12 +124,14 @@ func TestOrderIsThatOfThePages(t *testing.T) {
 			return err == nil
 		})
 		require.NoError(t, err)
+
 		compare := bound.Order()
 		slices.SortFunc(all, func(a, b string) int {
 			order, err := compare(a, b)
 			require.NoError(t, err)
 			return order
 		})
+
 		require.Equal(t, paged, all)
 	}
 }

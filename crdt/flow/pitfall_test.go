@@ -14,6 +14,7 @@ import (
 // apply gives op a change and returns the follower's view of what came out.
 func apply[A, B comparable](t *testing.T, op *flow.Operator, port int, view *flow.Materialized[B], c crdt.Codec[A], weight int64, elems ...A) (born, died []B) {
 	t.Helper()
+
 	out, err := op.Apply(port, change(c, weight, elems...))
 	require.NoError(t, err)
 	born, died, err = view.Apply(out)
@@ -23,13 +24,17 @@ func apply[A, B comparable](t *testing.T, op *flow.Operator, port int, view *flo
 
 func TestMapThatIsNotInjectiveKeepsAnElementWhileOneSupportLives(t *testing.T) {
 	t.Parallel()
-	op, view := mapLaw.new(t), flow.NewMaterialized(textCodec)
+
+	op := mapLaw.new(t)
+	view := flow.NewMaterialized(textCodec)
 	born, _ := apply(t, op, 0, view, likeCodec, +1, like{"ann", "barolo"}, like{"bob", "barolo"})
 	require.Equal(t, []string{"barolo"}, born)
 	require.EqualValues(t, 2, view.Weight("barolo"))
+
 	_, died := apply(t, op, 0, view, likeCodec, -1, like{"ann", "barolo"})
 	require.Empty(t, died)
 	require.True(t, view.Contains("barolo"))
+
 	_, died = apply(t, op, 0, view, likeCodec, -1, like{"bob", "barolo"})
 	require.Equal(t, []string{"barolo"}, died)
 	require.Zero(t, view.Weight("barolo"))
@@ -38,6 +43,7 @@ func TestMapThatIsNotInjectiveKeepsAnElementWhileOneSupportLives(t *testing.T) {
 // A filter and its complement, and a branch that overlaps both, meet again.
 func TestBranchesOfOneSourceThatMeetAgain(t *testing.T) {
 	t.Parallel()
+
 	src := flow.Input[string]("src")
 	yes := flow.Filter("yes", src, func(s string) bool { return len(s) > 3 })
 	no := flow.Filter("no", src, func(s string) bool { return len(s) <= 3 })
@@ -46,14 +52,17 @@ func TestBranchesOfOneSourceThatMeetAgain(t *testing.T) {
 		flow.Bind(src, textCodec, 1), flow.Bind(yes, textCodec, 2), flow.Bind(no, textCodec, 3), flow.Bind(back, textCodec, 4),
 	})
 	require.NoError(t, err)
+
 	branches := make([]*flow.Operator, 2)
 	for i, name := range []string{"yes", "no"} {
 		branches[i], err = g.New(name)
 		require.NoError(t, err)
 	}
+
 	union, err := g.New("back")
 	require.NoError(t, err)
 	require.Equal(t, 3, union.Ports())
+
 	view := flow.NewMaterialized(textCodec)
 	push := func(batch []byte) (born, died []string) {
 		for port := range 3 {
@@ -62,19 +71,24 @@ func TestBranchesOfOneSourceThatMeetAgain(t *testing.T) {
 				out, err = branches[port].Apply(0, batch)
 				require.NoError(t, err)
 			}
+
 			out, err = union.Apply(port, out)
 			require.NoError(t, err)
 			b, d, err := view.Apply(out)
 			require.NoError(t, err)
-			born, died = append(born, b...), append(died, d...)
+			born = append(born, b...)
+			died = append(died, d...)
 		}
+
 		return born, died
 	}
+
 	born, died := push(change(textCodec, +1, "long", "red"))
 	require.ElementsMatch(t, []string{"long", "red"}, born)
 	require.Empty(t, died)
 	require.EqualValues(t, 2, view.Weight("long"), "one way through its branch, one straight")
 	require.EqualValues(t, 2, view.Weight("red"))
+
 	born, died = push(change(textCodec, -1, "red"))
 	require.Empty(t, born)
 	require.Equal(t, []string{"red"}, died)
@@ -83,14 +97,18 @@ func TestBranchesOfOneSourceThatMeetAgain(t *testing.T) {
 
 func TestUnionKeepsWhatOneSideStillHoldsAndNeedsNoOtherSide(t *testing.T) {
 	t.Parallel()
-	op, view := unionLaw.new(t), flow.NewMaterialized(likeCodec)
+
+	op := unionLaw.new(t)
+	view := flow.NewMaterialized(likeCodec)
 	e := like{"ann", "barolo"}
 	born, _ := apply(t, op, 1, view, likeCodec, +1, e)
 	require.Equal(t, []like{e}, born, "the other input is still empty")
+
 	born, _ = apply(t, op, 0, view, likeCodec, +1, e)
 	require.Empty(t, born)
 	_, died := apply(t, op, 1, view, likeCodec, -1, e)
 	require.Empty(t, died)
+
 	_, died = apply(t, op, 0, view, likeCodec, -1, e)
 	require.Equal(t, []like{e}, died)
 }
@@ -118,11 +136,13 @@ func countsOnce(t *testing.T, op *flow.Operator) (once bool) {
 			once = false
 		}
 	}()
+
 	must := func(weight int64, l ...like) []byte {
 		_, err := op.Apply(0, change(likeCodec, weight, l...))
 		require.NoError(t, err)
 		return bytes.Join(collect(op, 0), nil)
 	}
+
 	readded := like{"ann", "riesling"}
 	before := must(+1, like{"ann", "barolo"}, like{"bob", "barolo"})
 	first := must(+1, readded)
@@ -135,6 +155,7 @@ func countsOnce(t *testing.T, op *flow.Operator) (once bool) {
 	if !bytes.Equal(first, both) || !bytes.Equal(first, left) || !bytes.Equal(before, end) {
 		return false
 	}
+
 	return bytes.Equal(first, second) && bytes.Equal(first, one) && bytes.Equal(before, none) && !bytes.Equal(first, before)
 }
 
@@ -149,6 +170,7 @@ func TestReaddedElementCountsOnce(t *testing.T) {
 func TestFoldWithoutDistinctIsFoundOut(t *testing.T) {
 	t.Parallel()
 	faults.Need(t)
+
 	for name, fold := range folds(t) {
 		op := fold()
 		flow.CountEverySupport(op)
@@ -163,6 +185,7 @@ func TestDeathThatOvertakesItsBirthComesRight(t *testing.T) {
 		out, err := op.Apply(0, change(likeCodec, -1, like{"ann", "barolo"}))
 		require.NoError(t, err)
 		require.Nil(t, out, name)
+
 		out, err = op.Apply(0, change(likeCodec, +1, like{"ann", "barolo"}))
 		require.NoError(t, err)
 		require.Nil(t, out, name)
@@ -172,6 +195,7 @@ func TestDeathThatOvertakesItsBirthComesRight(t *testing.T) {
 
 func TestMalformedChangeIsRefusedWhole(t *testing.T) {
 	t.Parallel()
+
 	op := countLaw.new(t)
 	good := change(likeCodec, +1, like{"ann", "barolo"}, like{"bob", "barolo"})
 	for cut := 1; cut < len(good); cut++ {
@@ -180,13 +204,16 @@ func TestMalformedChangeIsRefusedWhole(t *testing.T) {
 			require.NoError(t, err, "one whole item") // both items are of one length
 			continue
 		}
+
 		var malformed *flow.BatchError
 		require.ErrorAs(t, err, &malformed)
 		require.ErrorContains(t, err, `node "popular", port 0`)
 	}
+
 	_, err := op.Apply(0, change(likeCodec, -1, like{"ann", "barolo"}))
 	require.NoError(t, err)
 	require.Zero(t, op.Work().Entries)
+
 	_, err = op.Apply(1, nil)
 	require.ErrorContains(t, err, "has no port 1: it has port 0 alone")
 	_, err = op.Replace(nil)
@@ -195,6 +222,7 @@ func TestMalformedChangeIsRefusedWhole(t *testing.T) {
 
 func TestOperatorWhoseFunctionPanickedIsNotUsedAgain(t *testing.T) {
 	t.Parallel()
+
 	src := flow.Input[string]("src")
 	bad := flow.Map("bad", src, func(s string) string { return s[:1] })
 	g, err := flow.Compile([]flow.Bound{flow.Bind(src, textCodec, 1), flow.Bind(bad, textCodec, 2)})
@@ -202,6 +230,7 @@ func TestOperatorWhoseFunctionPanickedIsNotUsedAgain(t *testing.T) {
 	op, err := g.New("bad")
 	require.NoError(t, err)
 	require.Panics(t, func() { _, _ = op.Apply(0, change(textCodec, 1, "", "x")) })
+
 	_, err = op.Apply(0, change(textCodec, 1, "x"))
 	require.ErrorIs(t, err, flow.ErrBroken)
 	_, err = op.Replace([][][]byte{nil})
@@ -210,8 +239,13 @@ func TestOperatorWhoseFunctionPanickedIsNotUsedAgain(t *testing.T) {
 
 func TestImpureFunctionIsNotPassedOverInSilence(t *testing.T) {
 	t.Parallel()
+
 	calls := 0
-	moody := func(l like) string { calls++; return string(rune('a' + calls)) }
+	moody := func(l like) string {
+		calls++
+		return string(rune('a' + calls))
+	}
+
 	src := flow.Input[like]("src")
 	for _, b := range []flow.Bound{
 		flow.Bind(flow.TopBy("top", src, moody, 1, byLength), topCodec, 1),
@@ -225,9 +259,16 @@ func TestImpureFunctionIsNotPassedOverInSilence(t *testing.T) {
 		require.NoError(t, err)
 		_, err = op.Apply(0, change(likeCodec, +1, like{"ann", "barolo"}))
 		require.NoError(t, err)
+
 		p := panicked(t, func() { _, _ = op.Apply(0, change(likeCodec, -1, like{"ann", "barolo"})) })
 		require.Equal(t, b.Spec().Name, p.Node)
-		require.Equal(t, "flow: a function given to "+map[string]string{"top": "TopBy", "together": "CountTogether", "sum": "SumBy", "join": "Join"}[b.Spec().Name]+
+
+		require.Equal(t, "flow: a function given to "+map[string]string{
+			"top":      "TopBy",
+			"together": "CountTogether",
+			"sum":      "SumBy",
+			"join":     "Join",
+		}[b.Spec().Name]+
 			" is not pure: an element that entered a group is looked for in another", p.Value)
 	}
 }

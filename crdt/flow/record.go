@@ -26,6 +26,7 @@ func isRecord(t reflect.Type) bool {
 			}
 		}
 	}
+
 	return false
 }
 

@@ -21,6 +21,7 @@ func everyOperator[E string | []byte](t *testing.T) *flow.Graph {
 		Append: func(b []byte, e E) []byte { return append(b, e...) },
 		Decode: func(b []byte) (E, error) { return E(string(b)), nil },
 	}
+
 	first := func(e E) string { return string(e[:1]) }
 	last := func(e E) string { return string(e[len(e)-1:]) }
 	size := func(e E) int64 { return int64(len(e)) }
@@ -35,17 +36,20 @@ func everyOperator[E string | []byte](t *testing.T) *flow.Graph {
 	} {
 		all = append(all, flow.Bind(n, text, 0))
 	}
+
 	for _, n := range []flow.Node[flow.Entry[string, E]]{
 		flow.OrderBy("order", a, first, shorter), flow.TopBy("top", a, first, 2, shorter), flow.MinBy("min", a, first, shorter),
 	} {
 		all = append(all, flow.Bind(n, flow.EntryCodec(textCodec, text), 0))
 	}
+
 	for _, n := range []flow.Node[flow.Entry[string, int64]]{
 		flow.CountBy("count", a, first), flow.SumBy("sum", flow.All(flat), first, size),
 		flow.FoldBy("fold", a, first, size, func(x, y int64) int64 { return x + y }),
 	} {
 		all = append(all, flow.Bind(n, flow.EntryCodec(textCodec, numberCodec), 0))
 	}
+
 	g, err := flow.Compile(append(all,
 		flow.Bind(flow.Join("join", a, first, b, last), flow.PairCodec(text, text), 0),
 		flow.Bind(flow.CountTogether("together", a, first, last, cmp.Compare), flow.EntryCodec(flow.PairCodec(textCodec, textCodec), numberCodec), 0)))
@@ -55,7 +59,10 @@ func everyOperator[E string | []byte](t *testing.T) *flow.Graph {
 
 func TestOperatorsTreatRecordsAsTheirEncodings(t *testing.T) {
 	t.Parallel()
-	plain, records := everyOperator[string](t), everyOperator[[]byte](t)
+
+	plain := everyOperator[string](t)
+	records := everyOperator[[]byte](t)
+
 	batches := rapid.Custom(func(t *rapid.T) []byte {
 		var items []flow.Weighted[string]
 		for _, e := range rapid.SliceOfN(rapid.StringMatching(`[ab]{1,3}`), 1, 5).Draw(t, "elements") {
@@ -63,18 +70,21 @@ func TestOperatorsTreatRecordsAsTheirEncodings(t *testing.T) {
 		}
 		return flow.AppendBatch(nil, items, textCodec)
 	})
+
 	for _, node := range plain.Nodes() {
 		t.Run(node.Name, rapid.MakeCheck(func(t *rapid.T) {
 			want, _ := plain.New(node.Name)
 			got, _ := records.New(node.Name)
 			for range 8 {
-				port, batch := rapid.IntRange(0, want.Ports()-1).Draw(t, "port"), batches.Draw(t, "batch")
+				port := rapid.IntRange(0, want.Ports()-1).Draw(t, "port")
+				batch := batches.Draw(t, "batch")
 				step := func(o *flow.Operator) ([]byte, error) { return o.Apply(port, batch) }
 				if rapid.IntRange(0, 5).Draw(t, "replace") == 0 {
 					step = func(o *flow.Operator) ([]byte, error) {
 						return o.Replace(slices.Repeat([][][]byte{{batch}}, o.Ports()))
 					}
 				}
+
 				wanted, _ := step(want)
 				out, err := step(got)
 				require.NoError(t, err)
@@ -87,14 +97,18 @@ func TestOperatorsTreatRecordsAsTheirEncodings(t *testing.T) {
 
 func TestZerosOfBothSignsAreDifferentElements(t *testing.T) {
 	t.Parallel()
+
 	bits := crdt.Codec[float64]{
 		Append: func(b []byte, f float64) []byte { return binary.BigEndian.AppendUint64(b, math.Float64bits(f)) },
 		Decode: func(b []byte) (float64, error) { return math.Float64frombits(binary.BigEndian.Uint64(b)), nil },
 	}
-	m, negative := flow.NewMaterialized(bits), math.Copysign(0, -1)
+
+	m := flow.NewMaterialized(bits)
+	negative := math.Copysign(0, -1)
 	_, _, err := m.Apply(change(bits, 1, 0, negative))
 	require.NoError(t, err)
 	require.Equal(t, 2, m.Len())
+
 	_, died, err := m.Apply(change(bits, -1, 0))
 	require.NoError(t, err)
 	require.Len(t, died, 1)

@@ -58,6 +58,7 @@ func weighLines(text string, weight int64, tell func(string, int64)) {
 			for n < len(line) && !utf8.RuneStart(line[n]) {
 				n--
 			}
+
 			tell(line[:n], weight)
 			line = line[n:]
 		}
@@ -73,17 +74,23 @@ func joinLines(t, delta *crdt.Text, tell func(string, int64)) {
 		weighLines(t.Value(), +1, tell)
 		return
 	}
+
 	var changes []crdt.TextChange
 	head, tail := length, length // characters at each end that no change touches
+
 	// Each change refers to the text after the changes before it, whose length is length. t is the new text afterwards.
 	t.JoinTrace(delta, func(c crdt.TextChange) {
 		changes, head, tail = append(changes, c), min(head, c.Pos), min(tail, length-c.Pos-c.Delete)
 		length += utf8.RuneCountInString(c.Insert) - c.Delete
 	})
+
 	if len(changes) == 0 {
 		return
 	}
-	before, changed, after := lineBefore(t, head), t.Slice(head, length-tail-head), lineAfter(t, length-tail)
+
+	before := lineBefore(t, head)
+	changed := t.Slice(head, length-tail-head)
+	after := lineAfter(t, length-tail)
 	weighLines(before+undone(changed, head, changes)+after, -1, tell)
 	weighLines(before+changed+after, +1, tell)
 }
@@ -91,11 +98,14 @@ func joinLines(t, delta *crdt.Text, tell func(string, int64)) {
 // undone returns what the passage at pos was before some changes, which all lie in it.
 func undone(passage string, pos int, changes []crdt.TextChange) string {
 	// A scratch text undoes the changes, the last one first. Its dots go nowhere, so any actor will do.
-	old, as := crdt.NewText(), &crdt.Minter{Actor: 1}
+	old := crdt.NewText()
+	as := &crdt.Minter{Actor: 1}
 	_, _ = old.Splice(as, 0, 0, passage) // these splices fit, and their texts are valid
+
 	for _, c := range slices.Backward(changes) {
 		_, _ = old.Splice(as, c.Pos-pos, utf8.RuneCountInString(c.Insert), c.Removed)
 	}
+
 	return old.Value()
 }
 

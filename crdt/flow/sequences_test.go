@@ -34,6 +34,7 @@ func linesOf(text *crdt.Text) map[string]int64 {
 
 func TestFeedsFollowTextsAndLists(t *testing.T) {
 	t.Parallel()
+
 	for name, change := range map[string]func(*rapid.T, *crdt.Text, *crdt.Minter) *crdt.Text{
 		"Text": spliceText,
 		"whole Text": func(t *rapid.T, text *crdt.Text, m *crdt.Minter) *crdt.Text {
@@ -49,6 +50,7 @@ func TestFeedsFollowTextsAndLists(t *testing.T) {
 	} {
 		t.Run(name, feeding[*crdt.Text, string]{flow.TextLines(textCodec), crdt.CodecOf(crdt.DecodeText), change, linesOf}.follow)
 	}
+
 	t.Run("List", feeding[*crdt.List[string], string]{
 		flow.ListElements(textCodec), crdt.ListCodec(textCodec),
 		func(t *rapid.T, l *crdt.List[string], m *crdt.Minter) *crdt.List[string] {
@@ -59,6 +61,7 @@ func TestFeedsFollowTextsAndLists(t *testing.T) {
 		},
 		func(l *crdt.List[string]) map[string]int64 { return eachOnce(slices.Values(l.Values())) },
 	}.follow)
+
 	t.Run("MovableList", feeding[*crdt.MovableList[string], string]{
 		flow.MovableListElements(textCodec), crdt.MovableListCodec(textCodec),
 		func(t *rapid.T, l *crdt.MovableList[string], m *crdt.Minter) (delta *crdt.MovableList[string]) {
@@ -68,6 +71,7 @@ func TestFeedsFollowTextsAndLists(t *testing.T) {
 			} else {
 				delta, err = l.Splice(m, pos, n, genWords.Draw(t, "words")...)
 			}
+
 			require.NoError(t, err)
 			return delta
 		},
@@ -77,9 +81,17 @@ func TestFeedsFollowTextsAndLists(t *testing.T) {
 
 func TestAKeystrokeCostsAViewItsLine(t *testing.T) {
 	t.Parallel()
-	counting, encoded := textCodec, 0
-	counting.Append = func(b []byte, line string) []byte { encoded++; return append(b, line...) }
-	text, as, feed := crdt.NewText(), &crdt.Minter{Actor: 1}, flow.NewFeed(flow.TextLines(counting))
+
+	counting := textCodec
+	encoded := 0
+	counting.Append = func(b []byte, line string) []byte {
+		encoded++
+		return append(b, line...)
+	}
+
+	text := crdt.NewText()
+	as := &crdt.Minter{Actor: 1}
+	feed := flow.NewFeed(flow.TextLines(counting))
 	insert := func(pos int, s string) map[string]int64 {
 		delta, err := text.Splice(as, pos, 0, s)
 		require.NoError(t, err)
@@ -88,8 +100,10 @@ func TestAKeystrokeCostsAViewItsLine(t *testing.T) {
 		require.NoError(t, err)
 		told := map[string]int64{}
 		addTo(t, told, textCodec, batch)
+
 		return told
 	}
+
 	insert(0, strings.Repeat("wine\n", 1000))
 	require.Equal(t, map[string]int64{"wine": -1, "whine": 1}, insert(2501, "h"))
 	require.Equal(t, 2, encoded)

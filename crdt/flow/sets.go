@@ -21,6 +21,7 @@ func (d *distinct) apply(in []item, steps *int64) ([]item, error) {
 	if err := d.seen.admit(in); err != nil {
 		return nil, err
 	}
+
 	var out []item
 	for _, it := range in {
 		*steps++
@@ -28,6 +29,7 @@ func (d *distinct) apply(in []item, steps *int64) ([]item, error) {
 			out = append(out, item{it.Elem, int64(c)})
 		}
 	}
+
 	return out, nil
 }
 
@@ -98,17 +100,20 @@ func (m *setOperation) apply(port int, in []item, steps *int64) (out []item, err
 	if err := own.admit(in); err != nil {
 		return nil, err
 	}
+
 	for _, it := range in {
 		*steps++
 		d := own.cross(it.Elem, it.Weight)
 		if d == 0 {
 			continue
 		}
+
 		*steps++
 		there := other.weight(it.Elem) > 0
 		if there {
 			m.both += d
 		}
+
 		switch {
 		// The output changes as this input does: for the first input if the element belongs in the output, and for the
 		// second input of an intersection if the first has the element.
@@ -118,6 +123,7 @@ func (m *setOperation) apply(port int, in []item, steps *int64) (out []item, err
 			out = append(out, item{it.Elem, int64(-d)})
 		}
 	}
+
 	return out, nil
 }
 

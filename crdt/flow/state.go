@@ -26,10 +26,12 @@ func (e *StateError) Error() string {
 	if e.Node != "" {
 		of = fmt.Sprintf("node %q", e.Node)
 	}
+
 	text := fmt.Sprintf("flow: this is no state of %s at byte %d: %s", of, e.Offset, e.Reason)
 	if e.Err != nil {
 		text += ": " + e.Err.Error()
 	}
+
 	return text
 }
 
@@ -42,6 +44,7 @@ func (o *Operator) AppendState(b []byte) ([]byte, error) {
 	if err != nil {
 		return b, fmt.Errorf("flow: node %q: %w", o.node.Name, err)
 	}
+
 	b = protowire.AppendTag(b, 1, protowire.VarintType)
 	b = protowire.AppendVarint(b, stateVersion)
 	b = protowire.AppendTag(b, 2, protowire.Fixed64Type)
@@ -50,6 +53,7 @@ func (o *Operator) AppendState(b []byte) ([]byte, error) {
 		b = protowire.AppendTag(b, 3, protowire.BytesType)
 		b = protowire.AppendBytes(b, batch)
 	}
+
 	return b, nil
 }
 
@@ -66,16 +70,19 @@ func (o *Operator) Restore(state []byte) error {
 	if f := r.number(2, protowire.Fixed64Type); f != o.node.Fingerprint {
 		r.fail(fmt.Sprintf("it was made by other code: its fingerprint is %#x, this node's is %#x", f, o.node.Fingerprint))
 	}
+
 	var batches [][]byte
 	for r.more() {
 		batches = append(batches, r.bytes(3))
 	}
+
 	if r.fault != "" {
 		return r.stateError(o.node.Name)
 	}
 	if err := o.e.restore(batches); err != nil {
 		return &StateError{Node: o.node.Name, Reason: "it cannot be restored", Err: err}
 	}
+
 	return nil
 }
 
@@ -106,6 +113,7 @@ func (r *reader) number(n protowire.Number, t protowire.Type) uint64 {
 		r.fail(fmt.Sprintf("field %d is missing", n))
 		return 0
 	}
+
 	r.at++
 	v, size := protowire.ConsumeVarint(r.b[r.at:])
 	whole := size == protowire.SizeVarint(v)
@@ -116,11 +124,13 @@ func (r *reader) number(n protowire.Number, t protowire.Type) uint64 {
 	case protowire.BytesType:
 		whole = whole && v <= uint64(len(r.b)-r.at-size)
 	}
+
 	if !whole {
 		r.cause = protowire.ParseError(protowire.ConsumeFieldValue(n, t, r.b[r.at:]))
 		r.fail(fmt.Sprintf("field %d is cut off or not in its shortest form", n))
 		return 0
 	}
+
 	r.at += size
 	return v
 }

@@ -17,11 +17,13 @@ func stateOf(t require.TestingT, op *flow.Operator) []byte {
 
 func TestRestoreRefusesWhatIsNoState(t *testing.T) {
 	t.Parallel()
+
 	op := joinMeets.new(t)
 	_, err := op.Apply(0, change(likeCodec, +1, like{"ann", "barolo"}))
 	require.NoError(t, err)
 	_, err = op.Apply(1, change(countCodec, +1, price{Key: "barolo", Value: 2}))
 	require.NoError(t, err)
+
 	state := stateOf(t, op)
 	refused := func(bad []byte, want string) {
 		var e *flow.StateError
@@ -30,9 +32,11 @@ func TestRestoreRefusesWhatIsNoState(t *testing.T) {
 		require.Equal(t, "priced", e.Node)
 		require.Equal(t, state, stateOf(t, op), "nothing has changed")
 	}
+
 	for cut := range state {
 		refused(state[:cut], `flow: this is no state of node "priced" at byte`)
 	}
+
 	refused(append(bytes.Clone(state), 0), "field 3 is missing")
 	refused(append([]byte{8, 2}, state[2:]...), "its version is 2, not 1")
 	refused(append([]byte{8, 0x81, 0}, state[2:]...), "not in its shortest form")
@@ -48,15 +52,18 @@ func TestRestoreRefusesWhatIsNoState(t *testing.T) {
 
 func TestRestoreMendsABrokenOperator(t *testing.T) {
 	t.Parallel()
+
 	op := one(t, flow.Join("first-letter", source, func(l like) string { return l.Value[:1] }, other, wine), likesPair)
 	_, err := op.Apply(0, change(likeCodec, +1, like{"ann", "x"}))
 	require.NoError(t, err)
 	state := stateOf(t, op)
 	require.Panics(t, func() { _, _ = op.Apply(0, change(likeCodec, +1, like{"ann", ""})) })
+
 	_, err = op.AppendState(nil)
 	require.ErrorIs(t, err, flow.ErrBroken)
 	_, err = op.Apply(1, nil)
 	require.ErrorIs(t, err, flow.ErrBroken)
+
 	_, err = op.Replace([][][]byte{nil, nil})
 	require.ErrorIs(t, err, flow.ErrBroken)
 	require.NoError(t, op.Restore(state))
@@ -65,12 +72,14 @@ func TestRestoreMendsABrokenOperator(t *testing.T) {
 
 func TestRestoreOfANetworkRefusesWhatIsNoState(t *testing.T) {
 	t.Parallel()
+
 	n := newNet(t)
 	require.NoError(t, n.Push("source", 1, change(likeCodec, +1, like{"ann", "barolo"})))
 	_, err := n.Run()
 	require.NoError(t, err)
 	state, err := n.AppendState(nil)
 	require.NoError(t, err)
+
 	refused := func(bad []byte) {
 		var e *flow.StateError
 		require.ErrorAs(t, n.Restore(bad), &e)
@@ -78,9 +87,11 @@ func TestRestoreOfANetworkRefusesWhatIsNoState(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, state, again, "nothing has changed")
 	}
+
 	for cut := range state {
 		refused(state[:cut])
 	}
+
 	refused(append(bytes.Clone(state), 2<<3|2, 0))
 	refused(append([]byte{8, 9}, state[2:]...))
 	require.NoError(t, n.Restore(state))
@@ -93,6 +104,7 @@ func FuzzRestoreOperator(f *testing.F) {
 	_, _ = op.Apply(1, change(countCodec, -1, price{Key: "barolo", Value: 2}))
 	f.Add(stateOf(f, op))
 	f.Add(stateOf(f, joinMeets.new(f)))
+
 	f.Fuzz(func(t *testing.T, state []byte) {
 		op := joinMeets.new(t)
 		if err := op.Restore(state); err == nil {
@@ -109,6 +121,7 @@ func FuzzRestoreNetwork(f *testing.F) {
 	require.NoError(f, err)
 	state, err := n.AppendState(nil)
 	require.NoError(f, err)
+
 	f.Add(state)
 	f.Fuzz(func(t *testing.T, state []byte) {
 		n := newNet(t)

@@ -41,16 +41,20 @@ func StoreBy[K, E comparable, R int64 | string](name string, in Node[E], by func
 
 // store completes the Spec of a StoreBy, and returns its builder.
 func (s *Spec) store(by, rank func(any) any, byRank func(a, b any) int, entry twoParts) builder {
-	source, filters := s.Inputs[0], []func(any) bool(nil)
+	source := s.Inputs[0]
+	var filters []func(any) bool
 	for ; source != nil && source.keep != nil; source = source.Inputs[0] {
 		filters = append(filters, source.keep)
 	}
+
 	slices.Reverse(filters)
 	s.refuse(source != nil && source.Op != "input", "only Filters may stand between an index of grains and a StoreBy; use OrderBy for other inputs")
 	s.order = byValues(entry, byRank)
 	s.stored = func(rows, entries codec) Stored { return &stored{source.Name, filters, by, rank, entry, rows, entries} }
+
 	return func(inputs []codec, entries codec) engine {
 		var x, y []byte
+
 		// In memory, elements of one rank are sorted by the bytes of their entries, as on disk: see Stored.
 		return buildTop("StoreBy", by, math.MaxInt, func(a, b any) int {
 			if c := byRank(a, b); c != 0 {
@@ -107,10 +111,12 @@ func (s *stored) Start(from []byte, after bool) (rank, entry []byte, err error) 
 	if err != nil {
 		return nil, nil, err
 	}
+
 	if after {
 		_, row := s.entry.split(e)
 		rank = rankBytes(s.rank(row))
 	}
+
 	return rank, s.entries.Append(nil, e), nil
 }
 

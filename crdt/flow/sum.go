@@ -124,20 +124,25 @@ func narrow[N Integer](w int128) N {
 	if n := N(w.lo); widen(n) == w {
 		return n
 	}
+
 	least, greatest := limits[N]()
 	if int64(w.hi) < 0 {
 		return least
 	}
+
 	return greatest
 }
 
 func limits[N Integer]() (least, greatest N) {
-	if greatest = ^greatest; greatest > 0 { // all bits set: N has no sign
+	greatest = ^greatest
+	if greatest > 0 { // all bits set: N has no sign
 		return 0, greatest
 	}
+
 	least = 1
 	for least > 0 {
 		least <<= 1
 	}
+
 	return least, ^least
 }

@@ -70,6 +70,7 @@ func (t *together) apply(in []item, steps *int64) ([]item, error) {
 	if err := t.seen.admit(in); err != nil {
 		return nil, err
 	}
+
 	before := make(map[uint64]int64) // of the pairs that this batch touches
 	var gone []uint32                // items that left their last group, at least for a while
 	for _, it := range in {
@@ -81,11 +82,14 @@ func (t *together) apply(in []item, steps *int64) ([]item, error) {
 			gone = t.leave(it.Elem, before, gone, steps)
 		}
 	}
+
 	out := t.replaced(before, steps)
+
 	// Numbers are given back only now, because the pairs that died are named by them.
 	for _, n := range gone {
 		t.release(n)
 	}
+
 	return out, nil
 }
 
@@ -102,6 +106,7 @@ func (t *together) enter(e any, before map[uint64]int64, steps *int64) {
 		members[at].supports++
 		return
 	}
+
 	t.count(members, n, +1, before, steps)
 	t.groups[g] = slices.Insert(members, at, member{n, 1})
 	t.held++
@@ -117,10 +122,12 @@ func (t *together) leave(e any, before map[uint64]int64, gone []uint32, steps *i
 	if !known || !found || !t.checks.move(e, false, g, i) {
 		panic(notPure("CountTogether"))
 	}
+
 	if members[at].supports > 1 {
 		members[at].supports--
 		return gone
 	}
+
 	members = slices.Delete(members, at, at+1)
 	t.count(members, n, -1, before, steps)
 	if len(members) == 0 {
@@ -128,10 +135,13 @@ func (t *together) leave(e any, before map[uint64]int64, gone []uint32, steps *i
 	} else {
 		t.groups[g] = members
 	}
+
 	t.held--
-	if t.items[n].groups--; t.items[n].groups == 0 {
+	t.items[n].groups--
+	if t.items[n].groups == 0 {
 		gone = append(gone, n)
 	}
+
 	return gone
 }
 
@@ -144,6 +154,7 @@ func (t *together) count(others []member, n uint32, by int64, before map[uint64]
 		if _, ok := before[pair]; !ok {
 			before[pair] = was
 		}
+
 		if was+by == 0 {
 			delete(t.counts, pair)
 		} else {
@@ -164,6 +175,7 @@ func (t *together) replaced(before map[uint64]int64, steps *int64) (out []item) 
 			out = append(out, item{t.counted(pair, is), +1})
 		}
 	}
+
 	return out
 }
 
@@ -178,13 +190,16 @@ func (t *together) number(i any) uint32 {
 	if n, ok := t.numbers[i]; ok {
 		return n
 	}
+
 	n := uint32(len(t.items))
 	if last := len(t.free) - 1; last >= 0 {
-		n, t.free = t.free[last], t.free[:last]
+		n = t.free[last]
+		t.free = t.free[:last]
 		t.items[n].item = i
 	} else {
 		t.items = append(t.items, numbered{item: i})
 	}
+
 	t.numbers[i] = n
 	return n
 }
@@ -194,16 +209,20 @@ func (t *together) release(n uint32) {
 	if int(n) >= len(t.items) {
 		return
 	}
+
 	i := t.items[n].item
 	if m, ok := t.numbers[i]; !ok || m != n || t.items[n].groups > 0 {
 		return
 	}
+
 	delete(t.numbers, i)
 	t.items[n] = numbered{}
 	if len(t.numbers) == 0 {
-		t.items, t.free = nil, nil
+		t.items = nil
+		t.free = nil
 		return
 	}
+
 	t.free = append(t.free, n)
 }
 
@@ -217,6 +236,7 @@ func (t *together) counted(pair uint64, n int64) any {
 	if c > 0 {
 		a, b = b, a
 	}
+
 	return t.entry(a, b, n)
 }
 

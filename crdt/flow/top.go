@@ -79,6 +79,7 @@ func (t *topBy) order(a, b any) int {
 	if c := t.cmp(a, b); c != 0 {
 		return c
 	}
+
 	t.a = t.codec.Append(t.a[:0], a)
 	t.b = t.codec.Append(t.b[:0], b)
 	return bytes.Compare(t.b, t.a)
@@ -88,6 +89,7 @@ func (t *topBy) apply(in []item, steps *int64) ([]item, error) {
 	if err := t.seen.admit(in); err != nil {
 		return nil, err
 	}
+
 	var out []item
 	for _, it := range in {
 		*steps++
@@ -98,6 +100,7 @@ func (t *topBy) apply(in []item, steps *int64) ([]item, error) {
 			out = t.leave(out, it.Elem, steps)
 		}
 	}
+
 	return out, nil
 }
 
@@ -110,17 +113,20 @@ func (t *topBy) enter(out []item, e any, steps *int64) []item {
 		g = new(ranked)
 		t.groups[k] = g
 	}
+
 	if g.top.n == t.n {
 		last := g.top.min(steps)
 		if t.order(e, last) < 0 {
 			g.rest.insert(e, t.order, steps)
 			return out
 		}
+
 		t.remove(&g.top, last, steps)
 		g.rest.insert(last, t.order, steps)
 		t.tops--
 		out = append(out, item{t.entry.of(k, last), -1})
 	}
+
 	g.top.insert(e, t.order, steps)
 	t.tops++
 	return append(out, item{t.entry.of(k, e), +1})
@@ -133,10 +139,12 @@ func (t *topBy) leave(out []item, e any, steps *int64) []item {
 	if g == nil {
 		panic(notPure(t.op))
 	}
+
 	if t.order(e, g.top.min(steps)) < 0 {
 		t.remove(&g.rest, e, steps)
 		return out
 	}
+
 	t.remove(&g.top, e, steps)
 	t.tops--
 	out = append(out, item{t.entry.of(k, e), -1})
@@ -147,9 +155,11 @@ func (t *topBy) leave(out []item, e any, steps *int64) []item {
 		t.tops++
 		out = append(out, item{t.entry.of(k, next), +1})
 	}
+
 	if g.top.n == 0 {
 		delete(t.groups, k)
 	}
+
 	return out
 }
 

@@ -26,6 +26,7 @@ func (t *tree) remove(e any, order func(a, b any) int, steps *int64) bool {
 		t.root = root
 		t.n--
 	}
+
 	return ok
 }
 
@@ -67,11 +68,13 @@ func (w *treeNode) insert(e any, order func(a, b any) int, steps *int64) *treeNo
 	if w == nil {
 		return &treeNode{elem: e, height: 1}
 	}
+
 	if order(e, w.elem) < 0 {
 		w.left = w.left.insert(e, order, steps)
 	} else {
 		w.right = w.right.insert(e, order, steps)
 	}
+
 	return w.balanced()
 }
 
@@ -80,6 +83,7 @@ func (w *treeNode) remove(e any, order func(a, b any) int, steps *int64) (*treeN
 	if w == nil {
 		return nil, false
 	}
+
 	var ok bool
 	switch c := order(e, w.elem); {
 	case c < 0:
@@ -94,9 +98,11 @@ func (w *treeNode) remove(e any, order func(a, b any) int, steps *int64) (*treeN
 		ok = true
 		w.right, w.elem = w.right.takeMin(steps)
 	}
+
 	if !ok {
 		return w, false
 	}
+
 	return w.balanced(), true
 }
 
@@ -105,6 +111,7 @@ func (w *treeNode) takeMin(steps *int64) (*treeNode, any) {
 	if w.left == nil {
 		return w.right, w.elem
 	}
+
 	var e any
 	w.left, e = w.left.takeMin(steps)
 	return w.balanced(), e
@@ -143,14 +150,16 @@ func (w *treeNode) balanced() *treeNode {
 
 func (w *treeNode) rotateRight() *treeNode {
 	up := w.left
-	w.left, up.right = up.right, w
+	w.left = up.right
+	up.right = w
 	w.measured()
 	return up.measured()
 }
 
 func (w *treeNode) rotateLeft() *treeNode {
 	up := w.right
-	w.right, up.left = up.left, w
+	w.right = up.left
+	up.left = w
 	w.measured()
 	return up.measured()
 }

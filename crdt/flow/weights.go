@@ -34,26 +34,33 @@ func (s *weights) addKey(key any, change int64) (was, is int64) {
 	if s.of == nil {
 		s.of = make(map[any]int64)
 	}
+
 	if held := len(s.of); change > 0 {
-		if s.of[key] += change; len(s.of) > held { // as a rule e is new, and then it is hashed only once
+		s.of[key] += change
+		if len(s.of) > held { // as a rule e is new, and then it is hashed only once
 			s.positive++
 			return 0, change
 		}
+
 		was = s.of[key] - change
 	} else {
 		was = s.of[key]
 	}
-	if is = was + change; is == 0 {
+
+	is = was + change
+	if is == 0 {
 		delete(s.of, key)
 	} else {
 		s.of[key] = is
 	}
+
 	switch {
 	case was <= 0 && is > 0:
 		s.positive++
 	case was > 0 && is <= 0:
 		s.positive--
 	}
+
 	return was, is
 }
 

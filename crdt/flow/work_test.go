@@ -20,6 +20,7 @@ func crowd(n int) []like {
 		u, w := i/10, i%10
 		likes[i] = like{fmt.Sprint("user-", u), fmt.Sprintf("wine-%d-%0*d", u/10, 1+w, w)}
 	}
+
 	return likes
 }
 
@@ -31,6 +32,7 @@ func steps(t *testing.T, op *flow.Operator, n int) float64 {
 		_, err := op.Apply(0, change(likeCodec, +1, likes[from:from+500]...))
 		require.NoError(t, err)
 	}
+
 	worst := 0.0
 	for seed := range seeds.Of(t, 300) {
 		rng := rand.New(rand.NewPCG(seed, uint64(n)))
@@ -38,6 +40,7 @@ func steps(t *testing.T, op *flow.Operator, n int) float64 {
 		for i := range some {
 			some[i] = likes[rng.IntN(n)]
 		}
+
 		for _, weight := range []int64{-1, +1} {
 			before := op.Work()
 			_, err := op.Apply(0, change(likeCodec, weight, some...))
@@ -47,6 +50,7 @@ func steps(t *testing.T, op *flow.Operator, n int) float64 {
 			worst = max(worst, float64(after.Steps-before.Steps)/float64(moved))
 		}
 	}
+
 	return worst
 }
 
@@ -82,6 +86,7 @@ func TestWorkIsProportionalToTheChange(t *testing.T) {
 				if test.log {
 					bound *= float64(bits.Len(uint(n)))
 				}
+
 				worst := steps(t, test.new(), n)
 				t.Logf("%d elements: at most %.2f accesses for each element in or out", n, worst)
 				require.LessOrEqual(t, worst, bound, "%d elements", n)
@@ -92,12 +97,14 @@ func TestWorkIsProportionalToTheChange(t *testing.T) {
 
 func TestWorkCounts(t *testing.T) {
 	t.Parallel()
+
 	op := countLaw.new(t)
 	_, err := op.Apply(0, change(likeCodec, +1, like{"ann", "barolo"}, like{"bob", "barolo"}))
 	require.NoError(t, err)
 	work := op.Work()
 	require.Positive(t, work.Steps)
 	require.Equal(t, flow.Work{In: 2, Out: 1, Steps: work.Steps, Entries: 3}, work, "two elements and a count are held")
+
 	_, err = op.Replace([][][]byte{{change(likeCodec, +1, like{"ann", "barolo"})}})
 	require.NoError(t, err)
 	again := op.Work()
@@ -125,14 +132,18 @@ func BenchmarkFilterMap(b *testing.B) {
 			for from := 0; from < n; from += 100 {
 				batches = append(batches, change(likeCodec, +1, likes[from:from+100]...), change(likeCodec, -1, likes[from:from+100]...))
 			}
+
 			b.ReportAllocs()
 			b.ResetTimer()
+
 			for i := 0; i < b.N; i += 100 {
 				out, err := filter.Apply(0, batches[i/100%len(batches)])
 				if err != nil {
 					b.Fatal(err)
 				}
-				if _, err = project.Apply(0, out); err != nil {
+
+				_, err = project.Apply(0, out)
+				if err != nil {
 					b.Fatal(err)
 				}
 			}

@@ -63,12 +63,14 @@ func (s Scale) Weigh(b []byte, decode func([]byte)) (err error) {
 	t := &trial{from: address(own), most: PerByte*int64(len(b)) + int64(s.Spare), reserve: s.Reserve}
 	t.to = t.from + uintptr(len(own))
 	change(func(all []*trial) []*trial { return append(all, t) })
+
 	defer func() {
 		_ = recover()
 		change(func(all []*trial) []*trial { return slices.DeleteFunc(all, func(o *trial) bool { return o == t }) })
 		runtime.KeepAlive(own) // nothing else gets its addresses meanwhile
 		err = t.err
 	}()
+
 	decode(own)
 	return nil
 }
@@ -79,9 +81,11 @@ func (s Scale) WeighValue(b []byte, of reflect.Type, decode func([]byte)) error 
 	if s.Reserve != nil {
 		harmless = min(harmless, Free)
 	}
+
 	if int64(len(b))*shapeOf(of).densest <= harmless {
 		return nil
 	}
+
 	return s.Weigh(b, func(b []byte) {
 		pointers(b, of)
 		decode(b)
@@ -91,11 +95,14 @@ func (s Scale) WeighValue(b []byte, of reflect.Type, decode func([]byte)) error 
 func change(f func([]*trial) []*trial) {
 	changing.Lock()
 	defer changing.Unlock()
+
 	var all []*trial
 	if had := running.Load(); had != nil {
 		all = slices.Clone(*had)
 	}
-	if all = f(all); len(all) == 0 {
+
+	all = f(all)
+	if len(all) == 0 {
 		running.Store(nil)
 	} else {
 		running.Store(&all)
@@ -114,18 +121,21 @@ func trialOf(b []byte) *trial {
 			}
 		}
 	}
+
 	return nil
 }
 
 // take ends the trial by a panic, so that no decoder takes the refusal for a fault of one element.
 func (t *trial) take(bytes int64) {
-	switch t.total += bytes; {
+	t.total += bytes
+	switch {
 	case t.err != nil:
 	case t.total > t.most:
 		t.err = ErrTooMuch
 	case t.total > Free && t.reserve != nil:
 		t.err = t.reserve(int(t.total))
 	}
+
 	if t.err != nil {
 		panic(t.err)
 	}
@@ -159,13 +169,16 @@ func Grow[S ~[]T, T any](b []byte, s S, n int) S {
 	if n <= cap(s)-len(s) {
 		return s
 	}
+
 	size := unsafe.Sizeof(s[0])
 	Take(b, len(s)+n, size)
+
 	// A large step needs no spare room. Under the race detector, slices.Grow would allocate it twice.
 	if len(s)+n > cap(s)+cap(s)/2 {
 		Take(b, 1, rounding(uintptr(len(s)+n)*size))
 		return append(make(S, 0, len(s)+n), s...)
 	}
+
 	s = slices.Grow(s, n)
 	Take(b, cap(s)-len(s)-n, size)
 	return s
@@ -180,6 +193,7 @@ func rounding(bytes uintptr) uintptr {
 	case bytes <= 256:
 		return -bytes % 16
 	}
+
 	return min(bytes/8, page)
 }
 
@@ -197,10 +211,12 @@ func entry(b []byte, entries int, key, value uintptr) {
 	slot, outside := uintptr(1), uintptr(0)
 	for _, size := range [...]uintptr{key, value} {
 		if size > inline {
-			outside, size = outside+size+size/8, 8
+			outside = outside + size + size/8
+			size = 8
 		}
 		slot += (size + 7) &^ 7
 	}
+
 	switch {
 	case entries == 0:
 		outside += header + (group+1)*slot
@@ -209,5 +225,6 @@ func entry(b []byte, entries int, key, value uintptr) {
 	case entries > group:
 		outside += slotsEach * slot
 	}
+
 	take(b, 1, outside)
 }

@@ -12,7 +12,9 @@ import (
 
 func TestATrialCountsOnlyItsOwnCopy(t *testing.T) {
 	t.Parallel()
-	b, scale := make([]byte, 100), Scale{Spare: 1000}
+
+	b := make([]byte, 100)
+	scale := Scale{Spare: 1000}
 	const most = PerByte*100 + 1000
 	var kept []byte
 	require.NoError(t, scale.Weigh(b, func(own []byte) {
@@ -20,29 +22,39 @@ func TestATrialCountsOnlyItsOwnCopy(t *testing.T) {
 		Take(b, 1, 1<<30)
 		Take(own[100:], most, 1)
 	}))
+
 	require.False(t, Counts(kept))
 	require.ErrorIs(t, scale.Weigh(b, func(own []byte) {
 		Take(own[:1], most, 1)
 		Grow(own[100:], []byte(nil), 1)
 		t.Error("the trial has gone on")
 	}), ErrTooMuch)
+
 	require.ErrorIs(t, scale.Weigh(b, func(own []byte) {
 		defer func() { _ = recover() }()
 		Refuse(own)
 	}), ErrTooMuch, "a codec that recovers changes nothing")
+
 	require.NoError(t, scale.Weigh(b, func([]byte) { panic("a fault of the codec") }))
 }
 
 func TestReserveIsAskedBeforeTheAllocation(t *testing.T) {
 	t.Parallel()
-	full, asked := errors.New("full"), 0
+
+	full := errors.New("full")
+	asked := 0
 	scale := For(0)
-	scale.Reserve = func(total int) error { asked = total; return full }
+	scale.Reserve = func(total int) error {
+		asked = total
+		return full
+	}
+
 	require.Equal(t, full, scale.Weigh(nil, func(own []byte) {
 		Take(own, Free, 1)
 		Grow(own, []uint64(nil), 10)
 		t.Error("the trial has gone on")
 	}))
+
 	require.Equal(t, Free+80, asked)
 }
 
@@ -59,16 +71,19 @@ func TestListsOfAwkwardSizesStayWithinTheBound(t *testing.T) {
 				allocated += rounded
 			}
 		}), ErrTooMuch)
+
 		require.Less(t, allocated, 16*len(b), "lists of %d bytes", size)
 	}
 }
 
 func TestPointersCountForMessagesAndNotForBytes(t *testing.T) {
 	t.Parallel()
+
 	type node struct {
 		Next *node
 		Pad  [1000]byte
 	}
+
 	type box struct{ One *[1000]byte }
 	weigh := func(b []byte, of reflect.Type) error { return Scale{Spare: 10_000}.WeighValue(b, of, func([]byte) {}) }
 	empties := bytes.Repeat([]byte{1<<3 | 2, 0}, 100)

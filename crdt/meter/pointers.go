@@ -47,21 +47,28 @@ func (t *trial) messages(b []byte, size, left int64, depth int) (_ int64, is boo
 		if tag < 0 || typ == protowire.StartGroupType {
 			break
 		}
+
 		n := protowire.ConsumeFieldValue(number, typ, b[tag:])
 		if n < 0 {
 			break
 		}
-		if t.take(1); typ == protowire.BytesType {
+
+		t.take(1)
+		if typ == protowire.BytesType {
 			inner, _ := protowire.ConsumeBytes(b[tag:])
 			var nested bool
-			if left, nested = t.messages(inner, size, left, depth+1); nested && left > 0 {
+			left, nested = t.messages(inner, size, left, depth+1)
+			if nested && left > 0 {
 				t.take(min(size, left))
 				left -= size
 			}
+
 			is = true
 		}
+
 		b = b[tag+n:]
 	}
+
 	return left, is || len(b) == 0
 }
 
@@ -80,10 +87,12 @@ func shapeOf(t reflect.Type) *shape {
 	if s, ok := shapes.Load(t); ok {
 		return s.(*shape)
 	}
+
 	s := new(shape)
 	s.targets = s.behind(t, map[reflect.Type]int64{})
 	s.measure(t, map[reflect.Type]bool{})
 	shapes.Store(t, s)
+
 	return s
 }
 
@@ -92,6 +101,7 @@ func (s *shape) behind(t reflect.Type, known map[reflect.Type]int64) (sum int64)
 	if sum, ok := known[t]; ok {
 		return sum
 	}
+
 	known[t] = endless // if it leads to itself
 	switch t.Kind() {
 	case reflect.Pointer:
@@ -104,6 +114,7 @@ func (s *shape) behind(t reflect.Type, known map[reflect.Type]int64) (sum int64)
 			}
 		}
 	}
+
 	known[t] = min(sum, endless)
 	return known[t]
 }
@@ -113,11 +124,13 @@ func (s *shape) measure(t reflect.Type, seen map[reflect.Type]bool) {
 	if seen[t] {
 		return
 	}
+
 	seen[t] = true
 	holds := func(size uintptr) {
 		s.measure(t.Elem(), seen)
 		s.densest = min(endless, max(s.densest, 8*int64(size+16)))
 	}
+
 	switch t.Kind() {
 	case reflect.Interface:
 		s.densest = endless

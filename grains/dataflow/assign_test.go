@@ -29,14 +29,18 @@ func TestTheRecordOfAssignStaysShort(t *testing.T) {
 			return board.On(t).Assign(ctx, slices.Values([]string{fmt.Sprint(n)}))
 		})
 	)
+
 	inBubble(t, func(t *testing.T) {
-		c, ctx := graintest.Start(t, 3, []grains.Kind{variable.CounterKind(score), variable.SetKind(board, textCodec), show.Kind()}), t.Context()
-		at, total := c.Silo(holder(c, "show", "")), 0
+		c := graintest.Start(t, 3, []grains.Kind{variable.CounterKind(score), variable.SetKind(board, textCodec), show.Kind()})
+		ctx := t.Context()
+		at := c.Silo(holder(c, "show", ""))
+		total := 0
 		entriesAfter := func(changes int) int {
 			for range changes {
 				require.NoError(t, score.On(at).Add(ctx, 1))
 				time.Sleep(10 * time.Millisecond)
 			}
+
 			total += changes
 			becomes(t, board.On(at).All, fmt.Sprint(total))
 			entries, err := record.Read(ctx, wire.Of(at), "show", "")
@@ -49,6 +53,7 @@ func TestTheRecordOfAssignStaysShort(t *testing.T) {
 		c.Kill(away)
 		time.Sleep(10 * time.Second)
 		require.Greater(t, entriesAfter(50), 45, "a replica that is down may hold any of them")
+
 		c.Restart(away)
 		c.Settle()
 		c.Advance(11 * time.Minute) // the process may have moved, and its successor waits before it forgets

@@ -31,6 +31,7 @@ func Bind[E comparable](name string, n flow.Node[E], to variable.Var[*variable.S
 		view.whole = true
 		return bind(ctx, view, to.On(c))
 	})
+
 	r.kind.Stays = true
 	return r
 }
@@ -56,18 +57,22 @@ type difference[E comparable] struct {
 func (d *difference[E]) add(side int, plus, minus []E) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	count := func(all []E, by int) {
 		for _, e := range all {
 			d.due[e] = true
-			if d.surplus[e] += by; d.surplus[e] == 0 {
+			d.surplus[e] += by
+			if d.surplus[e] == 0 {
 				delete(d.surplus, e)
 				delete(d.due, e)
 			}
 		}
 	}
+
 	count(plus, +1)
 	count(minus, -1)
 	d.heard[side] = true
+
 	select {
 	case d.changed <- struct{}{}:
 	default:
@@ -79,13 +84,17 @@ func (d *difference[E]) add(side int, plus, minus []E) {
 func (d *difference[E]) take(all bool) (add, remove []E) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	if !d.heard[0] || !d.heard[1] {
 		return nil, nil
 	}
+
 	elements := maps.Keys(d.due)
-	if d.due = map[E]bool{}; all {
+	d.due = map[E]bool{}
+	if all {
 		elements = maps.Keys(d.surplus)
 	}
+
 	for e := range elements {
 		if d.surplus[e] > 0 {
 			add = append(add, e)
@@ -93,6 +102,7 @@ func (d *difference[E]) take(all bool) (add, remove []E) {
 			remove = append(remove, e)
 		}
 	}
+
 	return add, remove
 }
 
@@ -106,11 +116,14 @@ func (d *difference[E]) remains() bool {
 func bind[E comparable](ctx context.Context, view *View[E], set *variable.SetHandle[E]) error {
 	var watchers sync.WaitGroup
 	defer watchers.Wait()
+
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
+
 	d := &difference[E]{surplus: map[E]int{}, due: map[E]bool{}, changed: make(chan struct{}, 1)}
 	watchers.Go(func() { fail(each(view.Watch(ctx), func(c Change[E]) { d.add(0, c.Born, c.Died) })) })
 	watchers.Go(func() { fail(each(set.Watch(ctx, nil), func(c variable.Change[E]) { d.add(1, c.Removed, c.Added) })) })
+
 	var again <-chan time.Time // nil while the two are equal
 	for {
 		all := false
@@ -121,6 +134,7 @@ func bind[E comparable](ctx context.Context, view *View[E], set *variable.SetHan
 		case <-again:
 			all = true
 		}
+
 		add, remove := d.take(all)
 		add, remove, err := confirmed(ctx, view, add, remove)
 		if err != nil {
@@ -129,6 +143,7 @@ func bind[E comparable](ctx context.Context, view *View[E], set *variable.SetHan
 		if err := writeAll(ctx, set, add, remove); err != nil {
 			return err
 		}
+
 		// A difference ends only when the watch of the set shows the write. The timer is set anew after a repetition or a
 		// large write, and is otherwise left running.
 		if !d.remains() {
@@ -148,6 +163,7 @@ func confirmed[E comparable](ctx context.Context, view *View[E], add, remove []E
 			remove = slices.DeleteFunc(remove, func(e E) bool { return m.Contains(e) })
 		})
 	}
+
 	return add, remove, err
 }
 
@@ -159,6 +175,7 @@ func each[C any](changes iter.Seq2[C, error], f func(C)) error {
 		}
 		f(c)
 	}
+
 	return nil
 }
 
@@ -170,9 +187,11 @@ func writeAll[E comparable](ctx context.Context, set *variable.SetHandle[E], add
 			return err
 		}
 	}
+
 	a, r := len(add)/2, (len(remove)+1)/2
 	if err := writeAll(ctx, set, add[:a], remove[:r]); err != nil {
 		return err
 	}
+
 	return writeAll(ctx, set, add[a:], remove[r:])
 }

@@ -36,11 +36,13 @@ func signKinds() []grains.Kind {
 
 func TestBindKeepsTheSetEqualToTheView(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		c, ctx := graintest.Start(t, 3, signKinds()), t.Context()
+		c := graintest.Start(t, 3, signKinds())
+		ctx := t.Context()
 		words, signs := Words.On(c), Signs.On(c)
 		require.NoError(t, words.Add(ctx, "a", "A", "b", "c"))
 		becomes(t, signs.All, "A", "B", "C")
 		require.NoError(t, words.Remove(ctx, "a", "b"))
+
 		becomes(t, signs.All, "A", "C")
 		require.NoError(t, signs.Change(variable.WithLevel(ctx, variable.All), []string{"foreign"}, []string{"A"}))
 		becomes(t, signs.All, "A", "C")
@@ -53,6 +55,7 @@ func TestBindKeepsTheSetEqualToTheView(t *testing.T) {
 		c.Settle()
 		require.NoError(t, c.Stop(ctx, holder(c, "paint", "")))
 		require.NoError(t, words.Remove(ctx, "A"))
+
 		becomes(t, signs.All, "D")
 	})
 }
@@ -65,6 +68,7 @@ func TestBindWritesMoreThanFitsIntoAMessage(t *testing.T) {
 			variable.SetKind(Words, textCodec), variable.SetKind(Signs, textCodec), wire.NewNode(many, textCodec, 1),
 			dataflow.Bind("paint", many, Signs).Kind(),
 		}})
+
 		long := strings.Repeat("x", 100)
 		require.NoError(t, Words.On(c).Add(t.Context(), long))
 		becomes(t, Signs.On(c.Silo(0)).All, numbered(long, n)...)
@@ -96,6 +100,7 @@ func TestOutOfReachIsNotEmpty(t *testing.T) {
 				}
 				keys = append(keys, key)
 			}
+
 			return listed.On(t).Assign(ctx, slices.Values(keys))
 		})
 		kinds = []grains.Kind{
@@ -108,16 +113,21 @@ func TestOutOfReachIsNotEmpty(t *testing.T) {
 		}
 		sets = map[string][]variable.Var[*variable.SetHandle[string]]{"source": {bound, written}, "process": {listed}}
 	)
+
 	// Of four silos, one that dies loses its vote, and with it its place as a replica.
 	for _, silos := range []int{3, 4} {
 		for victim, of := range map[string][2]string{"source": {"dataflow.node", "items"}, "process": {"list", ""}} {
 			t.Run(fmt.Sprint(silos, " silos, ", victim), func(t *testing.T) {
 				inBubble(t, func(t *testing.T) {
-					c, ctx, want := graintest.Start(t, silos, slices.Concat(kinds, readers[victim])), t.Context(), numbered("wine", 80)
+					c := graintest.Start(t, silos, slices.Concat(kinds, readers[victim]))
+					ctx := t.Context()
+					want := numbered("wine", 80)
 					outputs := sets[victim]
+
 					for _, name := range want {
 						require.NoError(t, items.At(c, name).Add(ctx, name))
 					}
+
 					for i := range silos { // no write is on the silo that dies alone
 						for _, set := range outputs {
 							becomes(t, set.On(c.Silo(i)).All, want...)
@@ -128,14 +138,17 @@ func TestOutOfReachIsNotEmpty(t *testing.T) {
 					c.Kill(dead)
 					other := c.Silo((dead + 1) % silos)
 					time.Sleep(20 * time.Second)
+
 					if victim == "source" {
 						report, err := c.Inspect(ctx, cluster.Inspection{})
 						require.NoError(t, err)
 						require.Contains(t, strings.Join(report.Warnings, "\n"), "view items: the source has begun without some variables")
+
 						n, err := dataflow.On(other, names).Len(ctx)
 						require.NoError(t, err)
 						require.Less(t, n, len(want), "readers see what is within reach")
 					}
+
 					for _, set := range outputs {
 						n, err := set.On(other).Len(ctx)
 						require.NoError(t, err)
@@ -150,6 +163,7 @@ func TestOutOfReachIsNotEmpty(t *testing.T) {
 							}
 						}()
 					}
+
 					c.Delay(dead, (dead+1)%silos, 100*time.Millisecond) // it joins for a while
 					c.Restart(dead)
 					c.Heal()
@@ -157,10 +171,13 @@ func TestOutOfReachIsNotEmpty(t *testing.T) {
 					time.Sleep(10 * time.Second)
 					require.Zero(t, removed.Load())
 					require.NoError(t, items.At(c, "new").Add(ctx, "new"))
-					if want = append(want, "new"); victim == "source" {
+
+					want = append(want, "new")
+					if victim == "source" {
 						require.NoError(t, items.At(c, want[0]).Remove(ctx, want[0]))
 						want = want[1:]
 					}
+
 					for _, set := range outputs {
 						becomes(t, set.On(c).All, want...)
 					}
@@ -182,16 +199,22 @@ func bindGoesOn(t *testing.T, silos int) {
 		var kinds []grains.Kind
 		var sources, copies []variable.Var[*variable.SetHandle[string]]
 		for _, name := range numbered("words", 24) { // so that one of them is read on another silo than it is kept on
-			source, bound := variable.Set[string](name, variable.Replicas(1)), variable.Set[string]("copy of "+name, variable.Everywhere)
+			source := variable.Set[string](name, variable.Replicas(1))
+			bound := variable.Set[string]("copy of "+name, variable.Everywhere)
 			upper := flow.Map("upper "+name, flow.From(source), strings.ToUpper)
-			sources, copies = append(sources, source), append(copies, bound)
-			kinds = append(kinds, variable.SetKind(source, textCodec), variable.SetKind(bound, textCodec), wire.NewNode(upper, textCodec, 1), dataflow.Bind("bind "+name, upper, bound).Kind())
+			sources = append(sources, source)
+			copies = append(copies, bound)
+			kinds = append(kinds, variable.SetKind(source, textCodec), variable.SetKind(bound, textCodec),
+				wire.NewNode(upper, textCodec, 1), dataflow.Bind("bind "+name, upper, bound).Kind())
 		}
-		c, ctx := graintest.Start(t, silos, kinds), t.Context()
+
+		c := graintest.Start(t, silos, kinds)
+		ctx := t.Context()
 		kept := func(name string) int { return indexOf(c.View().Replicas(wire.NewID(name, ""), 1)[0].Addr) }
 		names := numbered("words", 24)
 		i := slices.IndexFunc(names, func(name string) bool { return kept(name) != holder(c, "dataflow.node", name) })
 		require.NoError(t, sources[i].On(c).Add(ctx, "a"))
+
 		becomes(t, copies[i].On(c).All, "A")
 
 		replica := c.Silo(kept(names[i]))

@@ -44,10 +44,12 @@ func becomes(t *testing.T, all func(context.Context) (iter.Seq[string], error), 
 		elements, err := all(t.Context())
 		var got []string
 		if err == nil {
-			if got = slices.Sorted(elements); slices.Equal(want, got) {
+			got = slices.Sorted(elements)
+			if slices.Equal(want, got) {
 				return
 			}
 		}
+
 		require.True(t, time.Now().Before(end), "%d elements, not %d: %.20q; error: %v", len(got), len(want), got[:min(len(got), 10)], err)
 	}
 }

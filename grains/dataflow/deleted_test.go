@@ -23,6 +23,7 @@ func TestACrossingOutlastsItsDeletedThreshold(t *testing.T) {
 		c.show(c, 1, "ad")
 		c.ran("stop/ad/1")
 		require.NoError(t, Budgets.Delete(t.Context(), c.Silo(0), "ad"))
+
 		c.show(c, 1, "ad")
 		c.ran()
 		fail <- errors.New("the bank is closed")

@@ -15,5 +15,6 @@ func escape(s string) string {
 			b = fmt.Appendf(b, "%%%02X", c)
 		}
 	}
+
 	return string(b)
 }

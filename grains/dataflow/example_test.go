@@ -31,7 +31,8 @@ var (
 
 // kinds is what grainc writes as the function Grains.
 func kinds() []grains.Kind {
-	text, number := wire.StringCodec[string](), wire.IntCodec[int64]()
+	text := wire.StringCodec[string]()
+	number := wire.IntCodec[int64]()
 	return []grains.Kind{
 		variable.SetKindBy(Favorites, text), variable.RegisterKindBy(Given, number),
 		wire.NewNode(Likes, flow.EntryCodec(text, number), 1), count.Kind(),
@@ -54,11 +55,13 @@ func ExampleView_Watch() {
 
 	_ = Favorites.At(s, "alice").Add(ctx, "barolo")
 	_ = Favorites.At(s, "bob").Add(ctx, "barolo")
+
 	for change, err := range dataflow.On(s, Likes).Watch(ctx) {
 		if err != nil {
 			fmt.Println(err)
 			return
 		}
+
 		for _, e := range change.Born {
 			if e.Value == 2 {
 				fmt.Println(e.Key, "is liked by", e.Value)
@@ -91,11 +94,13 @@ func ExampleForEach() {
 
 // An advertisement is withdrawn when it has been shown often enough.
 func ExampleInvariant() {
-	shown, withdrawn := variable.By[string](variable.GCounter("shown")), variable.GSet[string]("withdrawn")
+	shown := variable.By[string](variable.GCounter("shown"))
+	withdrawn := variable.GSet[string]("withdrawn")
 	withdraw := dataflow.Invariant("withdraw", shown, variable.AtLeast(3), func(ctx context.Context, c grains.Caller, ad string) error {
 		fmt.Println("crossing", dataflow.CrossingOf(ctx).ID)
 		return withdrawn.On(c).Add(ctx, ad)
 	})
+
 	ctx := context.Background()
 	s, err := start(ctx, variable.GCounterKindBy(shown), variable.GSetKind(withdrawn, wire.StringCodec[string]()), withdraw.Kind())
 	if err != nil {
@@ -107,6 +112,7 @@ func ExampleInvariant() {
 	for range 5 {
 		_ = shown.At(s, "barolo").Add(ctx, 1)
 	}
+
 	_ = withdrawn.On(s).Holds("barolo").Await(ctx)
 	// Output: crossing withdraw/barolo/1
 }
@@ -114,7 +120,8 @@ func ExampleInvariant() {
 // The output of an operator is kept in a variable.
 func ExampleBind() {
 	wines := flow.Map("wines", flow.Each(Favorites), func(e flow.Entry[string, string]) string { return e.Value })
-	menu, text := variable.Set[string]("menu"), wire.StringCodec[string]()
+	menu := variable.Set[string]("menu")
+	text := wire.StringCodec[string]()
 	keep := dataflow.Bind("keep", wines, menu)
 	ctx := context.Background()
 	s, err := start(ctx, wire.NewNode(wines, text, 1), variable.SetKind(menu, text), keep.Kind())
@@ -136,7 +143,8 @@ func ExampleBind() {
 
 // The wines of one initial, two on a page.
 func ExampleGroup_Page() {
-	menu, text := variable.Set[string]("menu"), wire.StringCodec[string]()
+	menu := variable.Set[string]("menu")
+	text := wire.StringCodec[string]()
 	sorted := flow.OrderBy("sorted", flow.From(menu), func(wine string) string { return wine[:1] }, strings.Compare)
 	ctx := context.Background()
 	s, err := start(ctx, variable.SetKind(menu, text), wire.NewNode(sorted, flow.EntryCodec(text, text), 1))
@@ -152,6 +160,7 @@ func ExampleGroup_Page() {
 			break
 		}
 	}
+
 	first, _ := dataflow.In(s, sorted, "b").Page(ctx, "", 2)
 	second, _ := dataflow.In(s, sorted, "b").Page(ctx, first.Next, 2)
 	fmt.Println(first.Items, second.Items, "of", first.Total)

@@ -35,6 +35,7 @@ func (g *Group[K, E]) ID() wire.ID {
 	if hosted { // or else Follow says what is wrong
 		key = wire.KeyOfEntry(codec.Append(nil, flow.Entry[K, E]{Key: g.key}))
 	}
+
 	return wire.NewID(wire.GroupName(g.spec.Name, key), "")
 }
 
@@ -55,6 +56,7 @@ func (g *Group[K, E]) own(entries []flow.Entry[K, E]) (values []E) {
 			values = append(values, e.Value)
 		}
 	}
+
 	return values
 }
 
@@ -62,6 +64,7 @@ func (g *Group[K, E]) own(entries []flow.Entry[K, E]) (values []E) {
 func (g *Group[K, E]) All(ctx context.Context) (iter.Seq[E], error) {
 	var all []E
 	_, key := wire.SplitGroup(g.ID().Kind())
+
 	// An encoded entry begins with its key, as field 1. Narrowed may skip entries without that prefix, but need not.
 	prefix := protowire.AppendBytes(protowire.AppendTag(nil, 1, protowire.BytesType), key)
 	ctx, view := g.view(ctx)
@@ -72,6 +75,7 @@ func (g *Group[K, E]) All(ctx context.Context) (iter.Seq[E], error) {
 			}
 		}
 	})
+
 	return slices.Values(all), err
 }
 
@@ -97,15 +101,18 @@ func GroupOf[K comparable, E any](ctx context.Context, n flow.Node[flow.Entry[K,
 	if a == nil || a.Group == nil || a.View != n.Spec().Name {
 		return key, false
 	}
+
 	kind, _ := a.Place.Hosted(a.View)
 	codec, hosted := wire.NodeCodec[flow.Entry[K, E]](kind)
 	if !hosted {
 		return key, false
 	}
+
 	// a.Group is an encoded key, and the codec decodes only whole entries. An entry is a tag of one byte, the key with its
 	// length, and the value. So take the zero entry, and replace its key.
 	zero := codec.Append(nil, flow.Entry[K, E]{})
 	value := zero[1+protowire.SizeBytes(len(wire.KeyOfEntry(zero))):]
 	e, err := codec.Decode(append(protowire.AppendBytes(zero[:1:1], a.Group), value...))
+
 	return e.Key, err == nil
 }

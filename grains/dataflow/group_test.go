@@ -26,11 +26,14 @@ func TestAGroupDecodesOnlyItsOwnRecords(t *testing.T) {
 				return slices.Clone(b), nil
 			},
 		}
+
 		view := flow.Map("records", flow.From(Basket), func(n int64) entry { return entry{Key: n, Value: []byte{byte(n)}} })
-		c, ctx := graintest.Start(t, 1, []wire.Kind{variable.SetKind(Basket, intCodec), wire.NewNode(view, flow.EntryCodec(intCodec, counting), 1)}), t.Context()
+		c := graintest.Start(t, 1, []wire.Kind{variable.SetKind(Basket, intCodec), wire.NewNode(view, flow.EntryCodec(intCodec, counting), 1)})
+		ctx := t.Context()
 		require.NoError(t, Basket.On(c).Add(ctx, 0, 1, 2, 3))
 		time.Sleep(time.Second)
 		require.Equal(t, 4, must(dataflow.On(c.Silo(0), view).Len(ctx)))
+
 		for key := range int64(4) {
 			decoded.Store(0)
 			require.Equal(t, [][]byte{{byte(key)}}, slices.Collect(must(dataflow.In(c.Silo(0), view, key).All(ctx))))

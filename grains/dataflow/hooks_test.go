@@ -33,5 +33,6 @@ func isLocal(t *testing.T, p wire.Place, node string) bool {
 	switching := private(f, "switching").Interface().(sync.Locker)
 	switching.Lock()
 	defer switching.Unlock()
+
 	return private(f, "local").Elem().Bool()
 }

@@ -132,11 +132,17 @@ func TestAProcessNeverReadsAnOlderInput(t *testing.T) {
 	absences := map[string]struct{ begin, end func(c *graintest.Cluster) }{
 		"restart": {
 			begin: func(c *graintest.Cluster) { c.Kill(2) },
-			end:   func(c *graintest.Cluster) { slowDown(c, 2); c.Restart(2) },
+			end: func(c *graintest.Cluster) {
+				slowDown(c, 2)
+				c.Restart(2)
+			},
 		},
 		"partition": {
 			begin: func(c *graintest.Cluster) { c.Partition(2) },
-			end:   func(c *graintest.Cluster) { c.Heal(); slowDown(c, 2) },
+			end: func(c *graintest.Cluster) {
+				c.Heal()
+				slowDown(c, 2)
+			},
 		},
 	}
 

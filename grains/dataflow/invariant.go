@@ -47,7 +47,8 @@ func CrossingOf(ctx context.Context) Crossing { return Crossing(wire.WorkOf(ctx)
 // variable that was never written does not cross, even at a threshold of 0. Counting goes on while actions wait.
 //
 // A crossing is saved under the fencing token of its slot, as a grain saves its state.
-func Invariant[K comparable, H variable.Growing, L Limit[K]](name string, of variable.Family[K, H], threshold L, action func(ctx context.Context, c grains.Caller, k K) error) Rule {
+func Invariant[K comparable, H variable.Growing, L Limit[K]](name string, of variable.Family[K, H],
+	threshold L, action func(ctx context.Context, c grains.Caller, k K) error) Rule {
 	r := ForEach(name, of, func(ctx context.Context, t *Turn, k K) error {
 		amount, err := of.At(t, k).Amount(ctx)
 		if err != nil {
@@ -84,14 +85,17 @@ func limitOf[K comparable, L Limit[K]](threshold L, t *Turn, k K) func(context.C
 	case variable.Family[K, *variable.RegisterHandle[uint64]]:
 		register = l.At(t, k)
 	}
+
 	return func(ctx context.Context) (l limit, err error) {
 		err = register.Read(ctx, func(r *crdt.Register[uint64]) {
 			l.n, l.set = r.Get()
 			l.written = r.Timestamp()
 		})
+
 		if silo, ok := t.engine.(siloTurn); ok && !l.set {
 			l.deleted = silo.IsDeleted(register.ID())
 		}
+
 		return l, err
 	}
 }
@@ -103,38 +107,48 @@ func enforce(ctx context.Context, f wire.Fenced, amount uint64, read func(contex
 	if err != nil || !l.set && !l.deleted {
 		return err
 	}
+
 	b, err := f.Load(ctx)
 	if err != nil {
 		return err
 	}
+
 	r, err := decodeCrossings(b)
 	for err == nil {
 		if r.pending {
 			if err := act(Crossing{ID: r.suffix, Number: r.number, Amount: r.amount, Threshold: r.threshold}); err != nil {
 				return err
 			}
+
 			r.pending = false
 			err = f.Finish(ctx, r.encode())
 			continue
 		}
+
 		if l.deleted || r.after(amount, l) == r {
 			return nil
 		}
+
 		// The record is to change. This silo's copy of the threshold may be old, so ask a majority first.
 		var confirmed limit
-		if confirmed, err = read(variable.WithLevel(ctx, variable.Majority)); err != nil {
+		confirmed, err = read(variable.WithLevel(ctx, variable.Majority))
+		if err != nil {
 			break
 		}
+
 		if confirmed.written > l.written {
 			l = confirmed
 		}
+
 		if next := r.after(amount, l); next != r {
 			if cluster, ok := f.(interface{ CrossingSuffix() string }); ok && next.pending {
 				next.suffix = cluster.CrossingSuffix()
 			}
-			r, err = next, f.Save(ctx, next.encode())
+			r = next
+			err = f.Save(ctx, next.encode())
 		}
 	}
+
 	return err
 }
 
@@ -157,13 +171,16 @@ type crossings struct {
 // which is ignored; a new crossing, which is the first, follows a time below the threshold, or reaches a higher one; and a
 // threshold that has risen above the amount, after which the variable may cross again.
 func (r crossings) after(amount uint64, l limit) crossings {
-	switch amount = max(amount, r.amount); {
+	amount = max(amount, r.amount)
+	switch {
 	case l.written != 0 && l.written < r.written:
 	case amount >= l.n && (!r.reached || l.n > r.threshold):
 		return crossings{r.number + 1, amount, l.n, l.written, true, true, ""}
 	case amount < l.n && r.reached && l.written != 0: // not for a constant: two builds may differ in it, and own the key in turn
-		r.written, r.reached = l.written, false
+		r.written = l.written
+		r.reached = false
 	}
+
 	return r
 }
 

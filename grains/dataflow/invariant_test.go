@@ -44,6 +44,7 @@ func startCampaign[L dataflow.Limit[string]](t *testing.T, limit L) campaign {
 			return nil
 		}
 	})
+
 	number := wire.UintCodec[uint64]()
 	return campaign{graintest.Start(t, 3, []grains.Kind{
 		variable.GCounterKindBy(Shown), variable.RegisterKind(Budget, number), variable.RegisterKindBy(Budgets, number), rule.Kind(),
@@ -65,8 +66,10 @@ func (c campaign) ran(want ...string) (all []dataflow.Crossing) {
 	var got []string
 	for len(c.runs) > 0 {
 		run := <-c.runs
-		all, got = append(all, run), append(got, strings.Join(strings.Split(run.ID, "/")[:3], "/"))
+		all = append(all, run)
+		got = append(got, strings.Join(strings.Split(run.ID, "/")[:3], "/"))
 	}
+
 	require.ElementsMatch(c.t, want, got)
 	return all
 }
@@ -85,15 +88,21 @@ func TestInvariantRunsOncePerCrossingUnderFaults(t *testing.T) {
 				c.show(c, 9, ads...)
 				c.show(c, 1, ads[0])
 				c.ran("stop/" + ads[0] + "/1")
-				if fault(c.Cluster, 0); c.Silo(0) != nil {
+				fault(c.Cluster, 0)
+
+				if c.Silo(0) != nil {
 					c.show(c.Silo(0), 1, ads[:2]...) // both sides see the crossing
 				}
+
 				c.show(c.Silo(1), 1, ads[:2]...)
 				time.Sleep(10 * time.Second)
 				c.ran("stop/" + ads[1] + "/1")
-				if c.Heal(); c.Silo(0) == nil {
+				c.Heal()
+
+				if c.Silo(0) == nil {
 					c.Restart(0)
 				}
+
 				c.Settle()
 				c.show(c, 1, ads...)
 				c.ran("stop/" + ads[2] + "/1")
@@ -116,7 +125,11 @@ func TestFailedActionRunsAgainWithTheSameCrossing(t *testing.T) {
 func TestActionThatEndsDuringAPlannedStopIsNotRepeated(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		c := startCampaign(t, variable.AtLeast(1))
-		c.results <- func() error { time.Sleep(3 * time.Second); return nil } // its context ends after two
+		c.results <- func() error {
+			time.Sleep(3 * time.Second)
+			return nil
+		} // its context ends after two
+
 		c.show(c, 1, "ad")
 		<-c.runs
 		require.NoError(t, c.Stop(t.Context(), holder(c.Cluster, "stop", "ad")))
@@ -133,10 +146,12 @@ func TestThresholdIsRaisedAndLowered(t *testing.T) {
 		c.ran()
 		set(10)
 		c.ran("stop/ad/1")
+
 		for _, reached := range []uint64{5, 10} {
 			set(reached)
 			c.ran()
 		}
+
 		set(20)
 		c.ran()
 		c.show(c, 10, "ad")
@@ -155,14 +170,18 @@ func TestCrossingsSurviveARestartOfAllSilos(t *testing.T) {
 		c.show(c, 9, "pending", "later")
 		require.NoError(t, Budget.On(c).Set(t.Context(), 10))
 		c.ran("stop/done/1")
+
 		for range cap(c.results) {
 			c.results <- func() error { return errors.New("not now") }
 		}
+
 		c.show(c, 1, "pending")
 		require.Equal(t, "stop/pending/1", (<-c.runs).ID)
+
 		for i := range 3 {
 			c.Kill(i)
 		}
+
 		synctest.Wait()
 		for len(c.results)+len(c.runs) > 0 {
 			select {
@@ -170,13 +189,16 @@ func TestCrossingsSurviveARestartOfAllSilos(t *testing.T) {
 			case <-c.runs:
 			}
 		}
+
 		var all sync.WaitGroup
 		for i := range 3 {
 			all.Go(func() { c.Restart(i) })
 		}
+
 		all.Wait()
 		c.Settle()
 		require.Equal(t, "stop/pending/1", c.ran("stop/pending/1")[0].ID)
+
 		c.show(c, 1, "done", "pending", "later")
 		c.ran("stop/later/1")
 	})
@@ -188,10 +210,12 @@ func TestABusyCounterDoesNotHurryAFailingAction(t *testing.T) {
 		for range cap(c.results) {
 			c.results <- func() error { return errors.New("not now") }
 		}
+
 		for range 50 {
 			c.show(c, 1, "ad")
 			time.Sleep(20 * time.Millisecond)
 		}
+
 		require.InDelta(t, 7, len(c.runs), 2, "pauses double from 10 ms")
 	})
 }
@@ -201,11 +225,16 @@ func TestActionsThatWaitDelayNoOthers(t *testing.T) {
 		c := startCampaign(t, variable.AtLeast(1))
 		const ads = 90
 		for range ads {
-			c.results <- func() error { time.Sleep(3 * time.Second); return nil }
+			c.results <- func() error {
+				time.Sleep(3 * time.Second)
+				return nil
+			}
 		}
+
 		c.show(c, 1, numbered("ad", ads)...)
 		time.Sleep(2 * time.Second)
 		require.Len(t, c.runs, ads)
+
 		time.Sleep(3 * time.Second)
 	})
 }

@@ -60,8 +60,10 @@ func (g *seededGraph) recompute(sources [4][]int64) (all [][]int64) {
 		} else {
 			result = s.compute(all)
 		}
+
 		all = append(all, slices.Compact(slices.Sorted(slices.Values(result))))
 	}
+
 	return all
 }
 
@@ -71,27 +73,34 @@ func newSeededGraph(r *rand.Rand) *seededGraph {
 	}}
 	g.add(flow.Map(g.name(), flow.Each(Bags), func(e flow.Entry[string, int64]) int64 { return e.Value }), nil)
 	g.add(flow.Map(g.name(), flow.Each(Tables), func(e flow.Entry[string, intEntry]) int64 { return e.Value.Key + e.Value.Value }), nil)
-	tallies := declared(g, flow.Filter(g.name(), flow.Each(Tallies), func(e flow.Entry[string, int64]) bool { return e.Value != 0 }), flow.EntryCodec(textCodec, intCodec))
+	tallies := declared(g, flow.Filter(g.name(), flow.Each(Tallies), func(e flow.Entry[string, int64]) bool { return e.Value != 0 }),
+		flow.EntryCodec(textCodec, intCodec))
 	g.add(flow.Map(g.name(), tallies, func(e flow.Entry[string, int64]) int64 { return small(e.Value) }), nil)
 	g.add(flow.Distinct(g.name(), flow.From(Basket)), nil)
+
 	for _, operator := range r.Perm(19) {
 		g.extend(operator, r.IntN(len(g.steps)), r.IntN(len(g.steps)), 2+r.Int64N(4))
 	}
+
 	g.extend(4, r.IntN(4), r.IntN(len(g.steps)), 0) // a union with a source, so that pages have items
 	last := g.steps[len(g.steps)-1].node
 	g.ordered = declared(g, flow.OrderBy(g.name(), last, func(x int64) int64 { return x % 3 }, cmp.Compare), flow.EntryCodec(intCodec, intCodec))
+
 	return g
 }
 
 // extend adds an operator over the steps i and j.
 func (g *seededGraph) extend(operator, i, j int, k int64) {
 	a, b := g.steps[i].node, g.steps[j].node
-	class, self := func(x int64) int64 { return x % k }, func(x int64) int64 { return x }
+	class := func(x int64) int64 { return x % k }
+	self := func(x int64) int64 { return x }
+
 	where := func(keep func(x int64, inB bool) bool) func([][]int64) []int64 {
 		return func(before [][]int64) []int64 {
 			return slices.DeleteFunc(slices.Clone(before[i]), func(x int64) bool { return !keep(x, slices.Contains(before[j], x)) })
 		}
 	}
+
 	each := func(f func(x int64, b []int64) []int64) func([][]int64) []int64 {
 		return func(before [][]int64) (all []int64) {
 			for _, x := range before[i] {
@@ -100,6 +109,7 @@ func (g *seededGraph) extend(operator, i, j int, k int64) {
 			return all
 		}
 	}
+
 	pairs := func(n flow.Node[flow.Pair[int64, int64]], k int64) {
 		n = declared(g, n, flow.PairCodec(intCodec, intCodec))
 		g.add(flow.Map(g.name(), n, func(p flow.Pair[int64, int64]) int64 { return small(p.A + 3*p.B) }), each(func(x int64, b []int64) (all []int64) {
@@ -108,9 +118,11 @@ func (g *seededGraph) extend(operator, i, j int, k int64) {
 					all = append(all, small(x+3*y))
 				}
 			}
+
 			return all
 		}))
 	}
+
 	classes := func(before [][]int64) map[int64][]int64 {
 		by := map[int64][]int64{}
 		for _, x := range before[i] {
@@ -118,6 +130,7 @@ func (g *seededGraph) extend(operator, i, j int, k int64) {
 		}
 		return by
 	}
+
 	folds := func(n flow.Node[intEntry], fold func(sorted []int64) []int64) {
 		n = declared(g, n, flow.EntryCodec(intCodec, intCodec))
 		g.add(flow.Map(g.name(), n, func(e intEntry) int64 { return small(e.Key + 7*e.Value) }), func(before [][]int64) (all []int64) {
@@ -126,15 +139,18 @@ func (g *seededGraph) extend(operator, i, j int, k int64) {
 					all = append(all, small(key+7*v))
 				}
 			}
+
 			return all
 		})
 	}
+
 	sum := func(all []int64) (sum int64) {
 		for _, x := range all {
 			sum += x
 		}
 		return sum
 	}
+
 	greatest := func(all []int64) []int64 { return all[len(all)-1:] }
 	count := func(all []int64) []int64 { return []int64{int64(len(all))} }
 	switch name := g.name(); operator {
@@ -198,9 +214,11 @@ func (g *seededGraph) extend(operator, i, j int, k int64) {
 						}
 					}
 				}
+
 				for pair, n := range counts {
 					all = append(all, small(pair+16*n))
 				}
+
 				return all
 			})
 	}

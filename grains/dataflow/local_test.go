@@ -50,19 +50,23 @@ func TestLocalViewsEqualARecomputation(t *testing.T) {
 			inBubble(t, func(t *testing.T) {
 				w := &localWorld{T: t, r: rand.New(rand.NewPCG(seed, 1))}
 				w.seededGraph = newSeededGraph(w.r)
+
 				w.cluster = graintest.StartWith(t, graintest.Config{Silos: 3, Grains: w.kinds, Authorize: func(context.Context, grains.Call) error {
 					if w.refuses.Load() {
 						return errors.New("not now")
 					}
 					return nil
 				}})
+
 				w.phone = w.cluster.Device("ada")
 				w.holdAll()
 				w.watch()
+
 				for range 80 {
 					w.act()
 					w.check()
 				}
+
 				w.converge()
 			})
 		})
@@ -75,8 +79,10 @@ func (w *localWorld) holdAll() {
 }
 
 func (w *localWorld) watch() {
-	watched, rows := map[int64]bool{}, dataflow.In(w.phone.Local(), w.ordered, 1)
+	watched := map[int64]bool{}
+	rows := dataflow.In(w.phone.Local(), w.ordered, 1)
 	w.watched = watched
+
 	go func() {
 		for change := range rows.Watch(w.Context()) {
 			w.mu.Lock()
@@ -108,6 +114,7 @@ func (w *localWorld) write(ctx context.Context, at variable.Place) error {
 	case 7:
 		return Basket.On(at).Add(ctx, x)
 	}
+
 	return Basket.On(at).Remove(ctx, x)
 }
 
@@ -117,6 +124,7 @@ func (w *localWorld) holdable() edge.Holdable {
 		Bags.At(n, key), Tables.At(n, key), Tallies.At(n, key), Basket.On(n),
 		edge.Prefix(n, Bags, key[:2]), edge.Prefix(n, Bags, ""), edge.Prefix(n, Tables, ""), edge.Prefix(n, Tallies, ""),
 	}
+
 	return all[w.r.IntN(len(all))]
 }
 
@@ -151,7 +159,8 @@ func (w *localWorld) act() {
 
 // held reads the variables that the device holds, and returns what the graph's sources must be.
 func (w *localWorld) held() (sources [4][]int64) {
-	ctx, n := w.Context(), w.phone
+	ctx := w.Context()
+	n := w.phone
 	for _, id := range n.Held() {
 		switch id.Kind() {
 		case Bags.Name:
@@ -166,7 +175,8 @@ func (w *localWorld) held() (sources [4][]int64) {
 			}
 		case Tallies.Name:
 			value, err := Tallies.At(n, id.Key()).Value(ctx)
-			if require.NoError(w, err); value != 0 {
+			require.NoError(w, err)
+			if value != 0 {
 				sources[2] = append(sources[2], small(value))
 			}
 		case Basket.Name:
@@ -175,17 +185,21 @@ func (w *localWorld) held() (sources [4][]int64) {
 			sources[3] = slices.Collect(all)
 		}
 	}
+
 	return sources
 }
 
 func (w *localWorld) check() (want [][]int64) {
 	synctest.Wait()
-	ctx, local := w.Context(), w.phone.Local()
+	ctx := w.Context()
+	local := w.phone.Local()
 	want = w.recompute(w.held())
 	rows := slices.DeleteFunc(slices.Clone(want[len(want)-1]), func(x int64) bool { return x%3 != 1 })
+
 	w.mu.Lock()
 	watched := slices.Collect(maps.Keys(w.watched))
 	w.mu.Unlock()
+
 	require.ElementsMatch(w, rows, watched, "the watch, before any read")
 
 	for i, step := range w.steps {
@@ -195,17 +209,21 @@ func (w *localWorld) check() (want [][]int64) {
 			require.ElementsMatch(w, want[i], slices.Collect(all), "step %d", i)
 		}
 	}
+
 	group := dataflow.In(local, w.ordered, 1)
 	all, err := group.All(ctx)
 	require.NoError(w, err)
 	require.ElementsMatch(w, rows, slices.Collect(all))
+
 	paged := rows[:0:0]
 	for next, more := "", true; more; more = next != "" {
 		page, err := group.Page(ctx, next, 3)
 		require.NoError(w, err)
 		require.Equal(w, len(rows), page.Total)
-		paged, next = append(paged, page.Items...), page.Next
+		paged = append(paged, page.Items...)
+		next = page.Next
 	}
+
 	require.Equal(w, rows, paged)
 	return want
 }
@@ -216,6 +234,7 @@ func (w *localWorld) converge() {
 	require.NoError(w, w.phone.Flush(w.Context()))
 	w.holdAll()
 	time.Sleep(3 * time.Second)
+
 	for i, want := range w.check() {
 		all, err := dataflow.On(w.cluster, w.steps[i].node).All(w.Context())
 		require.NoError(w, err)
@@ -239,7 +258,8 @@ func sizeOfBagged(t *testing.T, p variable.Place) int {
 
 func TestOnlyALocalViewHasPendingChanges(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		ctx, c := t.Context(), graintest.Start(t, 3, baggedKinds())
+		ctx := t.Context()
+		c := graintest.Start(t, 3, baggedKinds())
 		phone := c.Device("ada")
 		require.NoError(t, errors.Join(Bags.At(c, "ada").Add(ctx, 1), Bags.At(c, "bob").Add(ctx, 1), Bags.At(c, "eve").Add(ctx, 1)))
 		require.NoError(t, phone.Hold(ctx, Bags.At(phone, "ada"), dataflow.On(phone, bagged)))
@@ -273,7 +293,8 @@ func TestALocalViewLosesWhatMayNotBeShown(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		var revoked atomic.Bool
 		var ahead atomic.Int64
-		ctx, c := t.Context(), graintest.StartWith(t, graintest.Config{Grains: baggedKinds(), AuthorizeRead: func(_ context.Context, r grains.Reading) error {
+		ctx := t.Context()
+		c := graintest.StartWith(t, graintest.Config{Grains: baggedKinds(), AuthorizeRead: func(_ context.Context, r grains.Reading) error {
 			if r.Variable.Kind() != Bags.Name || revoked.Load() && r.Variable.Key() == "bob" {
 				return errors.New("no")
 			}

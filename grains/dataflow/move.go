@@ -55,7 +55,9 @@ func Move[F variable.MoveSource[A], T variable.MoveTarget[B], A, B any](name str
 		return variable.NewCarrier(p, from.On(p), to.On(p), convert)
 	}}
 	r := Process(name, m.follow)
-	r.kind.Stays, r.move = true, m
+	r.kind.Stays = true
+	r.move = m
+
 	return r
 }
 
@@ -63,7 +65,8 @@ func Move[F variable.MoveSource[A], T variable.MoveTarget[B], A, B any](name str
 // variable.
 //
 //	var move = dataflow.MoveEach("euros-to-cents", Euros, Cents, func(user string, n int64) int64 { return 100 * n })
-func MoveEach[K comparable, F variable.MoveSource[A], T variable.MoveTarget[B], A, B any](name string, from variable.Family[K, F], to variable.Family[K, T], convert func(K, A) B) Rule {
+func MoveEach[K comparable, F variable.MoveSource[A], T variable.MoveTarget[B], A, B any](name string,
+	from variable.Family[K, F], to variable.Family[K, T], convert func(K, A) B) Rule {
 	m := &move{from: from.Name, to: to.Name, family: true, carrier: func(p variable.Place, key string) (*variable.Carrier, error) {
 		k, err := from.ParseKey(key)
 		if err != nil {
@@ -71,6 +74,7 @@ func MoveEach[K comparable, F variable.MoveSource[A], T variable.MoveTarget[B], 
 		}
 		return variable.NewCarrier(p, from.At(p, k), to.At(p, k), func(a A) B { return convert(k, a) })
 	}}
+
 	r := ForEach(name, from, func(ctx context.Context, t *Turn, _ K) error { return m.once(ctx, t) })
 	r.kind.Acts, r.kind.Progress, r.move = true, m.recordName(), m
 	return r
@@ -116,6 +120,7 @@ func (m *move) follow(ctx context.Context, t *Turn) error {
 			if err == nil && len(tail.Novelties) > 0 {
 				lacking, err = p.divide(tail.Novelties)
 			}
+
 			if err == nil && lacking != nil {
 				err = p.carry(ctx, lacking)
 			} else if err == nil {
@@ -123,6 +128,7 @@ func (m *move) follow(ctx context.Context, t *Turn) error {
 					err = ctx.Err()
 				}
 			}
+
 			if err != nil {
 				return err
 			}
@@ -135,15 +141,18 @@ func (m *move) run(ctx context.Context, t *Turn, f func(*progress) error) error 
 	if m.from == m.to {
 		return fmt.Errorf("variable %s is moved to itself: declare the new variable under another name", m.from)
 	}
+
 	for piece := movePiece; ; piece /= 4 {
 		p, err := m.load(ctx, t.engine.(wire.Fenced).Caller(), t.key)
 		if err == nil {
 			p.piece = piece
 			err = p.resume(ctx)
 		}
+
 		if err == nil {
 			err = f(p)
 		}
+
 		if err == nil {
 			return nil
 		}
@@ -162,10 +171,12 @@ func Unmoved(ctx context.Context, c grains.Caller, r Rule) (int, error) {
 	if r.move == nil {
 		return 0, fmt.Errorf("process %s is no move: pass what Move or MoveEach has returned", r.name)
 	}
+
 	left, err := r.move.count(ctx, wire.Of(c))
 	if err != nil {
 		return 0, fmt.Errorf("move %s: %w", r.name, err)
 	}
+
 	return left, nil
 }
 
@@ -175,8 +186,10 @@ func (m *move) count(ctx context.Context, e wire.Engine) (int, error) {
 	if err != nil {
 		return 0, err
 	}
+
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
+
 	var next, left atomic.Int64
 	var workers sync.WaitGroup
 	for range min(unmovedAtOnce, len(keys)) {
@@ -190,9 +203,12 @@ func (m *move) count(ctx context.Context, e wire.Engine) (int, error) {
 			}
 		})
 	}
-	if workers.Wait(); ctx.Err() != nil {
+
+	workers.Wait()
+	if ctx.Err() != nil {
 		return 0, context.Cause(ctx)
 	}
+
 	return int(left.Load()), nil
 }
 
@@ -201,10 +217,12 @@ func (m *move) keys(ctx context.Context, e wire.Engine) ([]string, error) {
 	if !m.family {
 		return []string{""}, nil
 	}
+
 	keys, err := e.Keys(ctx, m.from)
 	if err != nil {
 		return nil, err
 	}
+
 	records, err := e.Keys(ctx, record.Name)
 	own := m.recordName()
 	for _, one := range records {
@@ -212,6 +230,7 @@ func (m *move) keys(ctx context.Context, e wire.Engine) ([]string, error) {
 			keys = append(keys, key)
 		}
 	}
+
 	slices.Sort(keys)
 	return slices.Compact(keys), err
 }
@@ -222,14 +241,18 @@ func (m *move) done(ctx context.Context, e wire.Engine, key string) (bool, error
 	if err != nil || p.pending != nil {
 		return false, err
 	}
+
 	var lacking iter.Seq[[]byte]
-	if lacking, err = p.lacks(variable.WithLevel(ctx, variable.All), e); err != nil {
+	lacking, err = p.lacks(variable.WithLevel(ctx, variable.All), e)
+	if err != nil {
 		return false, err
 	}
+
 	for piece := range lacking {
 		if !p.Copy.Covers(piece) {
 			return false, nil
 		}
 	}
+
 	return true, nil
 }

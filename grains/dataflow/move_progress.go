@@ -66,13 +66,16 @@ func entry(mark string, step int64, delta []byte) string {
 // load reads the record of a key, with all steps that were committed.
 func (m *move) load(ctx context.Context, e wire.Engine, key string) (_ *progress, err error) {
 	p := &progress{engine: e, from: wire.NewID(m.from, key), record: record.At(e, m.recordName(), key), piece: movePiece, roomFor: leastWaste}
-	if p.Carrier, err = m.carrier(wire.NewPlace(e), key); err != nil {
+	p.Carrier, err = m.carrier(wire.NewPlace(e), key)
+	if err != nil {
 		return nil, err
 	}
+
 	entries, err := txn.ReadAtomic(ctx, wire.NewCaller(e), p.record.All)
 	if err != nil {
 		return nil, err
 	}
+
 	for _, one := range slices.Sorted(entries) {
 		if mark, _, _ := record.Parse(one); mark == markDelta {
 			p.keep(one)
@@ -80,12 +83,16 @@ func (m *move) load(ctx context.Context, e wire.Engine, key string) (_ *progress
 			p.head = one
 		}
 	}
+
 	if p.head == "" {
 		return p, nil
 	}
-	if p.step, err = stepOf(p.head); err != nil {
+
+	p.step, err = stepOf(p.head)
+	if err != nil {
 		return nil, err
 	}
+
 	for _, one := range p.deltas {
 		_, delta, _ := record.Parse(one)
 		step, err := stepOf(one)
@@ -94,10 +101,12 @@ func (m *move) load(ctx context.Context, e wire.Engine, key string) (_ *progress
 		} else if err == nil {
 			err = p.Load([]byte(delta), step)
 		}
+
 		if err != nil {
 			return nil, err
 		}
 	}
+
 	return p, nil
 }
 
@@ -111,7 +120,8 @@ func stepOf(entry string) (int64, error) {
 
 // keep notes that the record has an entry with a delta.
 func (p *progress) keep(entry string) {
-	p.deltas, p.bytes = append(p.deltas, entry), p.bytes+len(entry)+entryCost
+	p.deltas = append(p.deltas, entry)
+	p.bytes = p.bytes + len(entry) + entryCost
 }
 
 // lacks reads the old variable, and returns in pieces what the copy may lack of it. That is nil if the read shows no state.
@@ -130,6 +140,7 @@ func (p *progress) divide(novelties [][]byte) (iter.Seq[[]byte], error) {
 			return nil, err
 		}
 	}
+
 	return sum.Pieces(nil, p.piece)
 }
 
@@ -138,10 +149,12 @@ func (p *progress) resume(ctx context.Context) error {
 	if p.pending == nil {
 		return nil
 	}
+
 	write, err := p.Take(p.pending, p.step)
 	if err != nil {
 		return err
 	}
+
 	p.pending = nil
 	return p.finish(ctx, write)
 }
@@ -156,6 +169,7 @@ func (p *progress) carry(ctx context.Context, pieces iter.Seq[[]byte]) error {
 			return err
 		}
 	}
+
 	return p.compact(ctx)
 }
 
@@ -167,13 +181,16 @@ func (p *progress) advance(ctx context.Context, delta []byte) error {
 	if err != nil {
 		return err
 	}
+
 	add := []string{entry(markDelta, p.step, delta)}
-	if p.keep(add[0]); !p.Timed {
+	p.keep(add[0])
+	if !p.Timed {
 		return p.commit(ctx, markHead, add, nil, write)
 	}
 	if err := p.commit(ctx, markPending, add, nil, nil); err != nil {
 		return err
 	}
+
 	return p.finish(ctx, write)
 }
 
@@ -188,21 +205,26 @@ func (p *progress) finish(ctx context.Context, write func(context.Context) error
 // commit changes the record and gives it the head of the present step, in one block with write, which may be nil.
 func (p *progress) commit(ctx context.Context, mark string, add, remove []string, write func(context.Context) error) error {
 	head := entry(mark, p.step, nil)
-	if add = append(add, head); p.head != "" {
+	add = append(add, head)
+	if p.head != "" {
 		remove = append(slices.Clip(remove), p.head)
 	}
+
 	err := txn.Atomic(ctx, wire.NewCaller(p.engine), func(ctx context.Context) error {
 		// Under Validate the ledger checks this read at the commit, so the head cannot change in between.
 		if err := p.checkHead(txn.Validate(ctx)); err != nil {
 			return err
 		}
+
 		if write != nil {
 			if err := write(ctx); err != nil {
 				return err
 			}
 		}
+
 		return p.record.Change(ctx, add, remove)
 	})
+
 	p.head = head
 	return err
 }
@@ -217,9 +239,11 @@ func (p *progress) checkHead(ctx context.Context) (err error) {
 		n, err = p.record.Len(ctx)
 		same = n == 0
 	}
+
 	if err == nil && !same {
 		return errOvertaken
 	}
+
 	return err
 }
 
@@ -229,34 +253,45 @@ func (p *progress) compact(ctx context.Context) error {
 	if p.bytes <= p.roomFor {
 		return nil
 	}
+
 	whole := len(p.Copy.State())
-	if p.roomFor = 2*whole + leastWaste; p.bytes <= p.roomFor*3/4 {
+	p.roomFor = 2*whole + leastWaste
+	if p.bytes <= p.roomFor*3/4 {
 		return nil
 	}
+
 	pieces, err := p.Copy.Pieces(nil, p.piece)
 	if err != nil {
 		return err
 	}
+
 	old := p.deltas
-	p.deltas, p.bytes = nil, 0
+	p.deltas = nil
+	p.bytes = 0
+
 	for piece := range pieces {
 		p.step++
 		one := entry(markDelta, p.step, piece)
 		p.keep(one)
+
 		if err := p.commit(ctx, markHead, []string{one}, nil, nil); err != nil {
 			return err
 		}
 	}
+
 	for len(old) > 0 {
 		n, size := 1, len(old[0])
 		for ; n < len(old) && size+len(old[n]) <= p.piece; n++ {
 			size += len(old[n]) + entryCost
 		}
+
 		p.step++
 		if err := p.commit(ctx, markHead, nil, old[:n], nil); err != nil {
 			return err
 		}
+
 		old = old[n:]
 	}
+
 	return nil
 }

@@ -78,7 +78,9 @@ func everywhere(t *testing.T) context.Context { return variable.WithLevel(t.Cont
 func TestAMoveThroughARollingUpgrade(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		moves := []dataflow.Rule{moveWords, moveEuros, moveLabels}
-		c, ctx, all := graintest.Start(t, 3, oldKinds()), t.Context(), everywhere(t)
+		c := graintest.Start(t, 3, oldKinds())
+		ctx := t.Context()
+		all := everywhere(t)
 		require.NoError(t, Words.On(c).Add(all, "a", "A", "b", "c", "d"))
 		require.NoError(t, Euros.At(c, "ada").Add(all, 3))
 		require.NoError(t, Euros.At(c, "bob").Add(all, 4))
@@ -157,16 +159,20 @@ func TestAMoveGoesOnWhereItsSiloDied(t *testing.T) {
 			}
 			return 1
 		})
+
 		index := dataflow.Move("index", Words, Titles, func(w string) pair { return pair{Key: w, Value: strings.Repeat(w, 20)} })
 		kinds := append(movingKinds(count, index, moveWords), variable.CounterKind(letters))
-		c, all := graintest.StartWith(t, graintest.Config{Silos: 3, MaxMessage: 16 << 10, Grains: kinds}), everywhere(t)
+		c := graintest.StartWith(t, graintest.Config{Silos: 3, MaxMessage: 16 << 10, Grains: kinds})
+		all := everywhere(t)
 		first := holder(c, "count", "")
 		other := (first + 1) % 3
 		c.Delay(other, first, 50*time.Millisecond)
 		c.Delay((first+2)%3, first, 50*time.Millisecond)
+
 		for part := range slices.Chunk(numbered("w", n), 500) {
 			require.NoError(t, Words.On(c.Silo(other)).Add(t.Context(), part...))
 		}
+
 		<-midway
 		time.Sleep(60 * time.Millisecond)
 		c.Kill(first)
@@ -174,12 +180,14 @@ func TestAMoveGoesOnWhereItsSiloDied(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		_, err := dataflow.Unmoved(t.Context(), c, count)
 		require.Error(t, err, "the silo that is down may have a write that no other has")
+
 		c.Restart(first)
 		c.Settle()
 		moved(t, c, count, index, moveWords)
 		time.Sleep(time.Second)
 		require.EqualValues(t, n, must(letters.On(c).Value(all)))
 		require.Len(t, maps.Collect(must(Titles.On(c).All(all))), n)
+
 		becomes(t, Signs.On(c).All, numbered("W", n)...)
 
 		before := converted.Load()
@@ -193,18 +201,23 @@ func TestAMoveGoesOnWhereItsSiloDied(t *testing.T) {
 func TestTwoRunsOfAMoveCountOnce(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		twin := dataflow.MoveEach("twin", Euros, Cents, func(_ string, n int64) int64 { return 100 * n })
-		c, all := graintest.Start(t, 3, movingKinds(moveEuros, twin)), everywhere(t)
+		c := graintest.Start(t, 3, movingKinds(moveEuros, twin))
+		all := everywhere(t)
+
 		for i := range 3 {
 			c.Delay(i, (i+1)%3, 5*time.Millisecond)
 		}
+
 		for i := range 300 {
 			require.NoError(t, Euros.At(c.Silo(i%3), fmt.Sprint(i%2)).Add(t.Context(), 1))
 			time.Sleep(40 * time.Millisecond)
 		}
+
 		moved(t, c, moveEuros)
 		time.Sleep(time.Second)
 		require.EqualValues(t, 15000, must(Cents.At(c, "0").Value(all)))
 		require.EqualValues(t, 15000, must(Cents.At(c, "1").Value(all)))
+
 		entries := must(record.Read(all, wire.Of(c.Silo(0)), `move "euros" "cents"`, "0"))
 		require.NotEmpty(t, entries)
 		require.Less(t, len(entries), 60, "the record follows the state, and not its history")
@@ -228,11 +241,14 @@ func TestMovesBetweenOtherTypes(t *testing.T) {
 				dataflow.Move("6", Labels, Words, func(e pair) string { return e.Value }),
 			}
 		)
-		c, ctx := graintest.Start(t, 1, append(movingKinds(moves...),
+
+		c := graintest.Start(t, 1, append(movingKinds(moves...),
 			variable.GSetKind(grown, textCodec), variable.RWSetKind(banned, textCodec), variable.RegisterKind(name, textCodec),
 			variable.RegisterKind(motto, textCodec), variable.GCounterKind(views), variable.GCounterKind(total),
 			variable.ORMapKind(carts, textCodec, crdt.CounterStoreCodec()),
-		)), t.Context()
+		))
+
+		ctx := t.Context()
 		one := func(n *crdt.CounterStore, as *crdt.Minter) crdt.Change[*crdt.CounterStore] { return n.Add(as, 1) }
 		for i, word := range []string{"ant", "ape"} {
 			require.NoError(t, grown.On(c).Add(ctx, word))
@@ -247,6 +263,7 @@ func TestMovesBetweenOtherTypes(t *testing.T) {
 			require.Equal(t, strings.ToUpper(word), value)
 			require.EqualValues(t, 10*(i+1), must(total.On(c).Value(ctx)))
 		}
+
 		require.NoError(t, carts.On(c).Remove(ctx, "ant"))
 		becomes(t, Signs.On(c).All, "APE")
 		require.NoError(t, banned.On(c).Remove(ctx, "APE"))

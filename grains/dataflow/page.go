@@ -41,27 +41,34 @@ func (g *Group[K, E]) Page(ctx context.Context, after string, size int) (page Pa
 	case size < 1 || size > MaxPage:
 		return page, fmt.Errorf("view %s: a page of %d items: ask for 1 to %d", name, size, MaxPage)
 	}
+
 	from := flow.Entry[K, E]{Key: g.key}
 	if after != "" {
-		if from, err = decodeNext(codec, after); err != nil || from.Key != g.key {
+		from, err = decodeNext(codec, after)
+		if err != nil || from.Key != g.key {
 			return page, fmt.Errorf("view %s: %.40q is not the Next of a page of this group: start again with the first page", name, after)
 		}
 	}
+
 	// With a query in its context, Follow makes no copy, and fills in the answer of q.
 	q := &wire.Query{From: codec.Append(nil, from), After: after != "", Size: size}
 	if _, err := g.engine.Follow(wire.WithQuery(ctx, q), name); err != nil {
 		return page, err
 	}
+
 	page = Page[E]{Items: make([]E, len(q.Entries)), Total: q.Total, Local: g.Local()}
 	for i, b := range q.Entries {
 		e, err := codec.Decode(b)
 		if err != nil {
 			return Page[E]{}, fmt.Errorf("view %s: item %d of a page: %w", name, i, err)
 		}
-		if page.Items[i] = e.Value; q.More && i == len(q.Entries)-1 {
+
+		page.Items[i] = e.Value
+		if q.More && i == len(q.Entries)-1 {
 			page.Next = nextPrefix + base64.RawURLEncoding.EncodeToString(b)
 		}
 	}
+
 	return page, nil
 }
 

@@ -36,7 +36,8 @@ var (
 )
 
 func orderKinds() []grains.Kind {
-	text, number := wire.StringCodec[string](), wire.IntCodec[int64]()
+	text := wire.StringCodec[string]()
+	number := wire.IntCodec[int64]()
 	return []grains.Kind{
 		variable.SetKindBy(Orders, text), wire.NewNode(Bottles, text, 1), wire.NewNode(Long, text, 2),
 		wire.NewNode(PerBuyer, flow.EntryCodec(text, number), 3),
@@ -47,11 +48,14 @@ func orderKinds() []grains.Kind {
 // that watch, that have read before, and that come only now. Other views go on. Without the element all is well.
 func TestReadersOfAViewWhoseFunctionPanicsAreTold(t *testing.T) {
 	t.Parallel()
+
 	c := graintest.Start(t, 3, orderKinds())
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
+
 	alice := Orders.At(c, "alice")
 	require.NoError(t, alice.Add(ctx, "barolo x 6"))
+
 	has := func(p variable.Place, of flow.Node[string], want string) func() bool {
 		return func() bool {
 			ok, err := dataflow.On(p, of).Contains(ctx, want)
@@ -60,6 +64,7 @@ func TestReadersOfAViewWhoseFunctionPanicsAreTold(t *testing.T) {
 	}
 	require.Eventually(t, has(c, Bottles, "6 of barolo"), time.Minute, time.Millisecond)
 	require.Eventually(t, has(c.Silo(0), Long, "6 of barolo"), time.Minute, time.Millisecond)
+
 	watched := make(chan error, 1) // one: its end
 	go func() {
 		for _, err := range dataflow.On(c, Long).Watch(ctx) {
@@ -72,6 +77,7 @@ func TestReadersOfAViewWhoseFunctionPanicsAreTold(t *testing.T) {
 	require.NoError(t, alice.Add(ctx, "syrah"))
 	check := func(err error) {
 		t.Helper()
+
 		var failed *dataflow.OperatorError
 		require.ErrorAs(t, err, &failed)
 		require.Equal(t, "bottles", failed.Operator)
@@ -79,6 +85,7 @@ func TestReadersOfAViewWhoseFunctionPanicsAreTold(t *testing.T) {
 		require.Equal(t, "{Key:alice Value:syrah}", failed.Element)
 		require.Contains(t, failed.Panic, "index out of range")
 	}
+
 	check(<-watched)
 	for i, p := range []variable.Place{c, c.Silo(0), c.Silo(1), c.Silo(2)} {
 		for _, of := range []flow.Node[string]{Bottles, Long} {
@@ -87,6 +94,7 @@ func TestReadersOfAViewWhoseFunctionPanicsAreTold(t *testing.T) {
 				_, err = dataflow.On(p, of).Len(ctx)
 				return err != nil
 			}, time.Minute, time.Millisecond, "place %d reads old data of %s as if all were well", i, of.Spec().Name)
+
 			check(err)
 		}
 	}
@@ -117,16 +125,19 @@ func TestPagesAndSplitNodesTellOfAPanic(t *testing.T) {
 			}
 			return s
 		}
+
 		carts := variable.By[string](variable.Set[string]("carts", variable.Everywhere, variable.Split(4)))
 		items := flow.Map("items", flow.Each(carts), func(o order) string { return trip("items", o.Value) })
 		sorted := flow.OrderBy("sorted", items, func(s string) string { return trip("sorted", s)[:1] }, strings.Compare)
-		c, ctx := graintest.Start(t, 3, []grains.Kind{
+		c := graintest.Start(t, 3, []grains.Kind{
 			variable.SetKindBy(carts, textCodec), wire.NewNode(items, textCodec, 1), wire.NewNode(sorted, flow.EntryCodec(textCodec, textCodec), 2),
-		}), t.Context()
+		})
+		ctx := t.Context()
 		page := func(ctx context.Context) (iter.Seq[string], error) {
 			p, err := dataflow.In(c, sorted, "b").Page(ctx, "", 10)
 			return slices.Values(p.Items), err
 		}
+
 		fails := func(read func(context.Context) (iter.Seq[string], error), operator string) {
 			t.Helper()
 			for range 8 { // also while the operator is tried again
@@ -138,12 +149,14 @@ func TestPagesAndSplitNodesTellOfAPanic(t *testing.T) {
 				require.Contains(t, failed.Element, "bad for "+operator)
 			}
 		}
+
 		require.NoError(t, carts.At(c, "alice").Add(ctx, "barolo"))
 		becomes(t, page, "barolo")
 		require.NoError(t, carts.At(c, "bob").Add(ctx, "bad for items"))
 		fails(page, "items")
 		fails(dataflow.On(c, items).All, "items")
 		require.NoError(t, carts.At(c, "bob").Remove(ctx, "bad for items"))
+
 		becomes(t, page, "barolo")
 
 		require.NoError(t, carts.At(c, "bob").Add(ctx, "bad for sorted"))

@@ -46,6 +46,7 @@ func soon(holds func() bool) bool {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -61,18 +62,24 @@ func shows(t *testing.T, p variable.Place, want ...string) bool {
 
 // cutAndWrite cuts one silo off and writes on both sides. It says whether the board of that silo follows.
 func cutAndWrite(t *testing.T, c *graintest.Cluster, alone int) bool {
-	ctx, one, two := t.Context(), c.Silo(alone), c.Silo((alone+1)%3)
+	ctx := t.Context()
+	one := c.Silo(alone)
+	two := c.Silo((alone + 1) % 3)
 	require.NoError(t, notes.At(c, "a").Add(variable.WithLevel(ctx, variable.All), "before", "doomed"))
+
 	for _, p := range []variable.Place{c, one, two} {
 		require.True(t, shows(t, p, "before", "doomed"))
 	}
+
 	c.Partition(alone)
 	require.NoError(t, notes.At(one, "a").Change(ctx, []string{"minority"}, []string{"doomed"}))
 	require.NoError(t, pinned.On(one).Add(ctx, "pin"))
 	require.NoError(t, notes.At(two, "b").Add(ctx, "majority"))
+
 	for _, p := range []variable.Place{two, c.Silo((alone + 2) % 3)} { // the second has not read before
 		require.True(t, shows(t, p, "before", "doomed", "majority"))
 	}
+
 	return shows(t, one, "before", "minority", "pin")
 }
 
@@ -84,6 +91,7 @@ func TestViewsFollowTheirSideOfAPartition(t *testing.T) {
 				c := startBoard(t)
 				ctx, cancel := context.WithCancel(t.Context())
 				defer cancel()
+
 				var born, died []string
 				var ended error
 				var watch sync.WaitGroup
@@ -92,6 +100,7 @@ func TestViewsFollowTheirSideOfAPartition(t *testing.T) {
 						born, died, ended = append(born, change.Born...), append(died, change.Died...), err
 					}
 				})
+
 				require.True(t, cutAndWrite(t, c, alone))
 				time.Sleep(15 * time.Second) // the majority removes the silo, which has to join again
 				require.NoError(t, pinned.On(c.Silo(alone)).Add(ctx, "late"))
@@ -104,6 +113,7 @@ func TestViewsFollowTheirSideOfAPartition(t *testing.T) {
 					require.True(t, shows(t, p, want...), "place %d", i)
 					require.True(t, soon(func() bool { return !isLocal(t, p, "board") }), "place %d returns to the operator", i)
 				}
+
 				require.NoError(t, notes.At(c, "a").Remove(ctx, "before"))
 				require.True(t, shows(t, c.Silo(alone), want[1:]...))
 				synctest.Wait()
@@ -120,6 +130,7 @@ func TestViewsFollowTheirSideOfAPartition(t *testing.T) {
 func TestViewStandsStillWithoutLocalComputation(t *testing.T) {
 	t.Parallel()
 	faults.Need(t)
+
 	synctest.Test(t, func(t *testing.T) {
 		c := startBoard(t)
 		owner, _ := c.View().Owner(wire.NewID(host.NodeKind, "board"))
@@ -127,6 +138,7 @@ func TestViewStandsStillWithoutLocalComputation(t *testing.T) {
 		if c.Silo(0).Addr() == owner.Addr {
 			alone = 1
 		}
+
 		setFault(c.Silo(alone), "neverLocal")
 		require.False(t, cutAndWrite(t, c, alone))
 	})
@@ -142,8 +154,10 @@ func TestSiloThatIsCutOffWithItsOperatorKeepsItsWrites(t *testing.T) {
 		s := c.Silo(alone)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
+
 		next, stop := iter.Pull2(dataflow.On(s, flow.From(pinned)).Watch(ctx))
 		defer stop()
+
 		born := func(want ...string) {
 			t.Helper()
 			change, err, _ := next()
@@ -151,6 +165,7 @@ func TestSiloThatIsCutOffWithItsOperatorKeepsItsWrites(t *testing.T) {
 			require.Empty(t, change.Died)
 			require.ElementsMatch(t, want, change.Born)
 		}
+
 		born()
 		c.Partition(alone)
 		require.NoError(t, pinned.On(s).Add(ctx, "minority"))
@@ -158,6 +173,7 @@ func TestSiloThatIsCutOffWithItsOperatorKeepsItsWrites(t *testing.T) {
 		born("minority")
 		time.Sleep(15 * time.Second)
 		require.True(t, isLocal(t, s, "pinned"))
+
 		c.Heal()
 		c.Settle()
 		born("majority")

@@ -66,6 +66,7 @@ func rule(name, of string, options []Option, run func(context.Context, *Turn, st
 	for _, o := range options {
 		o(&k)
 	}
+
 	return Rule{name: name, kind: k}
 }
 
@@ -81,9 +82,11 @@ func Shared[T any](ctx context.Context, t *Turn, name string, f func(ctx context
 	if err != nil {
 		return none, err
 	}
+
 	typed, ok := v.(T)
 	if !ok {
 		return none, fmt.Errorf("shared value %q is a %T and a %T: give one of them another name", name, v, none)
 	}
+
 	return typed, nil
 }

@@ -24,12 +24,14 @@ const (
 
 func requireShared(t *testing.T, c *graintest.Cluster) {
 	t.Helper()
+
 	sum := 0
 	for i := range manySilos {
 		kept := c.Silo(i).Stats().Variables
 		require.Less(t, kept, manyKeys, "silo %d", i)
 		sum += kept
 	}
+
 	require.LessOrEqual(t, sum, 3*manyKeys)
 }
 
@@ -42,13 +44,16 @@ func TestNoSiloHoldsASplitSourceWhole(t *testing.T) {
 		for _, k := range keys {
 			require.NoError(t, carts.At(c, k).Add(t.Context(), k, "common"))
 		}
+
 		becomes(t, dataflow.On(c, items).All, append(keys, "common")...)
 		requireShared(t, c)
 		require.NoError(t, c.Stop(t.Context(), 0))
 		c.Settle()
+
 		for _, k := range keys[1:] {
 			require.NoError(t, carts.At(c, k).Remove(t.Context(), k, "common"))
 		}
+
 		becomes(t, dataflow.On(c, items).All, "k0", "common")
 	})
 }
@@ -62,17 +67,20 @@ func TestProcessFollowsOnlyItsOwnKeys(t *testing.T) {
 			seen.Store(k, n)
 			return err
 		})
+
 		c := graintest.Start(t, manySilos, []grains.Kind{variable.GCounterKindBy(visits), look.Kind()})
 		visitAll := func(want uint64) {
 			for _, k := range numbered("k", manyKeys) {
 				require.NoError(t, visits.At(c, k).Add(t.Context(), 1))
 			}
+
 			time.Sleep(5 * time.Second)
 			for _, k := range numbered("k", manyKeys) {
 				got, _ := seen.Load(k)
 				require.Equal(t, want, got, k)
 			}
 		}
+
 		visitAll(1)
 		requireShared(t, c)
 		require.NoError(t, c.Stop(t.Context(), 0))

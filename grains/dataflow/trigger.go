@@ -47,7 +47,9 @@ func Trigger[H any](name string, of variable.Var[H], action func(ctx context.Con
 	r := Process(name, func(ctx context.Context, t *Turn) error {
 		return trigger(ctx, t, wire.NewID(of.Name, ""), func(c grains.Caller) error { return action(wire.WithCause(ctx, 0), c) })
 	})
-	r.kind.Acts, r.kind.Watches = true, of.Name
+	r.kind.Acts = true
+	r.kind.Watches = of.Name
+
 	return r
 }
 
@@ -68,26 +70,33 @@ func trigger(ctx context.Context, t *Turn, id wire.ID, act func(grains.Caller) e
 	if !ok {
 		return fmt.Errorf("the trigger of %s: %w: triggers run on silos only, so leave it out here", id, wire.ErrUnsupported)
 	}
+
 	var now handled
 	if err := t.engine.Read(ctx, id, func(o wire.Object) { now.hash = o.Hash() }); err != nil || now.hash == 0 {
 		return err
 	}
+
 	record, err := silo.Load(ctx)
 	if err != nil {
 		return err
 	}
+
 	last, err := decodeHandled(record)
 	if err != nil || last.covers(now) {
 		return err
 	}
+
 	caller := wire.NewCaller(silo.Caller()) // from here on, waiting takes no worker from other keys
+
 	// Align first: this silo's copy may be behind the record, and the action must not read a replica that lacks the change.
-	if now.hash, now.absent, err = silo.Align(ctx, id); err != nil || last.covers(now) || silo.IsDeleted(id) {
+	now.hash, now.absent, err = silo.Align(ctx, id)
+	if err != nil || last.covers(now) || silo.IsDeleted(id) {
 		return err
 	}
 	if err := act(caller); err != nil {
 		return err
 	}
+
 	return silo.Finish(ctx, now.encode())
 }
 

@@ -90,6 +90,7 @@ func (v *View[E]) All(ctx context.Context) (iter.Seq[E], error) {
 			all = append(all, typed)
 		}
 	})
+
 	return func(yield func(E) bool) {
 		for _, e := range all {
 			if !yield(e) {
@@ -144,21 +145,26 @@ func (v *View[E]) Watch(ctx context.Context) iter.Seq2[Change[E], error] {
 			ctx, done = client.UntilBarred(ctx)
 			defer done()
 		}
+
 		f, err := v.engine.Follow(ctx, v.name)
 		kind, _ := v.engine.Hosted(v.name)
 		stopped := false
 		if err == nil {
 			err = f.Watch(ctx, func(born, died any, reset bool) bool {
 				if node := kind.Node(); node != nil { // all watchers get the same elements
-					born, died = node.Copy(born), node.Copy(died)
+					born = node.Copy(born)
+					died = node.Copy(died)
 				}
+
 				c := Change[E]{Reset: reset, Local: v.Local()}
 				c.Born, _ = born.([]E)
 				c.Died, _ = died.([]E)
 				stopped = !yield(c, nil)
+
 				return !stopped
 			})
 		}
+
 		if cause := context.Cause(ctx); errors.Is(cause, wire.ErrOtherCluster) {
 			err = cause
 		}
@@ -180,9 +186,11 @@ type viewCopy interface {
 func (v *View[E]) use(ctx context.Context, use func(viewCopy)) error {
 	if kind, _ := v.engine.Hosted(v.name); kind.Node() != nil {
 		if _, ok := wire.NodeCodec[E](kind); !ok {
-			return fmt.Errorf("view %s has no elements of type %s on this node: %w: two nodes share the name", v.name, reflect.TypeOf((*E)(nil)).Elem(), wire.ErrNoSuchKind)
+			return fmt.Errorf("view %s has no elements of type %s on this node: %w: two nodes share the name",
+				v.name, reflect.TypeOf((*E)(nil)).Elem(), wire.ErrNoSuchKind)
 		}
 	}
+
 	return useCopy(ctx, v.engine, v.name, v.whole, use)
 }
 
@@ -192,6 +200,7 @@ func useCopy(ctx context.Context, engine wire.Engine, name string, whole bool, u
 	if err != nil {
 		return err
 	}
+
 	typed := func(m any) { use(m.(viewCopy)) }
 	stamped, isStamped := f.(wire.Stamped)
 	checked, isChecked := f.(wholeCopy)
@@ -199,7 +208,8 @@ func useCopy(ctx context.Context, engine wire.Engine, name string, whole bool, u
 	case isStamped && s != nil:
 		// A read in a session must not show an older state than the session has seen. UseIn checks that. If the view must be
 		// whole too, that is checked afterwards.
-		if err = stamped.UseIn(ctx, s, typed); err == nil && isChecked && whole {
+		err = stamped.UseIn(ctx, s, typed)
+		if err == nil && isChecked && whole {
 			err = checked.UseWhole(func(any) {})
 		}
 	case isChecked && whole:
@@ -207,5 +217,6 @@ func useCopy(ctx context.Context, engine wire.Engine, name string, whole bool, u
 	default:
 		f.Use(typed)
 	}
+
 	return err
 }

@@ -24,6 +24,7 @@ func Example() {
 		return
 	}
 	defer portrait.Close()
+
 	photo := Photos.At(s, "alice/portrait")
 	if _, err := photo.Put(ctx, portrait, files.Options{Type: "image/png", Owner: "alice"}); err != nil {
 		fmt.Println(err)
@@ -36,6 +37,7 @@ func Example() {
 		return
 	}
 	defer r.Close()
+
 	n, err := io.Copy(io.Discard, r)
 	fmt.Println(n, "of", r.Size, "bytes of", r.Type, err)
 }

@@ -82,9 +82,11 @@ func (s Store[K]) Kind() grains.Kind {
 //go:noinline
 func kindOf(name string, l Limits, checkKey func(string) error) grains.Kind {
 	s := &seam.Store{Size: cmp.Or(l.Size, defaultSize), CheckKey: checkKey, NewHost: newHost()}
-	if s.Quota = cmp.Or(l.Quota, max(defaultQuota, s.Size)); s.Size < 0 || s.Size > largestSize {
+	s.Quota = cmp.Or(l.Quota, max(defaultQuota, s.Size))
+	if s.Size < 0 || s.Size > largestSize {
 		s.Problem = fmt.Errorf("its Limits.Size is %d. Use 1 to %d bytes", s.Size, int64(largestSize))
 	}
+
 	return wire.NewFilesKind(seam.Prefix+name, s)
 }
 
@@ -155,10 +157,12 @@ func (f File) Open(ctx context.Context) (*Reader, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	content, info, err := h.Open(ctx, f.id)
 	if err != nil {
 		return nil, err
 	}
+
 	return &Reader{content, Info(info)}, nil
 }
 
@@ -168,6 +172,7 @@ func (f File) Stat(ctx context.Context) (Info, error) {
 	if err != nil {
 		return Info{}, err
 	}
+
 	info, err := h.Stat(ctx, f.id)
 	return Info(info), err
 }

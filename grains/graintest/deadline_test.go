@@ -20,8 +20,10 @@ func TestAPipelinedCallKeepsItsDeadlineWithoutItsTurn(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		silo := graintest.Start(t, 1, purse.Grains()).Silo(0)
-		payer, payee := purse.GetPurse(silo, 1), purse.GetPurse(silo, 2)
+		payer := purse.GetPurse(silo, 1)
+		payee := purse.GetPurse(silo, 2)
 		require.NoError(t, payer.Change(t.Context(), 100))
+
 		var others sync.WaitGroup
 		others.Go(func() {
 			assert.NoError(t, txn.Atomic(t.Context(), silo, func(ctx context.Context) error {
@@ -31,13 +33,16 @@ func TestAPipelinedCallKeepsItsDeadlineWithoutItsTurn(t *testing.T) {
 				return payer.Change(ctx, 1)
 			}))
 		})
+
 		others.Go(func() {
 			time.Sleep(500 * time.Millisecond)
 			assert.NoError(t, payer.Change(t.Context(), 2))
 		})
+
 		time.Sleep(100 * time.Millisecond)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
+
 		began := time.Now()
 		err := payer.Pay(ctx, 2, 50)
 		took := time.Since(began)
@@ -45,6 +50,7 @@ func TestAPipelinedCallKeepsItsDeadlineWithoutItsTurn(t *testing.T) {
 		require.Equal(t, time.Second, took)
 		require.ErrorIs(t, err, txn.ErrAborted)
 		require.ErrorIs(t, err, context.DeadlineExceeded)
+
 		money, err := payer.Holds(t.Context())
 		require.NoError(t, err)
 		require.EqualValues(t, 103, money)

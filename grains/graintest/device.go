@@ -52,28 +52,34 @@ func (c *Cluster) DeviceWith(principal string, config edge.Config) *Device {
 	c.t.Helper()
 	require.True(c.t, config.Dir == "" && config.Store == nil && config.Sync == "" && config.Dial == nil,
 		"a device has its own store and connection: leave Dir, Store, Sync and Dial empty")
+
 	d := &Device{cluster: c, principal: principal, store: store.NewMemory()}
 	c.mu.Lock()
 	first := len(c.devices)
 	c.devices = append(c.devices, d)
 	c.mu.Unlock()
+
 	urls := make([]string, len(c.silos))
 	for i := range urls {
 		urls[i] = c.silos[(first+i)%len(urls)].url()
 	}
+
 	if config.Grains == nil {
 		config.Grains = c.kinds
 	}
+
 	config.Store, config.Sync, config.Dial = d.store, strings.Join(urls, ","), d.dial
 	config.Logger = cmp.Or[edge.Logger](config.Logger, c.logger)
 	d.config = config
 	d.open()
+
 	return d
 }
 
 func (d *Device) open() {
 	t := d.cluster.t
 	t.Helper()
+
 	n, err := edge.Open(t.Context(), d.config)
 	require.NoError(t, err, "opening the device of %q", d.principal)
 	d.Node = n
@@ -95,13 +101,16 @@ func (d *Device) Disconnect() {
 	d.off = true
 	d.cut()
 	d.cluster.mu.Unlock()
+
 	ctx, cancel := context.WithTimeout(d.cluster.t.Context(), timeout)
 	defer cancel()
+
 	for s := range d.Watch(ctx) {
 		if !s.Online() {
 			return
 		}
 	}
+
 	require.NoError(d.cluster.t, ctx.Err(), "waiting for the device of %q to be offline", d.principal)
 }
 
@@ -117,9 +126,11 @@ func (d *Device) Connect() {
 		d.Disconnect() // a session cannot go on with a gap
 		d.losesAnswers.Store(false)
 	}
+
 	d.cluster.mu.Lock()
 	d.off = false
 	d.cluster.mu.Unlock()
+
 	d.try()
 }
 
@@ -128,16 +139,19 @@ func (d *Device) Connect() {
 func (d *Device) Restart() {
 	t := d.cluster.t
 	t.Helper()
+
 	d.store.Crash()
 	d.cluster.mu.Lock()
 	off := d.off
 	d.off = true
 	d.cut()
 	d.cluster.mu.Unlock()
+
 	_ = d.Close() // it has neither disk nor network
 	d.cluster.mu.Lock()
 	d.off = off
 	d.cluster.mu.Unlock()
+
 	require.NoError(t, d.store.Open())
 	d.open()
 }
@@ -153,6 +167,7 @@ func (d *Device) dial(_ context.Context, url string) (session.Conn, error) {
 	c := d.cluster
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	m := c.silos[slices.IndexFunc(c.silos, func(m *member) bool { return m.url() == url })]
 	switch {
 	case d.off:
@@ -160,7 +175,9 @@ func (d *Device) dial(_ context.Context, url string) (session.Conn, error) {
 	case m.reachable == nil:
 		return nil, errSiloDown
 	}
-	d.conn, d.to = &lossy{Conn: m.reachable.EdgePipeWith(d.who()), losesAnswers: &d.losesAnswers}, m
+
+	d.conn = &lossy{Conn: m.reachable.EdgePipeWith(d.who()), losesAnswers: &d.losesAnswers}
+	d.to = m
 	return d.conn, nil
 }
 
@@ -169,6 +186,7 @@ func (d *Device) who() func(*http.Request) (string, error) {
 	if d.cluster.claims == nil {
 		return func(*http.Request) (string, error) { return d.principal, nil }
 	}
+
 	return silo.WithClaims(func(*http.Request) (string, grains.Claims, error) {
 		return d.principal, d.cluster.claims(d.principal), nil
 	})
@@ -205,6 +223,7 @@ func (l *lossy) Close() error {
 func (c *Cluster) hangUp(m *member) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	m.reachable = nil
 	for _, d := range c.devices {
 		if d.to == m {
@@ -217,10 +236,12 @@ func (c *Cluster) closeDevices() {
 	c.mu.Lock()
 	all := c.devices
 	c.mu.Unlock()
+
 	for _, d := range all {
 		if d.Node == nil { // it did not open
 			continue
 		}
+
 		if err := d.Close(); err != nil {
 			c.t.Errorf("closing the device of %q: %v", d.principal, err)
 		}

@@ -40,14 +40,17 @@ func TestADeviceKeepsItsChangesOverACrash(t *testing.T) {
 		d.Disconnect()
 		_, err := d.Online(t.Context())
 		require.ErrorIs(t, err, edge.ErrOffline)
+
 		old := bank.Sent.At(d, "alice")
 		require.NoError(t, old.Add(t.Context(), 5))
 		d.Restart()
 		require.ErrorIs(t, old.Add(t.Context(), 1), edge.ErrClosed)
+
 		requireSent(t, d, 5)
 		requireSent(t, c, 0)
 		d.Connect()
 		require.True(t, d.Status().Online())
+
 		requireSent(t, c, 5)
 	})
 }
@@ -72,6 +75,7 @@ func TestADeviceCatchesUp(t *testing.T) {
 			requireSent(t, d, round)
 			d.Connect()
 			require.NoError(t, d.CatchUp(t.Context()))
+
 			n, err := bank.Sent.At(d, "alice").Value(t.Context())
 			require.NoError(t, err)
 			require.EqualValues(t, round+1, n)
@@ -97,6 +101,7 @@ func TestAChangeWhoseAnswerIsLostCountsOnce(t *testing.T) {
 			requireSent(t, c, i+1)
 			meanwhile()
 			require.Equal(t, 1, d.Status().Pending)
+
 			d.Connect()
 			require.True(t, d.Status().Online())
 			require.NoError(t, d.Flush(t.Context()))
@@ -113,11 +118,13 @@ func TestADeviceGoesToASiloThatIsUp(t *testing.T) {
 			} else {
 				c.Kill(i)
 			}
+
 			require.NoError(t, bank.Sent.At(d, "alice").Add(t.Context(), 1))
 			require.NoError(t, d.Flush(t.Context()))
 			c.Restart(i)
 			c.Settle()
 		}
+
 		for i := range 3 {
 			requireSent(t, c.Silo(i), 3)
 		}
@@ -133,16 +140,20 @@ func TestSilosKnowWhoseADeviceIs(t *testing.T) {
 			}
 			return nil
 		}
+
 		c := graintest.StartWith(t, graintest.Config{
 			Grains:        bank.Grains(),
 			Authorize:     func(_ context.Context, call grains.Call) error { return own(call.Principal, call.Variable) },
 			AuthorizeRead: func(_ context.Context, r grains.Reading) error { return own(r.Principal, r.Variable) },
 		})
-		alice, bob := c.Device("alice"), c.DeviceWith("bob", edge.Config{Grains: bank.Shared()})
+
+		alice := c.Device("alice")
+		bob := c.DeviceWith("bob", edge.Config{Grains: bank.Shared()})
 		for _, d := range []*graintest.Device{alice, bob} {
 			require.NoError(t, bank.Sent.At(d, "alice").Add(t.Context(), 1))
 			require.NoError(t, d.Flush(t.Context()))
 		}
+
 		requireSent(t, alice, 1)
 		require.Len(t, bob.Refused(), 1)
 		require.ErrorIs(t, bob.Refused()[0], grains.ErrDenied)

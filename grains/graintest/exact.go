@@ -20,20 +20,24 @@ import (
 // runForCommand does what the value of replay.SeedVariable requests.
 func (e exploration) runForCommand(t *testing.T, request string, seeds int) {
 	t.Helper()
+
 	fmt.Printf("\n"+replay.Announcement, t.Name(), seeds)
 	if request == replay.ListOnly {
 		t.SkipNow()
 	}
+
 	seed, err := strconv.ParseUint(request, 10, 64)
 	require.NoError(t, err, replay.SeedVariable)
 	if replay.Exact() {
 		defer func() { fmt.Printf("\n%s%d\n", replay.StepsPrefix, replay.Steps()) }()
 	}
+
 	var found *finding
 	replay.Test(t, seed, func(inner *testing.T) {
 		replay.Preempt(oneOf(0, 20, 200, 2000), 0)
 		found = e.try(inner, t, seed, newDisks(inner))
 	})
+
 	if found != nil {
 		found.fail(t)
 	}
@@ -57,7 +61,10 @@ func newDisks(t *testing.T) *disks {
 
 // attach makes a silo use the disk that it had before, or a new one if that is nil.
 func (d *disks) attach(config *silo.Config, before *silo.Disk) {
-	config.DataDir, config.Disk, config.Memory = "data", before, nil
+	config.DataDir = "data"
+	config.Disk = before
+	config.Memory = nil
+
 	if before == nil {
 		config.Disk = d.slow(silo.NewDisk())
 	}
@@ -78,5 +85,6 @@ func (d *disks) slow(one *silo.Disk) *silo.Disk {
 		}
 		return nil
 	})
+
 	return one
 }

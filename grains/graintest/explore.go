@@ -80,27 +80,33 @@ const (
 //
 // Faults begin within a second of simulated time, so let program take some seconds. All faults except LostReplies need at
 // least two silos. A run without any fault does not fail, but go test -v and martinelli test report it.
-func Explore(t *testing.T, config Config, seeds int, faults Fault, program func(ctx context.Context, c *Cluster, r *rand.Rand), invariant func(ctx context.Context, c *Cluster) error) {
+func Explore(t *testing.T, config Config, seeds int, faults Fault,
+	program func(ctx context.Context, c *Cluster, r *rand.Rand), invariant func(ctx context.Context, c *Cluster) error) {
 	t.Helper()
+
 	e := exploration{config, faults, program, invariant}
 	if request := os.Getenv(replay.SeedVariable); request != "" {
 		e.runForCommand(t, request, seeds)
 		return
 	}
+
 	tries := make([]uint64, seeds)
 	for i := range tries {
 		tries[i] = uint64(i)
 	}
+
 	if text := os.Getenv(seedVariable); text != "" {
 		seed, err := strconv.ParseUint(text, 10, 64)
 		if err != nil {
 			t.Fatalf("GRAINTEST_SEED is %q: it must be a number, as in the error of graintest.Explore", text)
 		}
+
 		tries = make([]uint64, 100)
 		for i := range tries {
 			tries[i] = seed
 		}
 	}
+
 	if f := e.search(t, tries); f != nil {
 		f.fail(t)
 	}
@@ -278,19 +284,28 @@ func (d *faultInjector) run(stop <-chan struct{}) {
 			all = append(all, f)
 		}
 	}
+
 	pause := func(most time.Duration) (over bool) { return sleepUpTo(d.r, most, stop) }
 	if len(all) == 0 || len(d.silos) < 2 {
 		return
 	}
+
 	for over := pause(time.Second); !over; over = pause(3 * time.Second) {
 		i := d.r.IntN(len(d.silos))
 		j := (i + 1 + d.r.IntN(len(d.silos)-1)) % len(d.silos)
-		end := func() { d.note("the fault ends"); d.Heal() }
+		end := func() {
+			d.note("the fault ends")
+			d.Heal()
+		}
+
 		switch all[d.r.IntN(len(all))] {
 		case Kills:
 			d.note("silo %d dies", i)
 			d.Kill(i)
-			end = func() { d.note("silo %d starts again", i); d.Restart(i) }
+			end = func() {
+				d.note("silo %d starts again", i)
+				d.Restart(i)
+			}
 		case Cuts:
 			d.note("silos %d and %d lose each other", i, j)
 			d.network.Cut(d.addr(i), d.addr(j))
@@ -309,8 +324,12 @@ func (d *faultInjector) run(stop <-chan struct{}) {
 			d.Drop(i, j)
 		case Shutdowns:
 			d.shutDown(i)
-			end = func() { d.note("silo %d starts again", i); d.Restart(i) }
+			end = func() {
+				d.note("silo %d starts again", i)
+				d.Restart(i)
+			}
 		}
+
 		pause(5 * time.Second)
 		end()
 	}

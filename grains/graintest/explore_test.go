@@ -25,6 +25,7 @@ func paying(pay func(ctx context.Context, from purse.Purse, to, amount int64) er
 					}
 				}
 			}
+
 			var payers sync.WaitGroup
 			for range 4 {
 				r := rand.New(rand.NewPCG(r.Uint64(), 0))
@@ -35,6 +36,7 @@ func paying(pay func(ctx context.Context, from purse.Purse, to, amount int64) er
 					}
 				})
 			}
+
 			payers.Wait()
 		},
 		invariant: func(ctx context.Context, c *Cluster) error {
@@ -46,9 +48,11 @@ func paying(pay func(ctx context.Context, from purse.Purse, to, amount int64) er
 				}
 				sum += held
 			}
+
 			if sum != purses*each {
 				return fmt.Errorf("there are %d in the purses, and there were %d", sum, purses*each)
 			}
+
 			return nil
 		},
 	}

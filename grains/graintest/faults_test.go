@@ -65,6 +65,7 @@ func TestFaults(t *testing.T) {
 					return purse.GetPurse(c.Silo(from), key).Change(ctx, 1)
 				}
 				require.NoError(t, add(1))
+
 				test(t, c, add)
 				c.Heal()
 				c.Settle()
@@ -117,6 +118,7 @@ func TestSettleRefusesAMembershipThatASiloLacks(t *testing.T) {
 		c.Settle()
 		next := *c.View()
 		require.True(t, c.settled(&next))
+
 		next.Number++
 		require.False(t, c.settled(&next))
 	})
@@ -134,6 +136,7 @@ func TestAClientGivesUpOnASiloThatIsRemoved(t *testing.T) {
 		})
 		require.NoError(t, err)
 		defer func() { require.NoError(t, client.Close()) }()
+
 		there := purse.GetPurse(client, c.keyAt(2))
 		require.NoError(t, there.Change(t.Context(), 1))
 
@@ -141,6 +144,7 @@ func TestAClientGivesUpOnASiloThatIsRemoved(t *testing.T) {
 		began := time.Now()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
+
 		require.ErrorIs(t, there.Change(ctx, 1), grains.ErrUnknown)
 		require.Less(t, time.Since(began), 15*time.Second)
 	})

@@ -125,24 +125,40 @@ func StartWith(t testing.TB, config Config) *Cluster {
 // startOn starts a cluster, which may be a region. Disks may be nil.
 func startOn(t testing.TB, config Config, network *silo.Network, region *silo.Region, disks *disks) *Cluster {
 	t.Helper()
+
 	heapFloor()
-	silos, kinds := max(config.Silos, 1), asShared(config.Grains)
+	silos := max(config.Silos, 1)
+	kinds := asShared(config.Grains)
 	out := &output{of: t}
 	t.Cleanup(out.end) // runs after stop
-	c := &Cluster{t: t, kinds: kinds, claims: config.ClaimsOf, network: network, region: region, disks: disks, logger: slog.New(slog.NewTextHandler(out, &slog.HandlerOptions{Level: slog.LevelWarn}))}
+
+	c := &Cluster{
+		t:       t,
+		kinds:   kinds,
+		claims:  config.ClaimsOf,
+		network: network,
+		region:  region,
+		disks:   disks,
+		logger:  slog.New(slog.NewTextHandler(out, &slog.HandlerOptions{Level: slog.LevelWarn})),
+	}
+
 	c.log = out
 	c.drops = map[direction]Fault{}
 	require.True(t, config.Lag >= 0 && config.Lag <= mostLag, "Lag is %v, and must be between 0 and %v: use Delay for a slower link", config.Lag, mostLag)
+
 	if config.Lag > 0 {
 		c.network.Lag(config.Lag, config.Seed)
 	}
+
 	var addrs []string
 	for i := range silos {
 		addrs = append(addrs, fmt.Sprintf("silo-%d:%d", i, 7000+10*i))
 	}
+
 	for _, addr := range addrs {
 		c.silos = append(c.silos, &member{config: silo.Config{Advertise: addr, Join: strings.Join(addrs, ","), Memory: silo.NewMemory()}})
 	}
+
 	for i := range silos {
 		c.configure(i, config)
 	}
@@ -151,8 +167,16 @@ func startOn(t testing.TB, config Config, network *silo.Network, region *silo.Re
 	c.startTogether(c.silos)
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
-	client, err := c.network.Connect(ctx, cluster.Config{Silos: strings.Join(addrs, ","), Grains: kinds, Logger: c.logger, Outgoing: config.Outgoing, MaxMessage: config.MaxMessage})
+
+	client, err := c.network.Connect(ctx, cluster.Config{
+		Silos:      strings.Join(addrs, ","),
+		Grains:     kinds,
+		Logger:     c.logger,
+		Outgoing:   config.Outgoing,
+		MaxMessage: config.MaxMessage,
+	})
 	require.NoError(t, err)
+
 	c.Client = client
 	c.await()
 	return c
@@ -163,8 +187,10 @@ func (c *Cluster) configure(i int, config Config) {
 	c.t.Helper()
 	require.LessOrEqual(c.t, len(config.Labels), len(c.silos), "Labels are for more silos than there are")
 	m := c.silos[i]
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	disk := m.config.Disk
 	m.config = silo.Config{
 		Grains: config.Grains, Advertise: m.config.Advertise, Join: m.config.Join,
@@ -179,6 +205,7 @@ func (c *Cluster) configure(i int, config Config) {
 		Ledgers: config.Ledgers, LedgerReplicas: config.LedgerReplicas, Forget: config.Forget,
 		Quota: config.Quota, QuotaOf: config.QuotaOf, BalanceEvery: config.BalanceEvery, FixedPlacement: config.FixedPlacement,
 	}
+
 	if c.disks != nil {
 		c.disks.attach(&m.config, disk)
 	}
@@ -193,6 +220,7 @@ func (c *Cluster) startTogether(silos []*member) {
 	for _, m := range silos {
 		wg.Go(func() { c.start(m) })
 	}
+
 	wg.Wait()
 	for _, m := range silos {
 		require.NotNil(c.t, m.silo, "a silo did not start")
@@ -202,14 +230,17 @@ func (c *Cluster) startTogether(silos []*member) {
 func (c *Cluster) start(m *member) {
 	ctx, cancel := context.WithTimeout(c.t.Context(), timeout)
 	defer cancel()
+
 	s, err := silo.Start(ctx, m.config)
 	if err != nil {
 		c.t.Errorf("starting silo %s: %v", m.config.Advertise, err)
 		return
 	}
+
 	m.silo = s
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	m.reachable = s
 }
 
@@ -224,6 +255,7 @@ func (c *Cluster) await() {
 	if want > 2 && want%2 == 0 {
 		want--
 	}
+
 	founded := func() bool {
 		table := c.View()
 		voters := slices.DeleteFunc(table.Living(), func(m view.Member) bool { return !m.Voter })
@@ -245,6 +277,7 @@ func (c *Cluster) settled(table *view.Table) bool {
 	if !c.shareSlots(table) {
 		return false
 	}
+
 	for _, m := range c.silos {
 		if m.silo == nil {
 			continue
@@ -256,20 +289,25 @@ func (c *Cluster) settled(table *view.Table) bool {
 			return false
 		}
 	}
+
 	return true
 }
 
 // shareSlots says whether a membership has just the silos that are up, and no slot moves.
 func (c *Cluster) shareSlots(table *view.Table) bool {
-	living, up := table.Living(), 0
+	living := table.Living()
+	up := 0
 	for _, m := range c.silos {
 		if m.silo == nil {
 			continue
 		}
-		if up++; !slices.ContainsFunc(living, m.servesAs) {
+
+		up++
+		if !slices.ContainsFunc(living, m.servesAs) {
 			return false
 		}
 	}
+
 	return len(living) == up && table.Settled()
 }
 
@@ -285,6 +323,7 @@ func (m *member) membershipVersion() (uint64, bool) {
 	if found == nil {
 		return 0, false
 	}
+
 	version, err := strconv.ParseFloat(found[1], 64)
 	return uint64(version), err == nil
 }
@@ -305,10 +344,12 @@ func (c *Cluster) Kill(i int) {
 	c.t.Helper()
 	m := c.silos[i]
 	require.NotNil(c.t, m.silo, "silo %d is down already", i)
+
 	c.network.Kill(m.config.Advertise)
 	if c.disks != nil {
 		m.config.Disk = c.disks.cutPower(m.config.Disk)
 	}
+
 	c.hangUp(m)
 	dead, cancel := context.WithCancel(context.Background())
 	cancel()
@@ -323,19 +364,23 @@ func (c *Cluster) Stop(ctx context.Context, i int) error {
 	if m.silo == nil {
 		return fmt.Errorf("silo %d is down already", i)
 	}
+
 	c.network.Wake()
 	defer func() { m.silo = nil }()
 	defer c.hangUp(m)
+
 	return m.silo.Stop(ctx)
 }
 
 func (c *Cluster) halt(m *member) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
+
 	// The test may have left the cluster without a majority, and nobody needs its variables any more.
 	if err := m.silo.Stop(ctx); err != nil && !errors.Is(err, silo.ErrNotHandedOver) {
 		c.t.Errorf("stopping silo %s: %v", m.config.Advertise, err)
 	}
+
 	m.silo = nil
 }
 
@@ -344,6 +389,7 @@ func (c *Cluster) Restart(i int) {
 	c.t.Helper()
 	m := c.silos[i]
 	require.Nil(c.t, m.silo, "silo %d is up", i)
+
 	c.network.Wake()
 	c.start(m)
 	require.NotNil(c.t, m.silo)
@@ -355,12 +401,14 @@ func (c *Cluster) Operator() *cluster.Operator {
 	c.t.Helper()
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.operator == nil {
 		var err error
 		config := cluster.Config{Silos: c.silos[0].config.Join, Listen: "operator:1", Network: c.network.Messages, Logger: c.logger}
 		c.operator, err = cluster.Operate(c.t.Context(), config, "")
 		require.NoError(c.t, err)
 	}
+
 	return c.operator
 }
 
@@ -372,11 +420,13 @@ func (c *Cluster) stop() {
 			c.t.Errorf("closing the cluster.Operator: %v", err)
 		}
 	}
+
 	if c.Client != nil {
 		if err := c.Client.Close(); err != nil {
 			c.t.Errorf("closing the client: %v", err)
 		}
 	}
+
 	for _, m := range c.silos {
 		if m.silo != nil {
 			c.halt(m)
@@ -399,14 +449,18 @@ const mostOutput = 256 << 10
 func (o *output) Write(b []byte) (int, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	if o.of == nil {
 		return len(b), nil
 	}
-	o.kept, o.size = append(o.kept, bytes.Clone(b)), o.size+len(b)
+
+	o.kept = append(o.kept, bytes.Clone(b))
+	o.size = o.size + len(b)
 	for o.size > mostOutput {
 		o.size -= len(o.kept[0])
 		o.kept = o.kept[1:]
 	}
+
 	return len(b), nil
 }
 
@@ -425,7 +479,8 @@ func (o *output) endIfFailed() {
 
 	if o.of != nil && o.of.Failed() {
 		_, _ = o.of.Output().Write(unfold(bytes.Join(o.kept, nil)))
-		o.of, o.kept = nil, nil
+		o.of = nil
+		o.kept = nil
 	}
 }
 
@@ -435,7 +490,8 @@ func (o *output) end() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
-	o.of, o.kept = nil, nil
+	o.of = nil
+	o.kept = nil
 }
 
 // stack is the attribute of a log line that has the stack of a panic, quoted.

@@ -19,6 +19,7 @@ import (
 // What a test gives for the silos is theirs.
 func TestSilosHaveWhatTheyAreGiven(t *testing.T) {
 	t.Parallel()
+
 	refuse := errors.New("not today")
 	allowed := make(chan struct{})
 	c := graintest.StartWith(t, graintest.Config{
@@ -32,9 +33,11 @@ func TestSilosHaveWhatTheyAreGiven(t *testing.T) {
 			}
 		},
 	})
+
 	_, err := bank.GetAccount(c, "alice").Deposit(t.Context(), 1)
 	require.ErrorIs(t, err, grains.ErrDenied)
 	require.ErrorContains(t, err, refuse.Error())
+
 	close(allowed)
 	_, err = bank.GetAccount(c, "alice").Deposit(t.Context(), 1)
 	require.NoError(t, err)
@@ -56,11 +59,13 @@ func (f failed) Output() io.Writer { return f.out }
 // The stack of a grain that panicked can be read in the output of a test.
 func TestStackOfAPanicHasLines(t *testing.T) {
 	t.Parallel()
+
 	var out bytes.Buffer
 	t.Run("cluster", func(t *testing.T) {
 		c := graintest.Start(failed{t, &out}, 1, bank.Grains())
 		require.ErrorIs(t, bank.GetAccount(c, "alice").Panic(t.Context()), grains.ErrPanic)
 	})
+
 	require.Contains(t, out.String(), "a grain panicked")
 	require.Contains(t, out.String(), "\ngithub.com/martinelli-go/martinelli/integration/bank.(*account).Panic(")
 }

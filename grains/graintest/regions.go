@@ -36,12 +36,17 @@ type Regions struct {
 // StartRegions starts a cluster for each name, all with one Config, and links them.
 func StartRegions(t testing.TB, config Config, names ...string) *Regions {
 	t.Helper()
+
 	r := &Regions{t: t, clusters: map[string]*Cluster{}}
 	r.links, r.breakLinks = context.WithCancel(context.Background())
-	addresses, secret, network := map[string]string{}, rand.Text()+rand.Text(), silo.NewNetwork()
+	addresses := map[string]string{}
+	secret := rand.Text() + rand.Text()
+	network := silo.NewNetwork()
+
 	for _, name := range names {
 		addresses[name] = "https://" + name
 	}
+
 	require.Len(t, addresses, len(names), "each region needs a name of its own")
 	for _, name := range names {
 		region := &silo.Region{Name: name, Addresses: addresses, Secrets: []string{secret}, Transport: regionTransport{r, name}}
@@ -50,6 +55,7 @@ func StartRegions(t testing.TB, config Config, names ...string) *Regions {
 		r.clusters[name] = c
 		r.mu.Unlock()
 	}
+
 	return r
 }
 
@@ -69,8 +75,10 @@ func (r *Regions) Cut(names ...string) {
 	for _, name := range names {
 		r.Region(name).network.Wake()
 	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	r.breakLinks()
 	r.cutOff = slices.Clone(names)
 	r.links, r.breakLinks = context.WithCancel(context.Background())
@@ -80,9 +88,11 @@ func (r *Regions) Cut(names ...string) {
 func (r *Regions) Heal() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	for _, name := range r.cutOff {
 		r.clusters[name].network.Wake()
 	}
+
 	r.cutOff = nil
 }
 
@@ -90,18 +100,22 @@ func (r *Regions) Heal() {
 func (r *Regions) route(from, to string) (*silo.Silo, context.Context) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	c := r.clusters[to]
 	if c == nil || slices.Contains(r.cutOff, from) != slices.Contains(r.cutOff, to) {
 		return nil, nil
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	for range c.silos {
 		r.requests++
 		if s := c.silos[r.requests%len(c.silos)].reachable; s != nil {
 			return s, r.links
 		}
 	}
+
 	return nil, nil
 }
 
@@ -119,17 +133,20 @@ func (l regionTransport) RoundTrip(request *http.Request) (*http.Response, error
 	if s == nil {
 		return nil, errRegionAway
 	}
+
 	ctx, cancel := context.WithCancel(request.Context())
 	unlink := context.AfterFunc(links, cancel)
 	body, out := io.Pipe()
 	w := &streamed{Writer: out, response: http.Response{Header: http.Header{}, Body: body}, began: make(chan struct{})}
 	context.AfterFunc(ctx, func() { out.Close() })
+
 	go func() {
 		defer unlink()
 		defer cancel()
 		s.RegionHandler().ServeHTTP(w, request.WithContext(ctx))
 		w.WriteHeader(http.StatusOK)
 	}()
+
 	<-w.began
 	return &w.response, nil
 }

@@ -27,7 +27,8 @@ func depositing(faults Fault, deposit func(ctx context.Context, to purse.Purse, 
 		config: Config{Silos: 3, Grains: purse.Grains()},
 		faults: faults,
 		program: func(ctx context.Context, c *Cluster, r *rand.Rand) {
-			given, spent = 0, 0
+			given = 0
+			spent = 0
 			alice := purse.GetPurse(c, 1)
 
 			for range 50 {

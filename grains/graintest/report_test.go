@@ -32,8 +32,11 @@ func TestChild(t *testing.T) {
 		program   func(c *Cluster)
 		invariant func(context.Context, *Cluster) error
 	}{
-		"panic":           {0, func(*Cluster) { panic("on purpose") }, holds},
-		"goroutine":       {0, func(*Cluster) { go panic("on purpose"); time.Sleep(time.Second) }, holds},
+		"panic": {0, func(*Cluster) { panic("on purpose") }, holds},
+		"goroutine": {0, func(*Cluster) {
+			go panic("on purpose")
+			time.Sleep(time.Second)
+		}, holds},
 		"leak":            {0, func(*Cluster) { go func() { select {} }() }, holds},
 		"hang":            {0, func(*Cluster) { select {} }, holds},
 		"warning":         {0, func(c *Cluster) { c.logger.Warn("the cause") }, violated},

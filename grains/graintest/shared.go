@@ -21,5 +21,6 @@ func asShared(kinds []grains.Kind) []grains.Kind {
 			wire.WithSchema(new(wire.Schema), kinds[i:i+1])
 		}
 	}
+
 	return kinds
 }

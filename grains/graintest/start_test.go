@@ -16,12 +16,14 @@ import (
 func TestStartOfThreeSilos(t *testing.T) {
 	took := make([]time.Duration, 21)
 	for i := range took {
-		began, started := time.Now(), make(chan struct{})
+		began := time.Now()
+		started := make(chan struct{})
 		go func() { // outside of synctest, where the clock is real
 			<-started
 			took[i] = time.Since(began)
 			started <- struct{}{}
 		}()
+
 		synctest.Test(t, func(t *testing.T) {
 			c := Start(t, 3, purse.Grains())
 			started <- struct{}{}
@@ -29,6 +31,7 @@ func TestStartOfThreeSilos(t *testing.T) {
 			require.NoError(t, purse.GetPurse(c, 1).Change(t.Context(), 1))
 		})
 	}
+
 	slices.Sort(took)
 	t.Attr("seconds", fmt.Sprint(took[len(took)/2].Seconds()))
 }

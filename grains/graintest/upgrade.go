@@ -32,6 +32,7 @@ func (c *Cluster) UpgradeWith(config Config, silos ...int) {
 		c.configure(i, config)
 		stopped = append(stopped, c.silos[i])
 	}
+
 	c.network.Wake()
 	c.startTogether(stopped)
 	c.Settle()
@@ -50,6 +51,7 @@ func (c *Cluster) stopIfUp(i int) {
 func (d *Device) Upgrade(kinds []grains.Kind) {
 	t := d.cluster.t
 	t.Helper()
+
 	require.NoError(t, d.Close())
 	require.NoError(t, d.store.Open())
 	d.config.Grains = kinds

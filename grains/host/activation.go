@@ -48,6 +48,7 @@ func newActivation(h *Host, shard uint8, id wire.ID, kind *wire.GrainKind, grant
 		host: h, kind: kind, slot: uint16(grant.Slot), shard: shard, token: grant.Token,
 		gate: gate{shared: &h.gates, lastUsed: h.now()},
 	}
+
 	a.core = wire.NewCore(id, a)
 	h.Views.Lull.Nudge() // see Host.collect
 	return a
@@ -105,7 +106,9 @@ func (r *request) inheritRoot(of commit.Attempt) {
 	switch {
 	case of.IsZero():
 	case r.root.IsZero():
-		r.root, r.after, r.indirect = wire.BlockID(of.ID), of.N, true
+		r.root = wire.BlockID(of.ID)
+		r.after = of.N
+		r.indirect = true
 	case r.traits.Idempotent: // see parts.go
 		within := of
 		r.within = &within
@@ -138,6 +141,7 @@ func (a *activation) run(ctx context.Context, r *request) (verdict, error) {
 	if p := a.host.paused.Load(); p != nil {
 		p.holdBack(ctx, a, r)
 	}
+
 	reentered, err := a.findReentry(t, r)
 	if err != nil && r.escapesCycle(ctx, a) {
 		return notRun, errSlowTurn
@@ -145,10 +149,13 @@ func (a *activation) run(ctx context.Context, r *request) (verdict, error) {
 	if err != nil {
 		return notRun, err
 	}
+
 	// After errSlowTurn, Host.try takes the call to the secondary activation (secondary.go).
-	if r.mayDivert = a.mayUseSecondary(r, reentered); r.mayDivert && (a.hasSlowTurn(0) || a.hasUsedSecondary(r)) {
+	r.mayDivert = a.mayUseSecondary(r, reentered)
+	if r.mayDivert && (a.hasSlowTurn(0) || a.hasUsedSecondary(r)) {
 		return notRun, errSlowTurn
 	}
+
 	s := &a.host.table.shards[a.shard]
 	if err := a.host.limits.admit(s, a.id(), r); err != nil {
 		return notRun, err
@@ -196,7 +203,8 @@ func newTurn(ctx context.Context, a *activation, r *request) *turn {
 		t.traits |= reentrant
 	}
 	if r.background != nil {
-		if t.traits |= inBackground; !r.traits.Reminder {
+		t.traits |= inBackground
+		if !r.traits.Reminder {
 			t.traits |= ofBacklog
 		}
 	}
@@ -257,7 +265,8 @@ func (a *activation) perform(ctx context.Context, t *turn, r *request, inside bo
 	}
 	if impl == nil && !r.withoutGrain {
 		var retry bool
-		if impl, retry, err = a.activate(ctx, t, r); retry {
+		impl, retry, err = a.activate(ctx, t, r)
+		if retry {
 			return notRun, err
 		}
 
@@ -340,5 +349,6 @@ func (a *activation) guard(method string, f func() error) (err error) {
 			err = a.Panicked(method, p, debug.Stack())
 		}
 	}()
+
 	return f()
 }

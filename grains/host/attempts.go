@@ -78,9 +78,11 @@ func (p *attemptTable) expect(a commit.Attempt, coordinator string) {
 func (p *attemptTable) addPlanned(a commit.Attempt, coordinator string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if p.isOver(a, coordinator) || p.closed {
 		return false
 	}
+
 	p.get(a, coordinator).planned = true
 	return true
 }
@@ -96,13 +98,16 @@ func (p *attemptTable) get(a commit.Attempt, coordinator string) *attempt {
 	at := p.attempts[a]
 	if at == nil {
 		if last := len(p.spare) - 1; last >= 0 {
-			at, p.spare = p.spare[last], p.spare[:last]
+			at = p.spare[last]
+			p.spare = p.spare[:last]
 		} else {
 			at = new(attempt)
 		}
+
 		at.coordinator, at.heard, at.visits = coordinator, time.Now(), at.room[:0]
 		p.attempts[a] = at
 	}
+
 	return at
 }
 
@@ -111,15 +116,19 @@ func (p *attemptTable) get(a commit.Attempt, coordinator string) *attempt {
 func (p *attemptTable) join(a commit.Attempt, coordinator string, at *activation) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if p.isOver(a, coordinator) && !p.faults.admitLate.On() || p.closed {
 		return errOver
 	}
+
 	t := p.attempts[a]
 	if t == nil {
 		t = p.get(a, coordinator)
 	} else if coordinator != p.config.Addr {
-		t.heard, t.missed = time.Now(), 0
+		t.heard = time.Now()
+		t.missed = 0
 	}
+
 	p.visit(t, at)
 	return nil
 }
@@ -167,6 +176,7 @@ func (t *attempt) visitOf(at *activation) *visit {
 			return v
 		}
 	}
+
 	return nil
 }
 
@@ -185,6 +195,7 @@ func (p *attemptTable) noteOver(coordinator string, a commit.Attempt) {
 func (p *attemptTable) age() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	p.over.Age()
 	now := time.Now()
 	for _, t := range p.attempts {
@@ -197,6 +208,7 @@ func (p *attemptTable) visit(t *attempt, at *activation) *visit {
 	if v := t.visitOf(at); v != nil {
 		return v
 	}
+
 	// If an attempt was taken for lost and comes back, what it did here before is forgotten. Its coordinator sees that,
 	// because the visit has another number.
 	number := p.epoch
@@ -204,10 +216,12 @@ func (p *attemptTable) visit(t *attempt, at *activation) *visit {
 		number += uint64(p.table.number(at.shard))
 		p.table.shards[at.shard].visits.Add(1)
 	}
+
 	v := &t.first
 	if len(t.visits) > 0 {
 		v = new(visit)
 	}
+
 	*v = visit{at: at, record: commit.Record{Participant: commit.Participant{Node: p.config.Addr, Grain: at.participant(number), Activation: number}}}
 	t.visits = append(t.visits, v)
 	return v
@@ -224,11 +238,14 @@ var (
 func (p *attemptTable) change(a commit.Attempt, at *activation, do func(*commit.Record) error) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	t := p.attempts[a]
 	if t == nil {
 		return errOver
 	}
+
 	v := p.visit(t, at)
+
 	// Records may reach the coordinator twice, or out of order. It keeps the highest revision.
 	v.record.Revision++
 	return do(&v.record)
@@ -246,6 +263,7 @@ func (p *attemptTable) read(a commit.Attempt, at *activation, r commit.Read) err
 				return errTwoVersions
 			}
 		}
+
 		rec.Reads = addPart(&p.parts.reads, rec.Reads, r)
 		return nil
 	})
@@ -258,6 +276,7 @@ func (p *attemptTable) wrote(a commit.Attempt, at *activation, w commit.Write) e
 			rec.Writes = addPart(&p.parts.writes, nil, w)
 			return nil
 		}
+
 		writes := append([]commit.Write(nil), rec.Writes...) // records that were passed on are not changed
 		for i := range writes {
 			if writes[i].Key == w.Key {
@@ -266,6 +285,7 @@ func (p *attemptTable) wrote(a commit.Attempt, at *activation, w commit.Write) e
 				return nil
 			}
 		}
+
 		rec.Writes = append(writes, w)
 		return nil
 	})
@@ -279,6 +299,7 @@ func (p *attemptTable) operated(a commit.Attempt, at *activation, o commit.Opera
 		} else {
 			rec.Ops = append(slices.Clip(rec.Ops), o)
 		}
+
 		return nil
 	})
 }
@@ -287,6 +308,7 @@ func (p *attemptTable) operated(a commit.Attempt, at *activation, o commit.Opera
 func (p *attemptTable) record(a commit.Attempt, at *activation) (commit.Record, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if t := p.attempts[a]; t != nil {
 		for _, v := range t.visits {
 			if v.at == at {
@@ -295,6 +317,7 @@ func (p *attemptTable) record(a commit.Attempt, at *activation) (commit.Record, 
 			}
 		}
 	}
+
 	return commit.Record{}, false
 }
 
@@ -309,6 +332,7 @@ func (p *attemptTable) wound(a commit.Attempt) {
 	t.wounded = true
 	coordinator := t.coordinator
 	p.mu.Unlock()
+
 	p.config.Blocks.Wound(coordinator, a)
 }
 
@@ -338,6 +362,7 @@ func (p *attemptTable) tell(n link.Notice) {
 		p.mu.Unlock()
 		return
 	}
+
 	// applies says that the visited activations must hear of the notice: it ends the attempt, or is the first to say that
 	// the attempt is submitted. Any other notice is a sign of life.
 	applies, over := true, false
@@ -347,10 +372,12 @@ func (p *attemptTable) tell(n link.Notice) {
 		p.evict(t, func(commit.Loaded) bool { return true })
 		over = true
 	default:
-		t.heard, t.missed = time.Now(), 0
+		t.heard = time.Now()
+		t.missed = 0
 		applies = n.Kind == link.NoticeSubmitted && !t.submitted
 		t.submitted = t.submitted || applies
 	}
+
 	// A planned attempt leaves its lines when it is submitted or over, or goes on without its plan.
 	leaves := t.planned && (applies || n.Kind == link.NoticeUnplanned)
 	t.planned = t.planned && !leaves
@@ -362,12 +389,14 @@ func (p *attemptTable) tell(n link.Notice) {
 		if v.ends && applies {
 			ending = append(ending, v.at)
 		}
+
 		// n.Stale has the reads that the ledger has found out of date. applyNotice compares them with those that were made
 		// here.
 		if len(n.Stale) > 0 {
 			reads = append(reads, v.record.Reads...)
 		}
 	}
+
 	if over && len(p.spare) < maxSpareAttempts { // nobody uses an attempt without p.mu
 		*t = attempt{}
 		p.spare = append(p.spare, t)
@@ -382,9 +411,11 @@ func (p *attemptTable) tell(n link.Notice) {
 	for i := 0; i < len(visited) && applies; i++ {
 		forgo = visited[i].states.applyNotice(&visited[i].gate, n, reads) || forgo
 	}
+
 	if leaves {
 		p.lines.leave(n.Attempt)
 	}
+
 	// The attempt has failed after an early lock release. The leader may be holding back its successors, which it can refuse
 	// now.
 	if forgo {
@@ -398,6 +429,7 @@ func (p *attemptTable) close() {
 	p.closed = true
 	all := slices.Collect(maps.Keys(p.attempts))
 	p.mu.Unlock()
+
 	for _, a := range all {
 		p.tell(link.Notice{Kind: link.NoticeLost, Attempt: a})
 	}
@@ -409,7 +441,10 @@ func (p *attemptTable) close() {
 func (p *attemptTable) overdue(since time.Time) (silent, missed, wounded map[commit.Attempt]string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	silent, missed, wounded = map[commit.Attempt]string{}, map[commit.Attempt]string{}, map[commit.Attempt]string{}
+
+	silent = map[commit.Attempt]string{}
+	missed = map[commit.Attempt]string{}
+	wounded = map[commit.Attempt]string{}
 	for a, t := range p.attempts {
 		if t.wounded {
 			wounded[a] = t.coordinator
@@ -417,11 +452,13 @@ func (p *attemptTable) overdue(since time.Time) (silent, missed, wounded map[com
 		if t.missed > 0 {
 			missed[a] = t.coordinator
 		}
+
 		if t.heard.Before(since) && !t.asked {
 			t.asked = true
 			silent[a] = t.coordinator
 		}
 	}
+
 	return silent, missed, wounded
 }
 
@@ -429,6 +466,7 @@ func (p *attemptTable) overdue(since time.Time) (silent, missed, wounded map[com
 func (p *attemptTable) answered(a commit.Attempt, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if t := p.attempts[a]; t != nil {
 		t.asked = false
 		if !ok {
@@ -442,8 +480,10 @@ func (p *attemptTable) answered(a commit.Attempt, ok bool) {
 func (p *attemptTable) silence(a commit.Attempt) (silent time.Duration, missed int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if t := p.attempts[a]; t != nil {
 		return time.Since(t.heard), t.missed
 	}
+
 	return 0, 0
 }

@@ -25,11 +25,17 @@ type Client struct{ Addr, Principal string }
 func (h *Host) setOrigin(req *link.CallRequest, client *Client) {
 	switch {
 	case client != nil:
-		req.By, req.Chain, req.Within, req.Background = view.Grant{}, nil, commit.Attempt{}, nil
+		req.By = view.Grant{}
+		req.Chain = nil
+		req.Within = commit.Attempt{}
+		req.Background = nil
 		req.Caused = false
 		req.CausePosition = 0
-		req.Origin, req.Principal, req.Claims = link.OriginClient, client.Principal, nil
+		req.Origin = link.OriginClient
+		req.Principal = client.Principal
+		req.Claims = nil
 		req.Values = h.clientValues(req.Values, wire.Origin{Principal: client.Principal, Client: true, Direct: true})
+
 		if !req.Block.IsPlain() {
 			req.Coordinator, req.Block.Timestamp = client.Addr, req.Block.Bounded(time.Now())
 		}
@@ -37,11 +43,13 @@ func (h *Host) setOrigin(req *link.CallRequest, client *Client) {
 			req.ChangesAt = client.Addr
 		}
 	case !req.Forwarded:
-		req.Origin, req.Principal = link.OriginSilo, ""
+		req.Origin = link.OriginSilo
+		req.Principal = ""
 	case req.Origin == link.OriginClient && !req.Values.Origin().Direct:
 		// A silo of an earlier release does not say how the client is connected. A session is trusted less.
 		req.Values = req.Values.From(wire.Origin{Principal: req.Principal, Client: true, Session: true, Direct: true})
 	}
+
 	req.Values = req.Values.WithClaims(req.Claims)
 
 	// The background work of a silo of release 0.5 names no cause.
@@ -55,11 +63,13 @@ func (h *Host) clientValues(sent *wire.Values, o wire.Origin) *wire.Values {
 	if sent != nil {
 		return sent.From(o)
 	}
+
 	last := h.lastClient.Load()
 	if last.Origin() != o {
 		last = sent.From(o)
 		h.lastClient.Store(last)
 	}
+
 	return last
 }
 
@@ -67,14 +77,17 @@ func (h *Host) clientValues(sent *wire.Values, o wire.Origin) *wire.Values {
 // may be of a build that does not know the method. Reply and refused are nil if the call may run here. Refused says that
 // this silo does not serve the grain. Calls that silos have made are not checked. OriginUnsaid marks a call that a silo of
 // the first release has forwarded, without saying whose it is.
-func (h *Host) authorize(ctx context.Context, req *link.CallRequest, kind wire.Kind, called wire.Handler, method string) (reply *link.CallReply, refused error) {
+func (h *Host) authorize(ctx context.Context, req *link.CallRequest, kind wire.Kind,
+	called wire.Handler, method string) (reply *link.CallReply, refused error) {
 	if h.Authorize == nil || req.Origin == link.OriginSilo || h.faults.trustForwarded.On() && req.Forwarded {
 		return nil, nil
 	}
+
 	byGrain := req.By.Kind != "" || len(req.Chain) > 0 // clients cannot say so
 	if req.Origin == link.OriginUnsaid && byGrain {
 		return nil, nil
 	}
+
 	// If the slot is moving, the call still goes to the gate, so that its block can wound the younger blocks there.
 	if _, refused := h.ownership.grantFor(req.To); refused != nil && !isMoving(refused) && !h.isWorker(req.To) {
 		return nil, refused
@@ -83,10 +96,12 @@ func (h *Host) authorize(ctx context.Context, req *link.CallRequest, kind wire.K
 		// A silo of the first release has forwarded the call, and does not say whose it is. The caller shall come here directly.
 		return &link.CallReply{Status: link.StatusNotOwner, Number: h.ownership.newest().Number, Holder: h.Addr}, nil
 	}
+
 	asked := &wire.Asked{
 		Origin: req.Values.Origin(), Written: req.Values.Written(), InBlock: !req.Block.IsPlain(), Kind: kind, Method: called, Args: req.Args,
 		Claims: req.Claims,
 	}
+
 	switch err := h.Authorize(wire.Asking(ctx, asked), wire.Access{Principal: req.Principal, Grain: req.To, Method: method}); {
 	case err == nil:
 		return nil, nil
@@ -104,10 +119,12 @@ func (h *Host) refuseForeignID(ctx context.Context, req *link.CallRequest, clien
 	if client == nil || h.MayUse == nil {
 		return nil
 	}
+
 	for _, number := range [...]uint64{req.Root.Client, req.Block.Attempt.ID.Client} {
 		if number == 0 {
 			continue
 		}
+
 		switch err := h.MayUse(ctx, client.Principal, number); {
 		case errors.Is(err, wire.ErrNotExecuted):
 			return &link.CallReply{Status: link.StatusRefused, Detail: err.Error()}
@@ -115,6 +132,7 @@ func (h *Host) refuseForeignID(ctx context.Context, req *link.CallRequest, clien
 			return &link.CallReply{Status: link.StatusDenied, Detail: err.Error()}
 		}
 	}
+
 	return nil
 }
 

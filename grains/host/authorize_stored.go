@@ -18,7 +18,10 @@ func (h *Host) authorizeStored(ctx context.Context, req *link.CallRequest, kind 
 
 	switch stored := wire.ReminderIn(called, req.Args); {
 	case stored.IsAlwaysActive() && req.Values.Origin().Session:
-		return &link.CallReply{Status: link.StatusDenied, Detail: "a session cannot decide whether a grain is always active. Let a method of the grain do that"}, nil
+		return &link.CallReply{
+			Status: link.StatusDenied,
+			Detail: "a session cannot decide whether a grain is always active. Let a method of the grain do that",
+		}, nil
 	case stored.IsDelayed():
 		return h.authorize(ctx, req, kind, called, "ClearReminder")
 	}

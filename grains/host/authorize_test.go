@@ -19,12 +19,14 @@ import (
 // A silo of an earlier release sends a client's call on with its principal alone. That client does not count as one at the port.
 func TestWhoAnOldSiloSpeaksFor(t *testing.T) {
 	t.Parallel()
+
 	w := start(t, 1)
 	var origin wire.Origin
 	w.silos[0].host.Authorize = func(ctx context.Context, _ wire.Access) error {
 		origin = wire.OriginOf(ctx)
 		return wire.ErrDenied
 	}
+
 	req := link.CallRequest{To: wire.NewID(kindName, w.key(0, 0)), Method: run.Number, Forwarded: true, Origin: link.OriginClient, Principal: "bob"}
 	_, err := w.silos[0].host.Serve(within(t, 20*time.Second), req.Append(nil))
 	require.NoError(t, err)
@@ -34,6 +36,7 @@ func TestWhoAnOldSiloSpeaksFor(t *testing.T) {
 // The silo that has a grain asks whether a client's call may run there, whoever sent it on.
 func TestWhoRunsACallAsks(t *testing.T) {
 	t.Parallel()
+
 	var asked []wire.Access
 	begin := func(faults ...host.Fault) (w *world, send func(req link.CallRequest) link.CallReply) {
 		w = start(t, 2, faults...)
@@ -42,6 +45,7 @@ func TestWhoRunsACallAsks(t *testing.T) {
 			asked = append(asked, a)
 			return fmt.Errorf("%v: %w", a, wire.ErrDenied)
 		}
+
 		w.scripts = []script{nothing}
 		return w, func(req link.CallRequest) link.CallReply {
 			req.To, req.Method, req.Args = wire.NewID(kindName, w.key(1, 0)), run.Number, wire.IntCodec[int64]().Append(nil, 0)
@@ -52,6 +56,7 @@ func TestWhoRunsACallAsks(t *testing.T) {
 			return reply
 		}
 	}
+
 	w, send := begin()
 	for _, said := range []link.CallRequest{
 		{}, {OneWay: true}, {Origin: link.OriginSilo, Principal: "alice"}, {By: view.Grant{Kind: kindName}}, {Chain: []link.Link{{}}},
@@ -60,6 +65,7 @@ func TestWhoRunsACallAsks(t *testing.T) {
 		require.Equal(t, link.StatusDenied, reply.Status, "%+v", said)
 		require.Contains(t, reply.Detail, "bob calling test.Grain/"+w.key(1, 0)+".Run")
 	}
+
 	require.Len(t, asked, 5)
 	require.Zero(t, w.ran(w.silos[1]))
 
@@ -72,9 +78,11 @@ func TestWhoRunsACallAsks(t *testing.T) {
 		require.NoError(t, err)
 		return reply
 	}
+
 	reply := forwarded(unsaid)
 	require.Equal(t, []any{link.StatusNotOwner, w.silos[1].addr}, []any{reply.Status, reply.Holder})
 	require.Zero(t, w.ran(w.silos[1]))
+
 	unsaid.Chain = []link.Link{{Grain: wire.NewID(kindName, w.key(0, 0))}}
 	require.Equal(t, link.StatusOK, forwarded(unsaid).Status, "a grain's call, which a client cannot make up")
 	require.NoError(t, w.call(within(t, 20*time.Second), w.silos[0], w.key(1, 0), nothing))
@@ -92,10 +100,12 @@ func TestWhoRunsACallAsks(t *testing.T) {
 			return nil
 		})
 	}()
+
 	<-runs
 	w.silos[1].stands.Store(w.silos[1].stands.Load().Sealed(wire.NewID(kindName, w.key(1, 0))))
 	w.seal(w.silos[1], w.key(1, 0))
 	require.Equal(t, link.StatusDenied, send(link.CallRequest{}).Status)
+
 	close(end)
 	require.NoError(t, <-over)
 
@@ -107,16 +117,25 @@ func TestWhoRunsACallAsks(t *testing.T) {
 // The age that a client says its block has does not count if its clock is wrong.
 func TestClientsClocksAreChecked(t *testing.T) {
 	t.Parallel()
+
 	w := start(t, 1)
 	var seen commit.Timestamp
 	w.scripts = []script{func(ctx context.Context, _ *grain) error {
 		seen = link.BranchOf(wire.BlockOf(ctx)).Holder.Timestamp
 		return nil
 	}}
+
 	by := commit.Holder{Attempt: commit.Attempt{ID: commit.ID{Client: 7, Seq: 1}, N: 1}}
 	for _, said := range []int64{1, time.Now().UnixNano()} {
 		by.Timestamp = commit.Timestamp{Time: said, Client: 7, Seq: 1}
-		req := link.CallRequest{To: wire.NewID(kindName, w.key(0, 0)), Method: run.Number, Args: wire.IntCodec[int64]().Append(nil, 0), Block: by, Coordinator: "client"}
+		req := link.CallRequest{
+			To:          wire.NewID(kindName, w.key(0, 0)),
+			Method:      run.Number,
+			Args:        wire.IntCodec[int64]().Append(nil, 0),
+			Block:       by,
+			Coordinator: "client",
+		}
+
 		_, err := w.silos[0].host.ServeClient(within(t, 20*time.Second), host.Client{}, req.Append(nil))
 		require.NoError(t, err)
 		require.Equal(t, said != 1, seen == by.Timestamp, "%+v", seen)

@@ -69,20 +69,27 @@ func (b *backgroundTries) enter(req *link.CallRequest, size, room int) (leave fu
 	try, m := req.Try, methodOf{req.To.Kind(), req.Method}
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	if has := b.methods[m]; has.calls >= room-b.total.calls || has.bytes >= tryBytes-b.total.bytes {
 		return nil, false
 	}
+
 	if b.tries == nil {
-		b.tries, b.methods = map[uint64]int{}, map[methodOf]amount{}
+		b.tries = map[uint64]int{}
+		b.methods = map[methodOf]amount{}
 	}
+
 	b.tries[try]++
 	b.methods[m], b.total = b.methods[m].plus(1, size), b.total.plus(1, size)
 	return func() {
 		b.mu.Lock()
 		defer b.mu.Unlock()
-		if b.tries[try]--; b.tries[try] == 0 {
+
+		b.tries[try]--
+		if b.tries[try] == 0 {
 			delete(b.tries, try)
 		}
+
 		b.methods[m], b.total = b.methods[m].plus(-1, -size), b.total.plus(-1, -size)
 	}, true
 }
@@ -91,11 +98,14 @@ func (b *backgroundTries) enter(req *link.CallRequest, size, room int) (leave fu
 func (b *backgroundTries) succeed(k durableCall) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	if b.succeeded == nil {
 		b.succeeded = map[durableCall]struct{}{}
 	}
+
 	b.succeeded[k] = struct{}{}
-	if b.order = append(b.order, k); len(b.order) > rememberedCalls {
+	b.order = append(b.order, k)
+	if len(b.order) > rememberedCalls {
 		delete(b.succeeded, b.order[0])
 		b.order = b.order[1:]
 	}
@@ -114,11 +124,14 @@ func (h *Host) ServeTry(_ context.Context, payload []byte) ([]byte, error) {
 	if len(payload) != 8 {
 		return nil, errors.New("the name of a try has 8 bytes")
 	}
+
 	h.background.mu.Lock()
 	defer h.background.mu.Unlock()
+
 	if h.background.tries[binary.BigEndian.Uint64(payload)] == 0 {
 		return nil, nil
 	}
+
 	return []byte{1}, nil
 }
 
@@ -132,34 +145,47 @@ func (a *activation) runBackground(t *turn, impl any, r *request) error {
 		if a.host.background.hasSucceeded(durableCall{b.Keeper, b.ID}) {
 			return nil
 		}
+
 		switch wanted, err := a.isWanted(t, impl, *b); {
 		case err != nil:
-			return &wire.CallError{To: a.id(), Method: r.name, Cause: wire.ErrNotExecuted, Detail: "the ledger has not said whether it is still wanted: " + err.Error()}
+			return &wire.CallError{
+				To:     a.id(),
+				Method: r.name,
+				Cause:  wire.ErrNotExecuted,
+				Detail: "the ledger has not said whether it is still wanted: " + err.Error(),
+			}
 		case !wanted:
 			return nil
 		}
 	}
+
 	timed := &link.TimeLimit{Parent: t, At: time.Now().Add(b.Limit()), Cause: errTimeout}
 	defer timed.Cancel()
+
 	var ctx context.Context = timed
+
 	// A method without a timeout of its own sees no deadline, although it is cancelled after b.Limit.
 	if b.Timeout <= 0 {
 		ctx = wire.WithoutDeadline(ctx)
 	}
+
 	return a.guard(r.name, func() (err error) {
 		if len(a.host.Incoming) == 0 {
 			err = r.what.Run(ctx, impl)
 		} else {
 			err = intercepted(ctx, t, impl, *r)
 		}
+
 		// Explain the error only if this timeout has caused it, and it does not say so yet.
 		if err == nil || context.Cause(timed) != errTimeout || !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, errTimeout) {
 			return err
 		}
+
 		err = fmt.Errorf("the method's %v are over: raise that with //grain:timeout: %w", b.Limit(), err)
 		if s, ok := r.what.(*encodedCall); ok {
 			return s.fail(err)
 		}
+
 		return err
 	})
 }
@@ -178,15 +204,19 @@ func (a *activation) isWanted(t *turn, impl any, b wire.Background) (bool, error
 		known = loaded || c.versions.Tentative()
 		has = loaded && wire.Reminds(c.Cell, b.ID)
 	}
+
 	a.gate.unlock()
 	if has || a.host.Work == nil {
 		return true, nil
 	}
+
 	ctx, cancel := context.WithTimeout(t, checkTime)
 	defer cancel()
+
 	if !known {
 		return isWorkKept(ctx, a, b)
 	}
+
 	all, err := wire.RemindersOf(ctx, impl.(wire.Implementation))
 	return slices.ContainsFunc(all, func(r wire.Reminder) bool { return r.ID == b.ID }), err
 }

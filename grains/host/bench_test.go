@@ -34,14 +34,17 @@ func BenchmarkLocalCall(b *testing.B) {
 		Self: n.id, Addr: n.addr, Views: n.views, Standing: n.stands.Load, Now: func() time.Duration { return time.Since(start) },
 		Kinds: map[string]wire.Kind{kindName: kind}, Logger: slog.New(slog.DiscardHandler),
 	})
+
 	at := wire.NewRef(wire.NewCaller(plain{call: n.host.Call}), kindName, "a")
 	ctx := b.Context()
 	b.ReportAllocs()
+
 	for b.Loop() {
 		if _, err := wire.Call(ctx, at, &idle, 1); err != nil {
 			b.Fatal(err)
 		}
 	}
+
 	b.StopTimer()
 	if err := n.host.Stop(context.Background()); err != nil {
 		b.Fatal(err)
@@ -58,26 +61,31 @@ func BenchmarkIdleGrains(b *testing.B) {
 		Self: n.id, Addr: n.addr, Views: n.views, Standing: n.stands.Load, Now: func() time.Duration { return time.Since(start) },
 		Kinds: map[string]wire.Kind{kindName: kind}, Logger: slog.New(slog.DiscardHandler),
 	})
+
 	caller := wire.NewCaller(plain{call: n.host.Call})
 	keys := make([]string, b.N)
 	for i := range keys {
 		keys[i] = fmt.Sprintf("grain-%d", i)
 	}
+
 	heap := func() uint64 {
 		runtime.GC()
 		var m runtime.MemStats
 		runtime.ReadMemStats(&m)
 		return m.HeapAlloc
 	}
+
 	ctx := b.Context()
 	before := heap()
 	b.ReportAllocs()
 	b.ResetTimer()
+
 	for _, key := range keys {
 		if _, err := wire.Call(ctx, wire.NewRef(caller, kindName, key), &idle, 1); err != nil {
 			b.Fatal(err)
 		}
 	}
+
 	b.StopTimer()
 	b.ReportMetric(float64(heap()-before)/float64(b.N), "heap-B/grain")
 	if err := n.host.Stop(context.Background()); err != nil {
@@ -101,6 +109,7 @@ func BenchmarkCollectGrains(b *testing.B) {
 		},
 		IdleAfter: time.Hour, MemoryLimit: -1, Logger: slog.New(slog.DiscardHandler),
 	})
+
 	caller := wire.NewCaller(plain{call: n.host.Call})
 	ctx := b.Context()
 	call := func(kind, key string) {
@@ -108,9 +117,11 @@ func BenchmarkCollectGrains(b *testing.B) {
 			b.Error(err)
 		}
 	}
+
 	for i := range b.N {
 		call(kindName, fmt.Sprintf("grain-%d", i))
 	}
+
 	runtime.GC()
 	var over atomic.Bool
 	took := make(chan []time.Duration, 1) // one: the only send never waits
@@ -123,24 +134,30 @@ func BenchmarkCollectGrains(b *testing.B) {
 			} else {
 				call(busy, "a")
 			}
+
 			all = append(all, time.Since(began))
 		}
+
 		took <- all
 	}()
+
 	b.ResetTimer()
 	n.host.CollectIdle()
 	b.StopTimer()
 	over.Store(true)
 	all := <-took
+
 	if left := n.host.Activations(kindName); left > 0 {
 		b.Errorf("%d grains are left", left)
 	}
+
 	slices.Sort(all)
 	b.ReportMetric(float64(len(all)), "calls")
 	if len(all) > 0 {
 		b.ReportMetric(float64(all[len(all)*999/1000])/1e6, "p99.9-ms")
 		b.ReportMetric(float64(all[len(all)-1])/1e6, "max-ms")
 	}
+
 	if err := n.host.Stop(context.Background()); err != nil {
 		b.Fatal(err)
 	}
@@ -158,9 +175,11 @@ func BenchmarkLocalReads(b *testing.B) {
 		Self: n.id, Addr: n.addr, Views: n.views, Standing: n.stands.Load, Now: func() time.Duration { return time.Since(start) },
 		Kinds: map[string]wire.Kind{kindName: kind}, Logger: slog.New(slog.DiscardHandler),
 	})
+
 	at := wire.NewRef(wire.NewCaller(plain{call: n.host.Call}), kindName, "a")
 	ctx := b.Context()
 	b.ReportAllocs()
+
 	b.Run("alone", func(b *testing.B) {
 		b.ReportAllocs()
 		for b.Loop() {
@@ -169,6 +188,7 @@ func BenchmarkLocalReads(b *testing.B) {
 			}
 		}
 	})
+
 	b.Run("together", func(b *testing.B) {
 		b.ReportAllocs()
 		b.RunParallel(func(pb *testing.PB) {
@@ -179,6 +199,7 @@ func BenchmarkLocalReads(b *testing.B) {
 			}
 		})
 	})
+
 	if err := n.host.Stop(context.Background()); err != nil {
 		b.Fatal(err)
 	}

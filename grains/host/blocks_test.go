@@ -25,6 +25,7 @@ import (
 // Participants ask about a block that is silent for long; that breaks nothing.
 func TestALongBlockIsNotBrokenByBeingAskedAbout(t *testing.T) {
 	t.Parallel()
+
 	tries := func(bound time.Duration, faults ...host.Fault) int {
 		w := start(t, 2, faults...)
 		a, b := w.key(0, 0), w.key(1, 0)
@@ -36,6 +37,7 @@ func TestALongBlockIsNotBrokenByBeingAskedAbout(t *testing.T) {
 				if err := g.call(ctx, b, work); err != nil {
 					return err
 				}
+
 				backoff.Sleep(ctx, 200*time.Millisecond) // ten times as long as a participant keeps still
 				return g.call(ctx, b, work)
 			})
@@ -43,6 +45,7 @@ func TestALongBlockIsNotBrokenByBeingAskedAbout(t *testing.T) {
 		if err != nil {
 			return -1
 		}
+
 		require.EqualValues(t, 2, w.value(b))
 		return tries
 	}
@@ -60,6 +63,7 @@ func TestALongBlockOutlivesLostConnections(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			tries := func(bound time.Duration, faults ...host.Fault) int {
 				w := start(t, 2, faults...)
 				var questions atomic.Int32
@@ -71,9 +75,12 @@ func TestALongBlockOutlivesLostConnections(t *testing.T) {
 					case 4:
 						close(asked)
 					}
+
 					return nil
 				}
-				b, tries := w.key(1, 0), 0
+
+				b := w.key(1, 0)
+				tries := 0
 				coordinator := begin(w)
 				err := txn.Atomic(within(t, bound), coordinator, func(ctx context.Context) error {
 					tries++
@@ -81,15 +88,18 @@ func TestALongBlockOutlivesLostConnections(t *testing.T) {
 					if err := w.call(ctx, coordinator, b, work); err != nil {
 						return err
 					}
+
 					select {
 					case <-asked:
 					case <-ctx.Done():
 					}
+
 					return w.call(ctx, coordinator, b, work)
 				})
 				if err != nil {
 					return -1
 				}
+
 				require.EqualValues(t, 2, w.value(b))
 				return tries
 			}
@@ -106,8 +116,11 @@ func TestAClientThatIsGoneLosesItsBlocks(t *testing.T) {
 	for name, end := range map[string]func(w *world, client string){
 		"killed":       func(w *world, client string) { w.network.Kill(client) },
 		"stands still": func(w *world, client string) { w.network.Cut(w.silos[0].addr, client) },
-		"port closed":  func(w *world, client string) { w.network.Kill(client); w.refusing.Store(true) },
-		"lives":        func(*world, string) {},
+		"port closed": func(w *world, client string) {
+			w.network.Kill(client)
+			w.refusing.Store(true)
+		},
+		"lives": func(*world, string) {},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -115,26 +128,32 @@ func TestAClientThatIsGoneLosesItsBlocks(t *testing.T) {
 				w := &world{t: t, network: &actor.Network{}, runs: map[string]int{}, ledger: commit.NewLedger(commit.Config{}), patient: true}
 				w.with(1)
 				w.up(1, w.silos...)
-				client, key := w.client(), w.key(0, 0)
+				client := w.client()
+				key := w.key(0, 0)
 				gone, cancel := context.WithTimeout(t.Context(), time.Minute)
 				defer cancel()
+
 				held, over := make(chan struct{}), make(chan struct{})
 				go func() {
 					defer close(over)
+
 					_ = txn.Atomic(gone, client, func(ctx context.Context) error {
 						if err := w.call(ctx, client, key, func(ctx context.Context, g *grain) error { return g.add(ctx, 1) }); err != nil {
 							return err
 						}
+
 						close(held)
 						<-gone.Done()
 						return gone.Err()
 					})
 				}()
+
 				<-held
 				time.Sleep(3700 * time.Millisecond) // it is asked about meanwhile, and answers
 				end(w, client.addr)
 				began := time.Now()
 				require.NoError(t, w.call(within(t, 2*time.Minute), w.silos[0], key, adds(5)))
+
 				took := time.Since(began)
 				switch name {
 				case "lives":
@@ -145,6 +164,7 @@ func TestAClientThatIsGoneLosesItsBlocks(t *testing.T) {
 					require.LessOrEqual(t, took, 5*time.Second)
 					require.GreaterOrEqual(t, took, 2*time.Second)
 				}
+
 				require.EqualValues(t, 5, w.value(key))
 				cancel()
 				<-over
@@ -156,10 +176,12 @@ func TestAClientThatIsGoneLosesItsBlocks(t *testing.T) {
 // A block that fails, panics, or whose coordinator is gone leaves nothing that the next one meets.
 func TestAnAbortedBlockLeavesNothing(t *testing.T) {
 	t.Parallel()
+
 	w := start(t, 3)
 	a, b := w.key(0, 0), w.key(1, 0)
 	ctx := within(t, 20*time.Second)
 	gaveUp := errors.New("gave up")
+
 	work := func(end func() error) script {
 		return func(ctx context.Context, g *grain) error {
 			return txn.Atomic(ctx, g, func(ctx context.Context) error {
@@ -169,31 +191,37 @@ func TestAnAbortedBlockLeavesNothing(t *testing.T) {
 				if err := g.call(ctx, b, func(ctx context.Context, g *grain) error { return g.add(ctx, 1) }); err != nil {
 					return err
 				}
+
 				return end()
 			})
 		}
 	}
 	require.Error(t, w.call(ctx, w.silos[0], a, work(func() error { return gaveUp })))
 	require.ErrorIs(t, w.call(ctx, w.silos[0], a, work(func() error { panic("as asked") })), grains.ErrPanic)
+
 	for _, n := range w.silos {
 		soon(t, "nothing is left", func() bool { return n.host.Present() == 0 })
 	}
+
 	require.Zero(t, w.value(a)+w.value(b))
 
 	// A coordinator that dies with its block: the participant asks, and finds nobody.
 	held := make(chan struct{})
 	gone, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	go func() {
 		_ = txn.Atomic(gone, w.silos[2], func(ctx context.Context) error {
 			if err := w.call(ctx, w.silos[2], b, func(ctx context.Context, g *grain) error { return g.add(ctx, 1) }); err != nil {
 				return err
 			}
+
 			close(held)
 			<-gone.Done()
 			return gone.Err()
 		})
 	}()
+
 	<-held
 	w.network.Kill(w.silos[2].addr)
 	w.up(2, w.silos[:2]...)
@@ -204,6 +232,7 @@ func TestAnAbortedBlockLeavesNothing(t *testing.T) {
 // What a block has read and another has not committed yet is no answer, in the turn that it began in too.
 func TestReadsOfWhatIsNeverCommitted(t *testing.T) {
 	t.Parallel()
+
 	answer := func(faults ...host.Fault) (seen, committed int64) {
 		w := start(t, 1, faults...)
 		a := w.key(0, 0)
@@ -217,6 +246,7 @@ func TestReadsOfWhatIsNeverCommitted(t *testing.T) {
 				w.apply(commit.EncodeEntry(commit.Inquire{ID: d.Attempt.ID})) // somebody had its abort recorded
 			}
 		}
+
 		var calls sync.WaitGroup
 		calls.Go(func() {
 			// A call's block: another one would go on under another id.
@@ -227,6 +257,7 @@ func TestReadsOfWhatIsNeverCommitted(t *testing.T) {
 			})
 			assert.ErrorIs(t, err, txn.ErrAborted)
 		})
+
 		<-submitted
 		read := make(chan struct{})
 		var first sync.Once
@@ -237,14 +268,18 @@ func TestReadsOfWhatIsNeverCommitted(t *testing.T) {
 					first.Do(func() { close(read) })
 					return v, err
 				})
+
 				return err
 			}))
 		})
+
 		<-read
 		close(let)
 		calls.Wait()
+
 		return seen, w.value(a)
 	}
+
 	seen, committed := answer()
 	require.Equal(t, committed, seen)
 	seen, committed = answer(host.ForgetReads)
@@ -255,6 +290,7 @@ func TestReadsOfWhatIsNeverCommitted(t *testing.T) {
 // also where the first wounds are lost.
 func TestBlocksThatNeedEachOthersTurns(t *testing.T) {
 	t.Parallel()
+
 	cross := func(bound time.Duration, lose int32, faults ...host.Fault) error {
 		w := start(t, 2, faults...)
 		var lost atomic.Int32
@@ -273,16 +309,23 @@ func TestBlocksThatNeedEachOthersTurns(t *testing.T) {
 						if err := g.add(ctx, 1); err != nil {
 							return err
 						}
-						first.Do(func() { met.Done(); met.Wait() })
+
+						first.Do(func() {
+							met.Done()
+							met.Wait()
+						})
+
 						return g.call(ctx, keys[1-i], func(ctx context.Context, g *grain) error { return g.add(ctx, 10) })
 					})
 				})
 			})
 		}
+
 		calls.Wait()
 		if err := errors.Join(errs[:]...); err != nil {
 			return err
 		}
+
 		require.EqualValues(t, 11, w.value(keys[0]))
 		require.EqualValues(t, 11, w.value(keys[1]))
 		return nil
@@ -295,6 +338,7 @@ func TestBlocksThatNeedEachOthersTurns(t *testing.T) {
 // A block can be wounded from the moment that it holds its opener's turn: an older one may come just then.
 func TestABlockIsWoundedAsItOpens(t *testing.T) {
 	t.Parallel()
+
 	meet := func(bound time.Duration, late bool) error {
 		var w *world
 		waits := func() bool { return w.silos[0].host.Waiting() > 0 }
@@ -309,8 +353,10 @@ func TestABlockIsWoundedAsItOpens(t *testing.T) {
 				})
 			}))
 		}
+
 		w = start(t, 2, faults...)
-		ctx, a := within(t, bound), w.key(0, 0)
+		ctx := within(t, bound)
+		a := w.key(0, 0)
 		var older, younger error
 		var calls sync.WaitGroup
 		calls.Go(func() {
@@ -321,6 +367,7 @@ func TestABlockIsWoundedAsItOpens(t *testing.T) {
 				return w.call(ctx, w.silos[1], a, func(ctx context.Context, g *grain) error { return g.add(ctx, 1) })
 			})
 		})
+
 		calls.Go(func() {
 			<-began
 			first := true
@@ -328,6 +375,7 @@ func TestABlockIsWoundedAsItOpens(t *testing.T) {
 				if !late {
 					close(holds)
 				}
+
 				return txn.Atomic(ctx, g, func(ctx context.Context) error {
 					if first {
 						first = false
@@ -337,6 +385,7 @@ func TestABlockIsWoundedAsItOpens(t *testing.T) {
 				})
 			})
 		})
+
 		calls.Wait()
 		return errors.Join(older, younger)
 	}
@@ -349,11 +398,14 @@ func TestABlockThatKeepsAnActivationFromEnding(t *testing.T) {
 	t.Parallel()
 	meet := func(bound time.Duration, remote bool, faults ...host.Fault) (older, younger error) {
 		w := start(t, 2, faults...)
-		ctx, a, b := within(t, bound), w.key(0, 0), w.key(1, 0)
+		ctx := within(t, bound)
+		a := w.key(0, 0)
+		b := w.key(1, 0)
 		from := w.silos[0]
 		if remote {
 			from = w.silos[1]
 		}
+
 		add := func(ctx context.Context, g *grain) error { return g.add(ctx, 1) }
 		holds, ending := make(chan struct{}), make(chan struct{})
 		var calls sync.WaitGroup
@@ -362,11 +414,13 @@ func TestABlockThatKeepsAnActivationFromEnding(t *testing.T) {
 				if err := w.call(ctx, from, b, add); err != nil {
 					return err
 				}
+
 				close(holds)
 				<-ending
 				return w.call(ctx, from, a, add)
 			})
 		})
+
 		calls.Go(func() {
 			<-holds
 			patient := within(t, 20*time.Second) // were it to give up together with the older one, that might still commit
@@ -374,14 +428,17 @@ func TestABlockThatKeepsAnActivationFromEnding(t *testing.T) {
 				return txn.Atomic(ctx, g, func(ctx context.Context) error { return g.call(ctx, b, add) })
 			})
 		})
+
 		<-holds
 		soon(t, "the younger block waits", func() bool { return w.silos[1].host.Waiting() == 1 })
 		w.seal(w.silos[0], a) // the grain goes, and comes back
 		soon(t, "the activation ends", func() bool { return w.silos[0].host.Ending() == 1 })
 		close(ending)
 		calls.Wait()
+
 		return older, younger
 	}
+
 	for _, remote := range []bool{false, true} {
 		older, younger := meet(20*time.Second, remote)
 		require.NoError(t, older)
@@ -395,8 +452,11 @@ func TestABlockThatKeepsAnActivationFromEnding(t *testing.T) {
 // turn ends all the same: the older block waits for the grain.
 func TestAYieldedTurnThatKeepsAnActivationFromEnding(t *testing.T) {
 	t.Parallel()
+
 	w := start(t, 2)
-	ctx, a, b := within(t, 20*time.Second), w.key(0, 0), w.key(1, 0)
+	ctx := within(t, 20*time.Second)
+	a := w.key(0, 0)
+	b := w.key(1, 0)
 	add := func(ctx context.Context, g *grain) error { return g.add(ctx, 1) }
 	holdsA, holdsB := make(chan struct{}), make(chan struct{})
 	var older, younger error
@@ -407,20 +467,26 @@ func TestAYieldedTurnThatKeepsAnActivationFromEnding(t *testing.T) {
 			if err := w.call(ctx, w.silos[1], a, add); err != nil {
 				return err
 			}
-			if tries++; tries > 1 {
+
+			tries++
+			if tries > 1 {
 				return nil
 			}
+
 			close(holdsA)
 			<-holdsB
 			if err := w.call(ctx, w.silos[1], b, add); err != nil { // which wounds the younger one
 				return err
 			}
+
 			soon(t, "the younger block's turn waits to come back", func() bool { return w.silos[0].host.Yielded() == 1 })
 			w.seal(w.silos[0], a)
 			soon(t, "the activation ends", func() bool { return w.silos[0].host.Ending() == 1 })
+
 			return w.call(ctx, w.silos[1], a, add)
 		})
 	})
+
 	calls.Go(func() {
 		<-holdsA
 		holds := sync.OnceFunc(func() { close(holdsB) })
@@ -434,6 +500,7 @@ func TestAYieldedTurnThatKeepsAnActivationFromEnding(t *testing.T) {
 			})
 		})
 	})
+
 	calls.Wait()
 	require.NoError(t, older)
 	require.NoError(t, younger)
@@ -442,6 +509,7 @@ func TestAYieldedTurnThatKeepsAnActivationFromEnding(t *testing.T) {
 // A call of an attempt that is over where it arrives is answered as aborted, and not made again.
 func TestACallOfAnAttemptThatIsOver(t *testing.T) {
 	t.Parallel()
+
 	w := start(t, 2)
 	b := w.key(1, 0)
 	ctx := within(t, 20*time.Second)
@@ -452,9 +520,11 @@ func TestACallOfAnAttemptThatIsOver(t *testing.T) {
 		if err := w.call(ctx, w.silos[0], b, add); err != nil || tries > 1 {
 			return err
 		}
+
 		w.silos[1].host.Lose(wire.BlockOf(ctx))
 		err := w.call(ctx, w.silos[0], b, add)
 		require.ErrorIs(t, err, txn.ErrAborted)
+
 		return err
 	})
 	require.NoError(t, err)
@@ -466,6 +536,7 @@ func TestACallOfAnAttemptThatIsOver(t *testing.T) {
 // must not commit the rest, whoever called it.
 func TestAnActivationThatIsReplacedInABlock(t *testing.T) {
 	t.Parallel()
+
 	w := start(t, 3)
 	through, b := w.key(0, 0), w.key(1, 0)
 	ctx := within(t, 20*time.Second)
@@ -477,9 +548,11 @@ func TestAnActivationThatIsReplacedInABlock(t *testing.T) {
 			if err := g.call(ctx, b, add); err != nil {
 				return err
 			}
+
 			if tries == 1 {
 				w.up(2, w.silos[0], w.silos[2])
 			}
+
 			return g.call(ctx, b, add)
 		})
 	})
@@ -493,7 +566,9 @@ func TestACancelledCallLeavesNoLockBehind(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		w := start(t, 2)
-		client, a, b := w.client(), w.key(0, 0), w.key(1, 0)
+		client := w.client()
+		a := w.key(0, 0)
+		b := w.key(1, 0)
 		ctx, cancel := context.WithCancel(within(t, time.Minute))
 		require.Error(t, txn.Atomic(ctx, client, func(ctx context.Context) error {
 			return w.call(ctx, client, a, func(ctx context.Context, g *grain) error {
@@ -503,6 +578,7 @@ func TestACancelledCallLeavesNoLockBehind(t *testing.T) {
 				return nil
 			})
 		}))
+
 		began := time.Now()
 		require.NoError(t, w.call(within(t, time.Minute), w.silos[1], b, adds(10)))
 		require.Zero(t, time.Since(began))

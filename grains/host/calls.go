@@ -96,7 +96,9 @@ func (a *activation) callerGrant() view.Grant {
 
 // callElsewhere gives the router a call that could not be made here, or not yet.
 func (h *Host) callElsewhere(ctx context.Context, by *activation, to wire.ID, inv wire.Invocation, c link.Calling) error {
-	c.In, c.By = link.BranchOf(wire.BlockOf(ctx)), by.callerGrant()
+	c.In = link.BranchOf(wire.BlockOf(ctx))
+	c.By = by.callerGrant()
+
 	// An attempt that waits for another node lets the next block in its serial execution begin. c.In may be nil.
 	c.In.Waits()
 
@@ -105,16 +107,20 @@ func (h *Host) callElsewhere(ctx context.Context, by *activation, to wire.ID, in
 	if from != nil {
 		c.Effects = from
 	}
+
 	c.Within = from.rootAttempt(c.In)
 	if !c.Root.IsZero() {
 		c.Answered = h.Blocks.Answered(c.Root.Client)
 	}
+
 	c.Here = func(root wire.BlockID, retry bool) (done bool, refused, err error) {
 		return h.callHere(ctx, callSiteOf(ctx, by.callerGrant()), to, inv, root, retry)
 	}
+
 	if by != nil {
 		c.May = func() error { return by.mayContinue(ctx) }
 	}
+
 	return h.Router.Call(ctx, h.Self, to, inv, c)
 }
 
@@ -144,23 +150,28 @@ func (h *Host) callHere(ctx context.Context, site *callSite, to wire.ID, inv wir
 		}
 		return false, errNotHosted, nil
 	}
+
 	if kind.Grain().Sealed && detaches(ctx, inv) {
 		return h.callDetached(ctx, site.by, to, inv, root, retry)
 	}
+
 	inv, ifActive := wire.CutIfActive(inv)
 	r := request{
 		from: site.from, in: site.in, root: root, retry: retry, local: true, ifActive: ifActive,
 		method: inv.Method(), name: name, traits: *traits, what: inv, by: site.by, batch: site.batch,
 	}
+
 	if err := r.from.checkChain(kind.Grain(), r.in); err != nil {
 		return true, nil, &wire.CallError{To: to, Method: name, Cause: err}
 	}
+
 	if b, ok := inv.(*wire.BackgroundCall); ok {
 		r.background = &b.Background
 	}
 	if r.in != nil {
 		r.in.Calls(ctx)
 	}
+
 	r.inheritRoot(r.from.rootAttempt(r.in))
 	var since waitingSince
 	for {
@@ -179,26 +190,31 @@ func (h *Host) callHere(ctx context.Context, site *callSite, to wire.ID, inv wir
 		case verdict != notRun:
 			return true, nil, err
 		}
+
 		switch refused := err.(type) {
 		case *view.StaleToken:
 			return true, nil, &link.Stale{CallError: wire.CallError{To: to, Method: name, Cause: wire.ErrFenced, Detail: refused.Error()}}
 		case *view.Refusal:
 			return false, refused, nil
 		}
+
 		if err != errEnded {
 			return true, nil, err
 		}
+
 		// The activation ends, and the call waits for the next. If an OnDeactivate has led to the call, that wait may be a
 		// cycle.
 		by, ok := h.endWaits.wait(r.from, a)
 		if !ok {
 			return true, nil, &wire.CallError{To: to, Method: name, Cause: wire.ErrCycle, Detail: "each grain's OnDeactivate waits for the other to end"}
 		}
+
 		h.awaitSuccessor(ctx, a)
 		h.endWaits.over(by)
 		if r.in != nil && r.in.Err() != nil { // OnDeactivate may wait for its lock, and ctx may be a goroutine's that is never cancelled
 			return true, nil, r.tooLate(to)
 		}
+
 		_, bounded := ctx.Deadline()
 		if ctx.Err() != nil || !bounded && since.tooLong() {
 			h.counts.expired.Add(1)
@@ -216,56 +232,70 @@ func (h *Host) try(ctx context.Context, to wire.ID, kind *wire.GrainKind, r *req
 	if kind.Workers > 0 {
 		return h.tryWorker(ctx, to, kind, r)
 	}
+
 	if r.ifActive {
 		if v, err := h.refuseIfAbsent(ctx, to, kind, r); err != nil {
 			return nil, v, err
 		}
 	}
+
 	if crowded := h.limits.checkRoom(&h.table, to, r); crowded != nil {
 		if _, refused := h.ownership.grantFor(to); refused != nil {
 			return nil, notRun, refused // another silo may have room
 		}
 		return nil, notRun, crowded
 	}
+
 	if kind.ChoosesSlot() {
 		if refused := h.ensureSlot(ctx, to, kind); refused != nil {
 			return nil, notRun, refused
 		}
 	}
+
 	if r.background != nil { // no grain is activated for work that it would refuse
 		if refused := h.Standing().BeginBackground(view.Grant{Kind: to.Kind(), Slot: h.ownership.slot(to)}); refused != nil {
 			return nil, notRun, refused
 		}
 	}
+
 	if kind.HasOrdered() && h.isQueued(to, r) {
 		v, err = h.acceptOrdered(ctx, to, r)
 		return nil, v, err
 	}
-	if a, err = h.findOrCreate(to, kind); err != nil {
+
+	a, err = h.findOrCreate(to, kind)
+	if err != nil {
 		return nil, notRun, err
 	}
+
 	if kind.HasOrdered() || h.ordered.hasForeign.Load() {
-		if a, err = h.afterQueue(ctx, a, r); err != nil {
+		a, err = h.afterQueue(ctx, a, r)
+		if err != nil {
 			return a, notRun, err
 		}
 	}
+
 	if over, v, err := h.prepareCall(ctx, to, kind, r); over {
 		return a, v, err
 	}
+
 	if r.background != nil && r.background.Series != nil {
 		v, err = a.runSeries(ctx, *r)
 	} else {
 		v, err = a.run(ctx, r)
 	}
+
 	for v == notRun && err == errSlowTurn {
 		v, err = a.runAtSecondary(ctx, *r)
 	}
+
 	if r.in != nil {
 		barIfBothUsed(a, r)
 	}
 	if v == notRun {
 		err = h.afterNotRun(a, err)
 	}
+
 	return a, v, err
 }
 
@@ -275,22 +305,28 @@ func (h *Host) prepareCall(ctx context.Context, to wire.ID, kind *wire.GrainKind
 	if err := h.refuseIfStopping(to, r); err != nil {
 		return true, notRun, err
 	}
+
 	if r.retry {
 		reply, tried, done, err := h.Blocks.Resume(ctx, r.root, r.traits.Idempotent)
 		if done && !h.replies.keeps(to, kind, r.method) { // The reply was kept by another build, or before it turned out to be wrong.
 			return true, ranEarlier, wire.ErrReplyLost
 		}
+
 		if done || err != nil {
 			r.reply = reply
 			return true, ranEarlier, err
 		}
+
 		// The earlier call has not committed. This one runs, and numbers its attempts after those that were tried.
-		r.after, r.retry = tried, false
+		r.after = tried
+		r.retry = false
 	}
+
 	if r.local && r.in != nil {
 		// So the grain hears how the attempt ends. For a call to another node, the router does this.
 		r.in.Join(commit.Participant{Node: h.Addr, Grain: to})
 	}
+
 	return false, notRun, nil
 }
 
@@ -317,9 +353,11 @@ func (h *Host) afterNotRun(a *activation, err error) error {
 	} else if err != errEnded {
 		return err
 	}
+
 	if _, refused := h.ownership.grantFor(a.id()); refused != nil {
 		return refused
 	}
+
 	return errEnded
 }
 
@@ -329,6 +367,7 @@ func (h *Host) afterNotRun(a *activation, err error) error {
 func (h *Host) awaitSuccessor(ctx context.Context, a *activation) bool {
 	ctx, cancel := context.WithTimeout(ctx, 50*time.Millisecond)
 	defer cancel()
+
 	moved := make(chan struct{}, 1) // one: that there was a change is enough
 	defer h.Views.Subscribe(func(*view.Table) {
 		select {
@@ -336,6 +375,7 @@ func (h *Host) awaitSuccessor(ctx context.Context, a *activation) bool {
 		default:
 		}
 	})()
+
 	gone := a.gate.gone()
 	for h.ownership.holds(a.id()) {
 		select {
@@ -346,6 +386,7 @@ func (h *Host) awaitSuccessor(ctx context.Context, a *activation) bool {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -360,5 +401,6 @@ func retryError(ctx context.Context, to wire.ID, method string, id wire.BlockID,
 			return &wire.CallError{To: to, Method: method, Cause: known, Detail: err.Error()}
 		}
 	}
+
 	return &wire.CallError{To: to, Method: method, Cause: wire.ErrUnknown, Call: id, Detail: err.Error(), Ended: ctx.Err()}
 }

@@ -31,6 +31,7 @@ func (h *Host) collectEvery() time.Duration {
 			shortest = min(shortest, h.idleAfter(g))
 		}
 	}
+
 	return max(shortest/4, 10*time.Millisecond)
 }
 
@@ -42,19 +43,23 @@ func (h *Host) now() time.Duration { return h.Now() + h.Views.Lull.Skipped() }
 func (h *Host) collect(every time.Duration) {
 	idle := time.NewTicker(every)
 	defer idle.Stop()
+
 	var memory *time.Ticker
 	if h.MemoryLimit > 0 {
 		memory = time.NewTicker(memoryEvery)
 		defer memory.Stop()
 	}
+
 	for {
 		if h.Views.Lull.During() && h.Len() == 0 { // the next activation ends the idle period
 			h.Views.Lull.Await(h.done)
 		}
+
 		var short <-chan time.Time
 		if memory != nil {
 			short = h.Views.Lull.Tick(memory)
 		}
+
 		select {
 		case <-h.done:
 			return
@@ -78,6 +83,7 @@ func (h *Host) collectIdle() {
 		}
 		return !h.draining.Load()
 	})
+
 	for a, n := range h.timers.heldBack() {
 		if !h.draining.Load() && h.retire(a, n.since, n.why) {
 			h.counts.idle.Add(1)
@@ -94,6 +100,7 @@ func (h *Host) retire(a *activation, since time.Duration, why string) (retired b
 			h.timers.holdBack(a, retirement{since, why})
 		}
 	}()
+
 	if !a.gate.hasOnDeactivate() {
 		if !a.gate.endIfIdle(since, h.now()) {
 			return false
@@ -101,27 +108,32 @@ func (h *Host) retire(a *activation, since time.Duration, why string) (retired b
 		h.discard(a, why)
 		return true
 	}
+
 	select {
 	case h.deactivating <- struct{}{}: // before endIfIdle: after that, new calls wait until the activation is gone
 	case <-h.done:
 		return false
 	}
+
 	if !a.gate.endIfIdle(since, h.now()) {
 		<-h.deactivating
 		return false
 	}
+
 	h.leaving.Go(func() {
 		defer func() { <-h.deactivating }()
 		if err := a.stop(h.life, ending{why: why}); err != nil {
 			h.Logger.Warn("deactivation", slog.String("grain", a.id().String()), slog.Any("error", err))
 		}
 	})
+
 	return true
 }
 
 // discard removes an activation that refuses calls, has no turn left, and needs no OnDeactivate.
 func (h *Host) discard(a *activation, why string) {
 	a.gate.mu.Lock()
+
 	// Only one goroutine completes the end. Host.Stop or a seal may have claimed it already.
 	first := a.gate.claim()
 	a.gate.mu.Unlock()

@@ -27,6 +27,7 @@ func TestIdleTimesOfKinds(t *testing.T) {
 		require.NoError(t, w.call(t.Context(), n, "a", nothing))
 		time.Sleep(50 * time.Second)
 		require.Equal(t, 1, n.host.Activations(kindName))
+
 		time.Sleep(time.Minute)
 		require.Zero(t, n.host.Activations(kindName))
 		require.EqualValues(t, 1, n.host.Stats().Collected.Idle)
@@ -43,13 +44,19 @@ func TestKeepAlive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := single(t, host.Config{IdleAfter: time.Minute, MemoryLimit: limit}, wire.KindOptions{})
 		n := w.silos[0]
+
 		keep := func(d time.Duration) script {
-			return func(_ context.Context, g *grain) error { grains.KeepAlive(g, d); return nil }
+			return func(_ context.Context, g *grain) error {
+				grains.KeepAlive(g, d)
+				return nil
+			}
 		}
 		require.NoError(t, w.call(t.Context(), n, "a", keep(time.Hour)))
+
 		time.Sleep(50 * time.Minute)
 		n.host.Relieve(limit, 1)
 		require.Equal(t, 1, n.host.Activations(kindName))
+
 		time.Sleep(11 * time.Minute)
 		require.Zero(t, n.host.Activations(kindName))
 		require.NoError(t, w.call(t.Context(), n, "a", keep(time.Hour)))
@@ -63,22 +70,29 @@ func TestKeepAlive(t *testing.T) {
 // A grain that asks for its end gets it after its turn; who waits meanwhile is served by the next activation.
 func TestDeactivate(t *testing.T) {
 	t.Parallel()
+
 	w := start(t, 1)
 	n, a := w.silos[0], w.key(0, 0)
 	ctx := within(t, 20*time.Second)
 	var activated, deactivated, busy atomic.Int32
-	w.onActivate = func(context.Context, *grain) error { activated.Add(1); return nil }
+	w.onActivate = func(context.Context, *grain) error {
+		activated.Add(1)
+		return nil
+	}
+
 	w.onDeactivate = func(context.Context, *grain) error {
 		require.Zero(t, busy.Load(), "in the middle of a turn")
 		deactivated.Add(1)
 		return nil
 	}
+
 	first, begun, let := blocking()
 	done := make(chan error, 2) // two: what is sent never waits
 	go func() {
 		done <- w.call(ctx, n, a, func(ctx context.Context, g *grain) error {
 			busy.Add(1)
 			defer busy.Add(-1)
+
 			err := first(ctx, g)
 			grains.Deactivate(g)
 			grains.Deactivate(g)
@@ -86,6 +100,7 @@ func TestDeactivate(t *testing.T) {
 			return err
 		})
 	}()
+
 	<-begun
 	go func() { done <- w.call(ctx, n, a, nothing) }()
 	soon(t, "it waits", func() bool { return n.host.Waiting() == 1 })
@@ -96,7 +111,11 @@ func TestDeactivate(t *testing.T) {
 	require.EqualValues(t, 1, deactivated.Load())
 	require.EqualValues(t, 1, n.host.Stats().Collected.Requested)
 
-	require.NoError(t, w.call(ctx, n, a, func(_ context.Context, g *grain) error { grains.Deactivate(g); return nil }))
+	require.NoError(t, w.call(ctx, n, a, func(_ context.Context, g *grain) error {
+		grains.Deactivate(g)
+		return nil
+	}))
+
 	soon(t, "nobody calls it again", func() bool { return n.host.Activations(kindName) == 0 })
 	grains.Deactivate(&grain{}) // that no silo made
 	grains.KeepAlive(&grain{}, time.Hour)
@@ -119,18 +138,22 @@ func TestTheLongestIdleGoFirst(t *testing.T) {
 			reasons[grains.DeactivationReasonOf(ctx)]++
 			return nil
 		}
+
 		for i := range 100 {
 			require.NoError(t, w.call(t.Context(), n, fmt.Sprintf("%02d", i), nothing))
 			time.Sleep(time.Minute)
 		}
+
 		n.host.Relieve(limit*749/1000, 1)
 		synctest.Wait()
 		require.Empty(t, gone)
+
 		n.host.Relieve(limit*8/10, 2)
 		n.host.Relieve(limit*8/10, 2) // nobody knows yet what that has brought
 		synctest.Wait()
 		slices.Sort(gone)
 		require.Len(t, gone, 19) // of 0.80 of the limit 0.15 are too many
+
 		// Times are told apart within an eighth.
 		require.Equal(t, "00", gone[0])
 		require.LessOrEqual(t, gone[len(gone)-1], "27")
@@ -145,9 +168,11 @@ func TestTheLongestIdleGoFirst(t *testing.T) {
 			key := fmt.Sprint("new-", i)
 			require.NoError(t, w.call(t.Context(), n, key, nothing))
 		}
+
 		for cycle := range uint64(20) {
 			n.host.Relieve(5*limit, 4+cycle)
 		}
+
 		synctest.Wait()
 		require.Equal(t, 40, n.host.Activations(kindName), "those that were called just now stay")
 		require.NoError(t, n.host.Stop(t.Context()))
@@ -162,6 +187,7 @@ func TestFewAreToldOfTheirEndAtOneTime(t *testing.T) {
 		w := single(t, host.Config{IdleAfter: time.Minute}, wire.KindOptions{})
 		n := w.silos[0]
 		const grains = 1000
+
 		var now, most, told atomic.Int32
 		w.onDeactivate = func(context.Context, *grain) error {
 			most.Store(max(most.Load(), now.Add(1)))
@@ -170,16 +196,20 @@ func TestFewAreToldOfTheirEndAtOneTime(t *testing.T) {
 			told.Add(1)
 			return nil
 		}
+
 		for i := range grains {
 			require.NoError(t, w.call(t.Context(), n, fmt.Sprint(i), nothing))
 		}
+
 		time.Sleep(75*time.Second + 500*time.Millisecond)
 		require.EqualValues(t, 32, now.Load())
+
 		for i := range grains {
 			began := time.Now()
 			require.NoError(t, w.call(t.Context(), n, fmt.Sprint(i), nothing))
 			require.LessOrEqual(t, time.Since(began), 1100*time.Millisecond, "it waited for others than its own grain")
 		}
+
 		time.Sleep(10 * time.Minute)
 		require.Zero(t, n.host.Activations(kindName))
 		require.LessOrEqual(t, most.Load(), int32(33))
@@ -191,6 +221,7 @@ func TestFewAreToldOfTheirEndAtOneTime(t *testing.T) {
 // What looks through the table misses nobody who is there all the while, whoever comes and goes.
 func TestLookingThroughTheTableMissesNobody(t *testing.T) {
 	t.Parallel()
+
 	w := single(t, host.Config{}, wire.KindOptions{})
 	n := w.silos[0]
 	ctx := within(t, 20*time.Second)
@@ -198,6 +229,7 @@ func TestLookingThroughTheTableMissesNobody(t *testing.T) {
 	for i := range stay {
 		require.NoError(t, w.call(ctx, n, fmt.Sprint("stays-", i), nothing))
 	}
+
 	stop := make(chan struct{})
 	var others sync.WaitGroup
 	for k := range 2 {
@@ -208,13 +240,19 @@ func TestLookingThroughTheTableMissesNobody(t *testing.T) {
 					return
 				default:
 				}
-				_ = w.call(ctx, n, fmt.Sprint("goes-", k, "-", i), func(_ context.Context, g *grain) error { grains.Deactivate(g); return nil })
+
+				_ = w.call(ctx, n, fmt.Sprint("goes-", k, "-", i), func(_ context.Context, g *grain) error {
+					grains.Deactivate(g)
+					return nil
+				})
 			}
 		})
 	}
+
 	for range 5 {
 		require.GreaterOrEqual(t, n.host.Seen("stays-"), stay)
 	}
+
 	close(stop)
 	others.Wait()
 	require.NoError(t, n.host.Stop(ctx))
@@ -230,11 +268,13 @@ func TestIdleGrainsAreSmall(t *testing.T) {
 	for i := range keys {
 		keys[i] = fmt.Sprint("grain-", i)
 	}
+
 	before := heapInUse()
 	for _, key := range keys {
 		_, err := wire.Call(t.Context(), wire.NewRef(n, kindName, key), &idle, 1)
 		require.NoError(t, err)
 	}
+
 	each := float64(heapInUse()-before) / many
 	runtime.KeepAlive(keys)
 	require.Less(t, each, 800.)

@@ -36,13 +36,16 @@ func TestValuesTravel(t *testing.T) {
 			}
 			return g.call(ctx, other, see)
 		}))
+
 		require.Equal(t, "acme", <-got)
 		require.NoError(t, w.poke(ctx, w.silos[0], key, func(ctx context.Context, g *grain) error { return g.call(ctx, other, see) }))
 		require.Equal(t, "acme", <-got)
+
 		_, errs := collect(w.list(ctx, w.silos[0], key, func(ctx context.Context, g *grain, yield func(int64, error) bool) {
 			for i := range int64(9) { // into the second batch
 				yield(i, nil)
 			}
+
 			if yield(9, g.call(ctx, other, see)) {
 				yield(0, see(tenant.With(ctx, "globex"), g))
 			}
@@ -65,6 +68,7 @@ func TestTooManyValues(t *testing.T) {
 		require.ErrorIs(t, err, wire.ErrNotExecuted)
 		require.Equal(t, "test.tenant", over.Name)
 		require.ErrorAs(t, w.poke(ctx, w.silos[0], key, nothing), &over)
+
 		_, errs := collect(w.list(ctx, w.silos[0], key, upTo(1)))
 		require.ErrorAs(t, errs[0], &over)
 	})
@@ -83,6 +87,7 @@ func TestTheCallersContextReachesTheMethod(t *testing.T) {
 				return ctx.Err()
 			}
 		}
+
 		ctx, cancel := context.WithCancel(within(t, 20*time.Second))
 		require.Error(t, w.call(ctx, w.silos[0], key, method(cancel)))
 		require.ErrorIs(t, <-ended, context.Canceled)
@@ -90,11 +95,13 @@ func TestTheCallersContextReachesTheMethod(t *testing.T) {
 		deadline := time.Now().Add(50 * time.Millisecond)
 		ctx, cancel = context.WithDeadline(t.Context(), deadline)
 		defer cancel()
+
 		var seen time.Time
 		require.Error(t, w.call(ctx, w.silos[0], key, func(ctx context.Context, g *grain) error {
 			seen, _ = ctx.Deadline()
 			return method(func() {})(ctx, g)
 		}))
+
 		// From elsewhere the word that the caller has given up may come first.
 		require.Contains(t, []error{context.DeadlineExceeded, context.Canceled}, <-ended)
 		require.WithinDuration(t, deadline, seen, 0)
@@ -145,11 +152,13 @@ func TestReferencesAreTheirReceivers(t *testing.T) {
 // The context of a turn tells whose it is.
 func TestATurnsContextNamesItsGrain(t *testing.T) {
 	t.Parallel()
+
 	w := start(t, 1)
 	require.NoError(t, w.call(within(t, 20*time.Second), w.silos[0], "a", func(ctx context.Context, g *grain) error {
 		assert.Equal(t, g.GrainID(), wire.TurnOf(ctx))
 		return nil
 	}))
+
 	require.Zero(t, wire.TurnOf(t.Context()))
 }
 
@@ -162,8 +171,10 @@ func TestTheCallersContextReachesABlock(t *testing.T) {
 				w := start(t, 2)
 				ctx, cancel := context.WithTimeout(t.Context(), limit)
 				defer cancel()
+
 				ended := make(chan error, 1) // one: it runs once
-				began, lasts := time.Now(), limit
+				began := time.Now()
+				lasts := limit
 				require.Error(t, w.call(ctx, w.silos[0], w.key(1, 0), func(ctx context.Context, g *grain) error {
 					return txn.Atomic(ctx, g, func(ctx context.Context) error {
 						if want == context.Canceled {
@@ -172,11 +183,13 @@ func TestTheCallersContextReachesABlock(t *testing.T) {
 						} else { // the caller's cancellation would come in the same moment
 							w.network.Drop(w.silos[0].node.Addr(), w.silos[1].node.Addr(), true)
 						}
+
 						backoff.Sleep(ctx, 2*limit)
 						ended <- ctx.Err()
 						return ctx.Err()
 					})
 				}))
+
 				require.Equal(t, want, <-ended)
 				require.Equal(t, lasts, time.Since(began))
 			})

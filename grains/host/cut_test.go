@@ -38,6 +38,7 @@ func newBooks(w *world) *books {
 			}
 		}
 	}
+
 	return b
 }
 
@@ -58,9 +59,11 @@ func (b *books) into(sum *atomic.Int64) script {
 		attempt := attemptOf(ctx)
 		b.readers.Store(attempt.ID, true)
 		v, err := g.state.Read(ctx)
+
 		if attempt.N > 1 && g.at.host.Locked(wire.BlockOf(ctx)) {
 			b.locks.Add(1)
 		}
+
 		sum.Add(v)
 		return err
 	}
@@ -79,13 +82,16 @@ func (b *books) sum(ctx context.Context, at grains.Caller, accounts func(try int
 			if err := b.call(ctx, at, key, b.into(&sum)); err != nil {
 				return 0, err
 			}
+
 			if i == 0 {
 				between(tries)
 			}
 		}
+
 		return sum.Load(), nil
 	})
 	assert.NoError(b.t, err)
+
 	return total, tries
 }
 
@@ -97,6 +103,7 @@ func TestReadersAmongWritersTakeNoLockAndLogNoEntry(t *testing.T) {
 		var writers, readers sync.WaitGroup
 		var stop atomic.Bool
 		var again atomic.Int64
+
 		for c := range uint64(4) {
 			writers.Go(func() {
 				for r := rand.New(rand.NewPCG(c, 0)); !stop.Load(); {
@@ -105,6 +112,7 @@ func TestReadersAmongWritersTakeNoLockAndLogNoEntry(t *testing.T) {
 				}
 			})
 		}
+
 		for c, at := range []*node{w.silos[1], w.client()} {
 			readers.Go(func() {
 				for range 20 {
@@ -113,6 +121,7 @@ func TestReadersAmongWritersTakeNoLockAndLogNoEntry(t *testing.T) {
 					again.Add(int64(min(tries-1, 1)))
 				}
 			})
+
 			readers.Go(func() { // it keeps turns while it waits for others, as writers do
 				for range 20 {
 					sum := new(atomic.Int64)
@@ -126,10 +135,12 @@ func TestReadersAmongWritersTakeNoLockAndLogNoEntry(t *testing.T) {
 							}), g.call(ctx, b.keys[1-c], b.into(own)))
 						})
 					}))
+
 					assert.Zero(t, sum.Load())
 				}
 			})
 		}
+
 		readers.Wait()
 		stop.Store(true)
 		writers.Wait()
@@ -154,13 +165,17 @@ func TestASleepingReaderDelaysNoWriter(t *testing.T) {
 
 func TestAReaderOfACutNeitherWaitsForALockNorSeesADraft(t *testing.T) {
 	passingWorld(t, func(ctx context.Context, t *testing.T, w *world) {
-		b, writes := newBooks(w), 0
+		b := newBooks(w)
+		writes := 0
 		var writer sync.WaitGroup
 		began := time.Now()
+
 		sum, tries := b.sum(ctx, w.silos[1], all, func(try int) {
-			if b.move(ctx, 0, 1); try == 1 {
+			b.move(ctx, 0, 1)
+			if try == 1 {
 				return
 			}
+
 			writer.Go(func() {
 				assert.NoError(t, txn.Atomic(ctx, w.silos[2], func(ctx context.Context) error {
 					writes++
@@ -168,8 +183,10 @@ func TestAReaderOfACutNeitherWaitsForALockNorSeesADraft(t *testing.T) {
 					return w.call(ctx, w.silos[2], b.keys[1], credit(100))
 				}))
 			})
+
 			time.Sleep(time.Millisecond)
 		})
+
 		require.Less(t, time.Since(began), 10*time.Millisecond)
 		writer.Wait()
 		require.Equal(t, []int64{0, 2, 1, 102}, []int64{sum, int64(tries), int64(writes), w.value(b.keys[1])})
@@ -223,18 +240,22 @@ func TestABlockThatWritesAfterAllChangesNothing(t *testing.T) {
 
 func writeAfterAll(t *testing.T, target int) {
 	passingWorld(t, func(ctx context.Context, t *testing.T, w *world) {
-		b, tries := newBooks(w), 0
+		b := newBooks(w)
+		tries := 0
 		require.NoError(t, w.callAs(ctx, w.silos[0], b.keys[3], &look, func(ctx context.Context, g *grain) error {
 			return txn.Atomic(ctx, g, func(in context.Context) error {
 				err := g.call(in, b.keys[0], b.into(new(atomic.Int64)))
-				if tries++; tries == 1 {
+				tries++
+				if tries == 1 {
 					b.move(t.Context(), 0, 1)
 					return err
 				}
+
 				assert.ErrorIs(t, g.call(in, b.keys[target], credit(10)), txn.ErrReadOnly)
 				return err
 			})
 		}))
+
 		require.EqualValues(t, 1, w.value(b.keys[1])+w.value(b.keys[2]))
 		require.Equal(t, 2, tries)
 	})
@@ -246,8 +267,10 @@ func TestAReaderMakesAnActivationLoadWhatAnotherHasWritten(t *testing.T) {
 		b.move(ctx, 0, 1)
 		key := commit.StateKey{Grain: wire.NewID(kindName, b.keys[0]), State: 1}
 		version, _, _ := w.ledger.Get(key)
-		_, err := w.silos[1].blocks.Write(ctx, []commit.Read{{Key: key, Version: version}}, []commit.Write{{Key: key, Value: wire.IntCodec[int64]().Append(nil, 6)}})
+		_, err := w.silos[1].blocks.Write(ctx, []commit.Read{{Key: key, Version: version}},
+			[]commit.Write{{Key: key, Value: wire.IntCodec[int64]().Append(nil, 6)}})
 		require.NoError(t, err)
+
 		for _, want := range []int{2, 1} {
 			sum, tries := b.sum(ctx, w.silos[0], all, func(int) {})
 			require.Equal(t, []int{7, want}, []int{int(sum), tries})
@@ -265,6 +288,7 @@ func (w *world) raise(t *testing.T, key string) {
 		reads = append(reads, commit.Read{Key: k, Version: version})
 		writes = append(writes, commit.Write{Key: k, Value: wire.IntCodec[int64]().Append(nil, w.value(key)+1)})
 	}
+
 	_, err := w.silos[2].blocks.Write(t.Context(), reads, writes)
 	assert.NoError(t, err)
 }
@@ -288,39 +312,51 @@ func TestAMethodNeverSeesItsStatesOfTwoMoments(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			passingWorld(t, func(ctx context.Context, t *testing.T, w *world) {
-				key, at, tries := w.key(1, 0), w.client(), 0
+				key := w.key(1, 0)
+				at := w.client()
+				tries := 0
 				_, err := txn.ReadAtomic(ctx, at, func(ctx context.Context) (first int64, _ error) {
-					if tries++; tries > 1 {
+					tries++
+					if tries > 1 {
 						w.raise(t, key) // the cut is old
 					}
+
 					one := func(ctx context.Context, g *grain) (err error) {
 						if c.reversed && tries > 1 {
 							first, err = g.other.Read(ctx)
 						} else {
 							first, err = g.state.Read(ctx)
 						}
-						if w.raise(t, key); tries == 2 && c.between != nil {
+
+						w.raise(t, key)
+						if tries == 2 && c.between != nil {
 							c.between(ctx, w, key)
 						}
+
 						return err
 					}
+
 					two := func(ctx context.Context, g *grain) error {
 						state := &g.other
 						if c.reversed {
 							state = &g.state
 						}
+
 						second, err := state.Read(ctx)
 						if err == nil {
 							assert.Equal(t, first, second, "try %d", tries)
 						}
+
 						return err
 					}
+
 					switch {
 					case tries == 1:
 						return 0, w.call(ctx, at, key, one)
 					case c.twoCalls:
 						return 0, errors.Join(w.call(ctx, at, key, one), w.call(ctx, at, key, two))
 					}
+
 					return 0, w.call(ctx, at, key, func(ctx context.Context, g *grain) error { return errors.Join(one(ctx, g), two(ctx, g)) })
 				})
 				require.NoError(t, err)
@@ -332,11 +368,14 @@ func TestAMethodNeverSeesItsStatesOfTwoMoments(t *testing.T) {
 
 func TestASiloKeepsAValueNoLongerThanItsCut(t *testing.T) {
 	passingWorld(t, func(ctx context.Context, t *testing.T, w *world) {
-		b, tries := newBooks(w), 0
+		b := newBooks(w)
+		tries := 0
 		time.Sleep(2 * time.Second) // the cut ends between two sweeps of the silo
+
 		_, err := txn.ReadAtomic(ctx, w.silos[0], func(in context.Context) (int64, error) {
 			read := func() error { return w.call(in, w.silos[0], b.keys[1], b.into(new(atomic.Int64))) }
-			switch tries++; tries {
+			tries++
+			switch tries {
 			case 1:
 				defer b.move(ctx, 0, 1)
 			case 2:
@@ -346,6 +385,7 @@ func TestASiloKeepsAValueNoLongerThanItsCut(t *testing.T) {
 				time.Sleep(time.Second)
 				assert.ErrorIs(t, read(), wire.ErrAborted)
 			}
+
 			return 0, read()
 		})
 		require.NoError(t, err)
@@ -356,8 +396,10 @@ func TestASiloKeepsAValueNoLongerThanItsCut(t *testing.T) {
 func TestASiloKeepsOnlySoManyValuesForReaders(t *testing.T) {
 	passingWorld(t, func(ctx context.Context, t *testing.T, w *world) {
 		const room = 200 // for one of the two accounts there
-		b, silo := newBooks(w), w.silos[1].host
+		b := newBooks(w)
+		silo := w.silos[1].host
 		silo.LeaveRoom(room)
+
 		before, taken := silo.Given(), 0
 		total, err := txn.ReadAtomic(ctx, w.silos[1], func(in context.Context) (_ int64, err error) {
 			var sum atomic.Int64
@@ -365,6 +407,7 @@ func TestASiloKeepsOnlySoManyValuesForReaders(t *testing.T) {
 				err = errors.Join(err, w.call(in, w.silos[1], b.keys[i], b.into(&sum)))
 				b.move(ctx, 1, 3)
 			}
+
 			taken = silo.Given() - before
 			return sum.Load(), err
 		})
@@ -372,6 +415,7 @@ func TestASiloKeepsOnlySoManyValuesForReaders(t *testing.T) {
 		require.Zero(t, total+b.entries.Load())
 		require.Positive(t, taken)
 		require.LessOrEqual(t, taken, room)
+
 		time.Sleep(time.Second)
 		require.Equal(t, before, silo.Given())
 	})

@@ -28,8 +28,10 @@ func TestAWoundedLocalCallKeepsItsDeadline(t *testing.T) {
 				return w.call(ctx, silo, key, adds(1))
 			}))
 		})
+
 		time.Sleep(time.Millisecond)
 		began := time.Now()
+
 		err := w.call(within(t, time.Second), silo, key, func(ctx context.Context, g *grain) error {
 			return txn.Atomic(ctx, g, func(ctx context.Context) error {
 				assert.NoError(t, g.add(ctx, 10))
@@ -37,6 +39,7 @@ func TestAWoundedLocalCallKeepsItsDeadline(t *testing.T) {
 				return ctx.Err()
 			})
 		})
+
 		took := time.Since(began)
 		older.Wait()
 		require.Equal(t, time.Second, took)
@@ -64,6 +67,7 @@ func TestAMethodPastItsDeadlineGetsTheNextTurnOnce(t *testing.T) {
 				var running atomic.Int64
 				var others sync.WaitGroup
 				began := time.Now()
+
 				err := w.callAs(within(t, time.Second), silo, key, &weave, func(ctx context.Context, g *grain) error {
 					for range 5 {
 						others.Go(func() {
@@ -75,13 +79,16 @@ func TestAMethodPastItsDeadlineGetsTheNextTurnOnce(t *testing.T) {
 							}))
 						})
 					}
+
 					synctest.Wait()
 					for range one.pauses {
 						assert.NoError(t, g.call(context.WithoutCancel(ctx), other, func(context.Context, *grain) error { return nil }))
 						assert.Zero(t, running.Load())
 					}
+
 					return nil
 				})
+
 				took := time.Since(began)
 				others.Wait()
 				require.NoError(t, err)

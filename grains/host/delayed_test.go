@@ -63,7 +63,9 @@ func TestWorkThatIsWithdrawnWhileTheLedgerIsAskedDoesNotRun(t *testing.T) {
 		w.up(1, w.with(1).silos...)
 		w.silos[0].host.Engine = withoutKinds{}
 
-		ctx, n, work := t.Context(), w.silos[0], &laggingWork{}
+		ctx := t.Context()
+		n := w.silos[0]
+		work := &laggingWork{}
 		n.host.Work = work
 
 		ref := wire.NewRef(n, kindName, "room")

@@ -48,7 +48,8 @@ func (c *detachedCall) Run(ctx context.Context, impl any) error {
 }
 
 // callDetached is callHere on another goroutine. It returns when ctx ends, at the latest.
-func (h *Host) callDetached(ctx context.Context, by view.Grant, to wire.ID, inv wire.Invocation, root wire.BlockID, retry bool) (done bool, refused, err error) {
+func (h *Host) callDetached(ctx context.Context, by view.Grant, to wire.ID,
+	inv wire.Invocation, root wire.BlockID, retry bool) (done bool, refused, err error) {
 	type result struct {
 		done         bool
 		refused, err error

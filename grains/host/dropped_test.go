@@ -25,10 +25,12 @@ func TestNothingIsLeftOfWhatWasDropped(t *testing.T) {
 				if g.GrainID().Key() != a {
 					return nil
 				}
+
 				close(began)
 				<-on
 				return effect(context.WithoutCancel(ctx), g)
 			}
+
 			_ = w.call(within(t, 20*time.Second), w.silos[0], a, nothing)
 		}},
 		{"stream", func(t *testing.T, w *world, a string, began chan<- struct{}, on <-chan struct{}, effect func(context.Context, *grain) error) {
@@ -44,6 +46,7 @@ func TestNothingIsLeftOfWhatWasDropped(t *testing.T) {
 					<-on
 					return nil
 				})
+
 				return
 			}
 		}},
@@ -55,11 +58,13 @@ func TestNothingIsLeftOfWhatWasDropped(t *testing.T) {
 				<-on
 				return nil
 			})
+
 			_ = effect(context.Background(), left)
 		}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
+
 			w := start(t, 1)
 			n, a, b := w.silos[0], w.key(0, 0), w.key(0, 1)
 			n.host.FinishWithin = 20 * time.Millisecond
@@ -68,6 +73,7 @@ func TestNothingIsLeftOfWhatWasDropped(t *testing.T) {
 				got <- g.call(ctx, b, adds(1))
 				return nil
 			})
+
 			<-began
 			<-w.seal(n, a)
 			close(on)

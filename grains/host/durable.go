@@ -50,27 +50,33 @@ func (d *durableStates) load(ctx context.Context, a stateOwner, all []wire.Saved
 	if d.config.States == nil {
 		return fmt.Errorf("%s has durable state, and this silo has no provider for it", a.id())
 	}
+
 	fields := make([]states.Field, len(all))
 	for i, s := range all {
 		fields[i] = fieldOf(s)
 	}
+
 	records, err := d.config.States.Load(ctx, a.owner(), fields)
 	if err == nil && len(records) != len(all) {
 		err = fmt.Errorf("the provider returned %d records of %d fields", len(records), len(all))
 	}
+
 	if err != nil {
 		return fmt.Errorf("loading the durable state of %s: %w", a.id(), wire.MarkEnded(ctx, err))
 	}
+
 	for i, s := range all {
 		if err := s.Load(records[i].Version, records[i].Value); err != nil {
 			return fmt.Errorf("the stored state of %s is not what this silo's version of the type can decode: %w", a.id(), &wire.DecodeFailure{Err: err})
 		}
+
 		if c, ok := s.(wire.Continued); ok {
 			if err := d.loadRest(ctx, a, c); err != nil {
 				return err
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -82,6 +88,7 @@ func (d *durableStates) loadRest(ctx context.Context, a stateOwner, c wire.Conti
 		if r, ok := c.(wire.Rebuilt); ok && r.Unsaved(next == nil) && a.mayContinue(ctx) == nil {
 			_ = d.store(ctx, a, r, false) // without it the next activation has more to load, which store reports
 		}
+
 		if next == nil {
 			return nil
 		}
@@ -101,6 +108,7 @@ func (d *durableStates) store(ctx context.Context, a stateOwner, s wire.Saved, c
 			}
 		}()
 	}
+
 	var value []byte
 	if !clear {
 		value = s.Append([]byte{})
@@ -108,6 +116,7 @@ func (d *durableStates) store(ctx context.Context, a stateOwner, s wire.Saved, c
 			return fmt.Errorf("saving state %s of %s: it has %d bytes, the limit is %d: %w", s.Name(), a.id(), len(value), limit, wire.ErrTooLarge)
 		}
 	}
+
 	version, err := d.save(ctx, a, s, value)
 	switch {
 	case err == nil:
@@ -122,6 +131,7 @@ func (d *durableStates) store(ctx context.Context, a stateOwner, s wire.Saved, c
 	default:
 		s.Lost()
 	}
+
 	return a.afterWait(ctx, fmt.Errorf("saving state %s of %s: %w", s.Name(), a.id(), wire.MarkEnded(ctx, err)))
 }
 
@@ -138,6 +148,7 @@ func (d *durableStates) save(ctx context.Context, a stateOwner, s wire.Saved, va
 	} else if was {
 		s.Lost()
 	}
+
 	version = s.Version()
 	for tries := 1; ; tries++ {
 		if s.Doubt() {
@@ -147,6 +158,7 @@ func (d *durableStates) save(ctx context.Context, a stateOwner, s wire.Saved, va
 			}
 			version = records[0].Version
 		}
+
 		saved, err := d.config.States.Save(ctx, a.owner(), fieldOf(s), states.Record{Version: version, Value: value})
 		if !s.Doubt() || tries == saveTries || !errors.Is(err, states.ErrChanged) {
 			return saved, err

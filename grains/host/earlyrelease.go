@@ -31,19 +31,23 @@ var errReleased = fmt.Errorf("the atomic block has come back to a grain whose lo
 // link.ModeLight, it frees the lock. It releases the lock of a writer early, if the call has succeeded, the attempt allows
 // it, and the turnstile or the plan agrees. The gate is locked.
 func (s *txnStates) callReturned(g *gate, lines *lines, grain wire.ID, t *turn) (wounds []commit.Attempt) {
-	attempt, mode := t.in.Holder.Attempt, t.in.Mode
+	attempt := t.in.Holder.Attempt
+	mode := t.in.Mode
+
 	// The turnstile advises early release after a streak of attempts for which it would have worked. A planned attempt needs
 	// no streak: it may release after the last call that it has planned here.
 	mayRelease := g.turnstile.Returned(attempt)
 	if mode&link.ModePlanned != 0 {
 		mayRelease = t.state&nested == 0 && lines.returned(commit.Place{Attempt: attempt, Grain: grain})
 	}
+
 	switch drafted := s.drafted(g); {
 	case !drafted && mode&link.ModeLight != 0:
 		return g.signal(g.turnstile.Unlock(attempt))
 	case !drafted || !mayRelease || mode&link.ModePass == 0 || !t.marks.has(succeeded):
 		return nil
 	}
+
 	_, wounds = s.releaseEarly(g, grain, t.in)
 	return wounds
 }
@@ -55,10 +59,12 @@ func (s *txnStates) releaseEarly(g *gate, grain wire.ID, in *link.Branch) (relea
 	if s.any(func(c *cell) bool { return c.InUse() || c.deletes && c.dirty && c.owner == in.Holder.Attempt }) {
 		return false, nil
 	}
+
 	released, out := g.turnstile.Pass(in.Holder.Attempt)
 	if !released {
 		return false, nil
 	}
+
 	in.Passed(grain)
 	for c := s.first; c != nil; c = c.next {
 		switch {
@@ -70,6 +76,7 @@ func (s *txnStates) releaseEarly(g *gate, grain wire.ID, in *link.Branch) (relea
 			c.reader = c.owner
 		}
 	}
+
 	return true, g.signal(out)
 }
 
@@ -81,18 +88,21 @@ func (a *activation) releaseOwnEarly(t *turn, in *link.Branch) (released bool) {
 	g.lock()
 	var wounds []commit.Attempt
 	by, _ := g.turnstile.Held()
+
 	// alone says that no other turn is nested in t or waits for it here, and that the attempt is the one that is open in t.
 	alone := len(g.inside) == 1 && t.state&nested == 0 && t.opened.Load() == in
 	if by == in.Holder && alone && a.states.drafted(g) && in.Err() == nil && (onlyStates(g.impl) || a.host.faults.passFields.On()) {
 		// The turnstile lets no attempt release the lock while it has the turn. So the block lets go of the turn first, and
 		// takes it again if the release fails.
 		g.turnstile.CloseBlock(t.call)
-		if released, wounds = a.states.releaseEarly(g, a.id(), in); released {
+		released, wounds = a.states.releaseEarly(g, a.id(), in)
+		if released {
 			a.host.lines.returned(commit.Place{Attempt: in.Holder.Attempt, Grain: a.id()})
 		} else {
 			wounds = g.signal(g.turnstile.OpenBlock(t.call, in.Holder))
 		}
 	}
+
 	g.unlockAndWound(wounds)
 	return released
 }
@@ -107,6 +117,7 @@ func onlyStatesType(t reflect.Type) bool {
 		only = isOnlyStates(t)
 		hasOnlyStates.Store(t, only)
 	}
+
 	return only.(bool)
 }
 
@@ -117,11 +128,13 @@ func isOnlyStates(t reflect.Type) bool {
 	if t.Kind() != reflect.Pointer || t.Elem().Kind() != reflect.Struct {
 		return false
 	}
+
 	for f := range t.Elem().Fields() {
 		if !sameGeneric[txn.State[int]](f.Type) && !sameGeneric[grains.Implements[int]](f.Type) && !isUnimplemented(f) {
 			return false
 		}
 	}
+
 	return true
 }
 

@@ -19,7 +19,9 @@ func TestNoTurnWaitsForABlockWhenTheHostHasEnded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := start(t, 1)
 		silo, client, key := w.silos[0], w.client(), w.key(0, 0)
-		begun, held, over := make(chan struct{}), make(chan struct{}), make(chan struct{})
+		begun := make(chan struct{})
+		held := make(chan struct{})
+		over := make(chan struct{})
 		go func() {
 			_ = txn.Atomic(context.Background(), client, func(ctx context.Context) error {
 				select {
@@ -27,12 +29,15 @@ func TestNoTurnWaitsForABlockWhenTheHostHasEnded(t *testing.T) {
 				default:
 					close(begun)
 				}
+
 				<-held
 				_ = w.call(ctx, client, key, func(ctx context.Context, g *grain) error { return g.add(ctx, 1) })
 				<-over
+
 				return nil
 			})
 		}()
+
 		<-begun
 		time.Sleep(time.Second) // the other block is younger
 		var ended atomic.Bool
@@ -41,15 +46,19 @@ func TestNoTurnWaitsForABlockWhenTheHostHasEnded(t *testing.T) {
 				tries := 0
 				return txn.Atomic(ctx, g, func(ctx context.Context) error {
 					err := g.add(ctx, 1)
-					if tries++; tries == 1 {
+					tries++
+					if tries == 1 {
 						close(held)
 						<-ctx.Done()
 					}
+
 					return err
 				})
 			})
+
 			ended.Store(true)
 		}()
+
 		time.Sleep(time.Second)
 		require.False(t, ended.Load())
 
@@ -59,6 +68,7 @@ func TestNoTurnWaitsForABlockWhenTheHostHasEnded(t *testing.T) {
 		_ = silo.host.Stop(dead)
 		time.Sleep(time.Minute)
 		require.True(t, ended.Load())
+
 		close(over)
 	})
 }

@@ -21,6 +21,7 @@ func (a *activation) Call(ctx context.Context, to wire.ID, c wire.Invocation) er
 			return e.(*activation).call(ctx, to, c, wire.BlockID{}, false)
 		})
 	}
+
 	return a.call(ctx, to, c, wire.BlockID{}, false)
 }
 
@@ -126,6 +127,7 @@ func (a *activation) pin(ctx context.Context, t *turn) error {
 	case waited:
 		return a.mayContinue(ctx)
 	}
+
 	return nil
 }
 
@@ -142,6 +144,7 @@ func (a *activation) Mutate(ctx context.Context, variable wire.ID, op []byte) (e
 	if wire.BlockOf(ctx) != nil && (turnOf(ctx) == nil || turnOf(ctx).waitsInParallel(a)) {
 		return a.host.Engine.Mutate(ctx, variable, op)
 	}
+
 	// With nil, it is no error that ctx is in no block: in is nil then.
 	t, in, err := a.branchIn(ctx, nil)
 	if err != nil {
@@ -150,30 +153,37 @@ func (a *activation) Mutate(ctx context.Context, variable wire.ID, op []byte) (e
 	if err := a.mayContinue(ctx); err != nil {
 		return err
 	}
+
 	if in == nil {
 		err := a.host.Engine.Mutate(ctx, variable, op)
 		return a.afterWait(ctx, err)
 	}
+
 	if t.in != nil { // otherwise the transaction has begun in t, and holds it
 		if !t.hold() {
 			return fmt.Errorf("variable %s: %w", variable, wire.ErrTurnOver)
 		}
 		defer a.leave(t)
 	}
+
 	o, err := a.host.Prepare(ctx, variable, op)
 	if err := a.afterWait(ctx, err); err != nil {
 		return err
 	}
+
 	stopwatchOf(t).discard()
+
 	// In a block the operation is only recorded. It takes effect with the commit.
 	err = a.host.attempts.join(in.Holder.Attempt, in.Coordinator, a)
 	if err == nil {
 		err = a.host.attempts.operated(in.Holder.Attempt, a, o)
 	}
+
 	if err != nil {
 		in.Doom(fmt.Errorf("variable %s: %w", variable, err))
 		return fmt.Errorf("variable %s: %w", variable, err)
 	}
+
 	a.reportOwn(t, in)
 	stopwatchOf(t).restart()
 	return nil

@@ -23,12 +23,14 @@ import (
 // Inside says that the call may run even where no new turn may start, as in a sealed slot. That holds for a call that is a
 // part of a running turn, and for one that [gate.goesAhead].
 func (a *activation) enter(ctx context.Context, t *turn, reentered reentry, r *request) (inside bool, err error) {
-	h, g := a.host, &a.gate
+	h := a.host
+	g := &a.gate
 	var by commit.Holder
 	if t.in != nil {
 		if h.attempts.join(t.in.Holder.Attempt, t.in.Coordinator, a) != nil {
 			return false, r.tooLate(a.id())
 		}
+
 		if !a.isWorker() { // a worker has nothing to lock
 			by = holderOf(t.in, t.from != nil || len(t.chain) > 0)
 		}
@@ -36,15 +38,19 @@ func (a *activation) enter(ctx context.Context, t *turn, reentered reentry, r *r
 			h.lines.await(ctx, commit.Place{Attempt: t.in.Holder.Attempt, Grain: a.id()})
 		}
 	}
+
 	share := r.shares()
 	g.lock()
+
 	// An attempt cannot use both activations (secondary.go). One that has used the secondary is aborted, and its block's
 	// next attempts wait for this one.
 	if g.secondary != nil {
-		if g.unlock(); a.hasUsedSecondary(r) {
+		g.unlock()
+		if a.hasUsedSecondary(r) {
 			g.barFromSecondary(t.in.Holder.Attempt.ID)
 			return false, r.tooLate(a.id())
 		}
+
 		g.lock()
 	}
 
@@ -64,6 +70,7 @@ func (a *activation) enter(ctx context.Context, t *turn, reentered reentry, r *r
 		g.unlock()
 		return false, h.limits.refuseAtGrain(a.id(), r)
 	}
+
 	// Passes is false if the call would have to wait. Refuse it now if it could not run afterwards, or if the queue is full.
 	// The gate is unlocked in between, so its conditions are tested again.
 	if !inside && g.phase == serving && !g.turnstile.Passes(by, reentered.within, share) {
@@ -71,6 +78,7 @@ func (a *activation) enter(ctx context.Context, t *turn, reentered reentry, r *r
 		if _, err := a.mayBegin(h.Standing(), r.by, false); err != nil {
 			return false, err
 		}
+
 		g.lock()
 		inside = g.isPart(reentered)
 		if !inside && g.phase == serving && !r.internal && g.isFull(h.Queue) && !g.turnstile.Passes(by, reentered.within, share) {
@@ -78,23 +86,27 @@ func (a *activation) enter(ctx context.Context, t *turn, reentered reentry, r *r
 			return false, h.limits.refuseAtGrain(a.id(), r)
 		}
 	}
+
 	ahead := !inside && g.goesAhead(by)
 	if g.phase != serving && !inside && !ahead {
 		g.unlockAndWound(g.turnAway(by))
 		return false, errEnded
 	}
+
 	w, wounds := g.ask(t, by, reentered.within, share, inside, ahead)
 	g.unlockAndWound(wounds)
 	if r.admitted != nil {
 		r.admitted()
 		r.admitted = nil // the call may be made again at a worker's next activation
 	}
+
 	if w == nil {
 		return inside || ahead, nil
 	}
 	if err := a.awaitTurn(ctx, t, r, w, ahead, inside && reentered.within != 0); err != nil {
 		return false, err
 	}
+
 	return inside || ahead, nil
 }
 
@@ -107,20 +119,24 @@ func (a *activation) awaitTurn(ctx context.Context, t *turn, r *request, w *wait
 	if t.traits&ofBacklog != 0 {
 		defer a.gate.leaveBacklog(t.call)
 	}
+
 	if wire.IsAboutReminders(r.method) && !r.diverted {
 		var stop context.CancelCauseFunc
 		ctx, stop = a.untilSlowTurn(ctx, t.call, r.mayDivert)
 		defer stop(nil)
 	}
+
 	a.host.counts.waiting.Add(1)
 	err := a.gate.await(link.KeepTray(ctx), t.call, w, maxWait)
 	a.host.counts.waiting.Add(-1)
+
 	if err == nil {
 		a.gate.lock()
 		a.gate.noteTurn(t, r.shares(), within)
 		a.gate.unlock()
 		return nil
 	}
+
 	if err == context.Canceled && context.Cause(ctx) == errSlowTurn {
 		return errSlowTurn
 	}
@@ -130,12 +146,15 @@ func (a *activation) awaitTurn(ctx context.Context, t *turn, r *request, w *wait
 	if w.failure != nil && !r.internal {
 		return w.failure
 	}
+
 	a.gate.lock()
 	defer a.gate.unlock()
+
 	// The call was refused: by the gate, because the activation ends, or by the turnstile, because its attempt is over.
 	if a.gate.phase != serving || t.in == nil {
 		return errEnded
 	}
+
 	return r.tooLate(a.id())
 }
 
@@ -177,10 +196,12 @@ func exitLocked(t *turn) []commit.Attempt {
 		}
 		g.noteUse(at + a.host.Views.Lull.Skipped()) // see Host.now
 	}
+
 	wounds := g.leave(t)
 	if t.in != nil {
 		wounds = append(wounds, a.states.callReturned(g, &a.host.lines, a.id(), t)...)
 	}
+
 	g.checkDrained()
 	return wounds
 }

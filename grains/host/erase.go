@@ -27,12 +27,14 @@ var errErased = errors.New("an administrator erases it")
 func (h *Host) Erase(ctx context.Context, id wire.ID, erase func(states.Owner) error) error {
 	h.erasing.Add(1)
 	defer h.erasing.Add(-1)
+
 	for {
 		var e erasure
 		err := h.runWithoutGrain(ctx, id, "an administrator", func(a *activation) runner {
 			e = erasure{a: a, erase: erase}
 			return &e
 		})
+
 		switch {
 		case e.ran: // err does not count: the erasure has fenced its own turn with all others
 			return e.err
@@ -66,14 +68,18 @@ func (e *erasure) Run(context.Context, any) error {
 		a.gate.unlock()
 		return errEarlyTurns
 	}
+
 	a.gate.unlockAndWound(a.gate.drop())
 	a.gate.revoke(errErased) // reentrant methods may wait to go on
 	defer a.host.stopInBackground(a, errErased.Error())
+
 	a.host.handovers.take(a.id(), a.token)
 	a.host.ordered.discard(a.id())
-	if e.err = e.erase(a.owner()); e.err == nil {
+	e.err = e.erase(a.owner())
+	if e.err == nil {
 		e.err = a.checkGrant() // otherwise another silo may have loaded the grain meanwhile
 	}
+
 	e.ran = true
 	return nil
 }

@@ -28,21 +28,25 @@ func TestAnErrorThatIsANilPointer(t *testing.T) {
 			var h *hollow
 			return h
 		})
+
 		isOwn(t, err, key, grains.ErrPanic)
 		_, errs := collect(w.list(ctx, w.silos[0], key, func(_ context.Context, _ *grain, yield func(int64, error) bool) {
 			var h *hollow
 			yield(0, h)
 		}))
 		require.Len(t, errs, 1)
+
 		isOwn(t, errs[0], key, grains.ErrPanic)
 		w.onActivate = func(context.Context, *grain) error {
 			var h *hollow
 			return h
 		}
+
 		require.NoError(t, w.call(ctx, w.silos[0], key, func(_ context.Context, g *grain) error {
 			grains.Deactivate(g)
 			return nil
 		}))
+
 		err = w.call(ctx, w.silos[0], key, nothing)
 		isOwn(t, err, key, grains.ErrNotExecuted)
 		require.ErrorIs(t, err, grains.ErrPanic)
@@ -52,6 +56,7 @@ func TestAnErrorThatIsANilPointer(t *testing.T) {
 // isOwn says that err is of the call of the grain of that key itself.
 func isOwn(t *testing.T, err error, key string, cause error) {
 	t.Helper()
+
 	require.ErrorIs(t, err, cause)
 	call, ok := err.(*grains.CallError)
 	require.True(t, ok, "%T: %v", err, err)
@@ -74,11 +79,13 @@ func TestErrorsAreAlikeHereAndElsewhere(t *testing.T) {
 		require.False(t, own)
 		require.ErrorIs(t, err, grains.ErrCycle)
 		require.ErrorContains(t, err, "with its own help")
+
 		call, ok := errors.AsType[*grains.CallError](err)
 		require.True(t, ok)
 		require.Equal(t, wire.NewID(kindName, key), call.To)
 		require.ErrorIs(t, call.Cause, grains.ErrCycle)
 		require.True(t, call.PassedOn)
+
 		_, errs := collect(w.list(ctx, w.silos[0], key, func(context.Context, *grain, func(int64, error) bool) { panic("oh") }))
 		require.Len(t, errs, 1)
 		isOwn(t, errs[0], key, grains.ErrPanic)
@@ -125,18 +132,22 @@ func TestTheErrorOfTheContext(t *testing.T) {
 				return nil
 			})
 		}()
+
 		<-held
 		short, cancel := context.WithTimeout(within, 30*time.Millisecond)
 		defer cancel()
+
 		err = w.call(short, w.silos[0], key, nothing)
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 		_, own := err.(*grains.CallError)
 		require.True(t, own)
+
 		close(free)
 		require.NoError(t, <-done)
 
 		short, cancel = context.WithTimeout(within, 30*time.Millisecond)
 		defer cancel()
+
 		_, errs := collect(w.list(short, w.silos[0], key, func(ctx context.Context, _ *grain, yield func(int64, error) bool) {
 			for i := range int64(8) {
 				yield(i, nil)
@@ -144,6 +155,7 @@ func TestTheErrorOfTheContext(t *testing.T) {
 			<-ctx.Done()
 		}))
 		require.Len(t, errs, 1)
+
 		isOwn(t, errs[0], key, grains.ErrStreamLost)
 		require.ErrorIs(t, errs[0], context.DeadlineExceeded)
 	})
@@ -152,14 +164,17 @@ func TestTheErrorOfTheContext(t *testing.T) {
 // A silo does not have a call made again that has waited there until its time was over.
 func TestWhatHasWaitedTooLongIsNotMadeAgain(t *testing.T) {
 	t.Parallel()
+
 	w := start(t, 2)
-	key, ctx := w.key(1, 0), within(t, 20*time.Second)
+	key := w.key(1, 0)
+	ctx := within(t, 20*time.Second)
 	first, begun, let := blocking()
 	done := make(chan error, 1) // one: the only send never waits
 	go func() { done <- w.call(ctx, w.silos[0], key, first) }()
 	<-begun
 	short, end := context.WithTimeout(ctx, 10*time.Millisecond)
 	defer end()
+
 	req := link.CallRequest{To: wire.NewID(kindName, key), Method: run.Number, Args: run.Args.Append(nil, 0)}
 	b, err := w.silos[1].host.Serve(short, req.Append(nil))
 	require.NoError(t, err)
@@ -168,6 +183,7 @@ func TestWhatHasWaitedTooLongIsNotMadeAgain(t *testing.T) {
 	reply, err := link.DecodeCallReply(b)
 	require.NoError(t, err)
 	require.Equal(t, link.StatusError, reply.Status, "a refusal would be made again")
+
 	err = wire.DecodeError(reply.Error, nil)
 	isOwn(t, err, key, grains.ErrNotExecuted)
 	require.ErrorIs(t, err, context.DeadlineExceeded)

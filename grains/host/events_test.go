@@ -45,6 +45,7 @@ func events(from <-chan int64, receives bool) listing {
 				case <-ctx.Done():
 				}
 			}
+
 			g.turns++ // the race detector says whether another turn runs
 			if !ok || !yield(v, nil) {
 				return
@@ -62,6 +63,7 @@ func TestAnElementIsSentWhileItsMethodWaits(t *testing.T) {
 				from := make(chan int64)
 				next, stop := iter.Pull2(w.list(t.Context(), w.silos[0], key, events(from, receives)))
 				defer stop()
+
 				for n := range int64(50) {
 					var sent time.Time
 					go func() {
@@ -69,6 +71,7 @@ func TestAnElementIsSentWhileItsMethodWaits(t *testing.T) {
 						sent = time.Now()
 						from <- n
 					}()
+
 					v, err, ok := next()
 					require.True(t, ok)
 					require.NoError(t, err)
@@ -87,9 +90,11 @@ func TestOtherCallsRunWhileAStreamWaits(t *testing.T) {
 		from := make(chan int64, 1) // one: the call that sends does not wait
 		next, stop := iter.Pull2(w.list(t.Context(), w.silos[0], key, events(from, true)))
 		defer stop()
+
 		began := time.Now()
 		var others sync.WaitGroup
 		defer others.Wait() // what is sent may be read before the call is answered
+
 		for n := range int64(100) {
 			others.Go(func() {
 				assert.NoError(t, w.call(t.Context(), w.silos[1], key, func(context.Context, *grain) error {
@@ -97,11 +102,13 @@ func TestOtherCallsRunWhileAStreamWaits(t *testing.T) {
 					return nil
 				}))
 			})
+
 			v, err, ok := next()
 			require.True(t, ok)
 			require.NoError(t, err)
 			require.Equal(t, n, v)
 		}
+
 		require.Less(t, time.Since(began), time.Second)
 	})
 }
@@ -114,6 +121,7 @@ func TestAStreamThatNeverWaitsLetsOthersRun(t *testing.T) {
 		read := make(chan struct{})
 		go func() {
 			defer close(read)
+
 			for range w.list(t.Context(), w.silos[0], key, func(_ context.Context, _ *grain, yield func(int64, error) bool) {
 				for i := int64(0); yield(i, nil); i++ {
 					time.Sleep(5 * time.Millisecond) // it is at work
@@ -126,12 +134,14 @@ func TestAStreamThatNeverWaitsLetsOthersRun(t *testing.T) {
 				}
 			}
 		}()
+
 		for range 20 {
 			time.Sleep(33 * time.Millisecond)
 			began := time.Now()
 			require.NoError(t, w.call(t.Context(), w.silos[0], key, nothing))
 			require.Less(t, time.Since(began), 50*time.Millisecond)
 		}
+
 		close(over)
 		<-read
 	})
@@ -142,14 +152,20 @@ func TestAQuietStreamLasts(t *testing.T) {
 	t.Parallel()
 	eachPlaceInABubble(t, func(t *testing.T, w *world, key string) {
 		var asked atomic.Int32
-		w.loses = func(*node, []byte) bool { asked.Add(1); return false }
+		w.loses = func(*node, []byte) bool {
+			asked.Add(1)
+			return false
+		}
+
 		from := make(chan int64)
 		time.AfterFunc(time.Hour, func() { from <- 7 })
+
 		for v, err := range w.list(t.Context(), w.silos[0], key, events(from, true)) {
 			require.NoError(t, err)
 			require.EqualValues(t, 7, v)
 			break
 		}
+
 		require.LessOrEqual(t, asked.Load(), int32(3600/10+2))
 	})
 }
@@ -168,12 +184,14 @@ func TestAReaderThatLeavesAMethodThatWaits(t *testing.T) {
 			},
 			"it is gone": func(func() (int64, error, bool), func(), func()) {}, // it says nothing
 		} {
-			from, ended := make(chan int64, 1), make(chan struct{})
+			from := make(chan int64, 1)
+			ended := make(chan struct{})
 			ctx, cancel := context.WithCancel(t.Context())
 			next, stop := iter.Pull2(w.list(ctx, w.silos[0], key, func(ctx context.Context, g *grain, yield func(int64, error) bool) {
 				defer close(ended)
 				events(from, true)(ctx, g, yield)
 			}))
+
 			from <- 1
 			_, err, _ := next()
 			require.NoError(t, err)
@@ -181,6 +199,7 @@ func TestAReaderThatLeavesAMethodThatWaits(t *testing.T) {
 			leave(next, stop, cancel)
 			<-ended
 			require.LessOrEqual(t, time.Since(began), 2*wire.DefaultPause, name)
+
 			stop()
 			cancel()
 			require.NoError(t, w.call(t.Context(), w.silos[0], key, nothing))
@@ -196,15 +215,19 @@ func TestAGrainThatMovesWhileAStreamWaits(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
 				w := start(t, 2)
-				key, from := w.key(1, 0), make(chan int64, 1)
+				key := w.key(1, 0)
+				from := make(chan int64, 1)
 				next, stop := iter.Pull2(w.list(t.Context(), w.silos[0], key, events(from, receives)))
 				defer stop()
+
 				from <- 1
 				_, err, _ := next()
 				require.NoError(t, err)
+
 				moved := make(chan struct{})
 				time.AfterFunc(time.Second, func() {
 					defer close(moved)
+
 					began := time.Now()
 					<-w.seal(w.silos[1], key)
 					if receives {
@@ -212,11 +235,14 @@ func TestAGrainThatMovesWhileAStreamWaits(t *testing.T) {
 					} else { // it may be at work
 						assert.LessOrEqual(t, time.Since(began), 11*time.Second)
 					}
+
 					w.up(2, w.silos[0])
 				})
+
 				_, err, ok := next()
 				require.True(t, ok)
 				require.ErrorIs(t, err, wire.ErrStreamLost)
+
 				<-moved
 			})
 		})
@@ -230,6 +256,7 @@ func TestReceivingInABlockKeepsTheTurn(t *testing.T) {
 		from := make(chan int64)
 		time.AfterFunc(time.Second, func() { assert.NoError(t, w.call(t.Context(), w.silos[0], key, adds(10))) })
 		time.AfterFunc(2*time.Second, func() { close(from) }) // for all tries
+
 		require.NoError(t, txn.Atomic(t.Context(), w.silos[0], func(ctx context.Context) error {
 			for _, err := range w.list(ctx, w.silos[0], key, func(ctx context.Context, g *grain, yield func(int64, error) bool) {
 				before, err := g.state.Read(ctx)
@@ -238,14 +265,17 @@ func TestReceivingInABlockKeepsTheTurn(t *testing.T) {
 				if before != after {
 					err = errors.New("another turn has run")
 				}
+
 				yield(1, errors.Join(err, err2, g.add(ctx, 1)))
 			}) {
 				if err != nil {
 					return err
 				}
 			}
+
 			return nil
 		}))
+
 		synctest.Wait()
 		require.EqualValues(t, 11, w.value(key))
 	})
@@ -257,8 +287,12 @@ func TestAMethodReceivesFromAnotherCall(t *testing.T) {
 	eachPlaceInABubble(t, func(t *testing.T, w *world, key string) {
 		from := make(chan int64)
 		time.AfterFunc(time.Second, func() {
-			assert.NoError(t, w.call(t.Context(), w.silos[0], key, func(context.Context, *grain) error { close(from); return nil }))
+			assert.NoError(t, w.call(t.Context(), w.silos[0], key, func(context.Context, *grain) error {
+				close(from)
+				return nil
+			}))
 		})
+
 		require.NoError(t, w.call(t.Context(), w.silos[0], key, func(ctx context.Context, _ *grain) error {
 			if _, ok := grains.Receive(ctx, from); ok {
 				return errors.New("a value of a closed channel")

@@ -66,6 +66,7 @@ func (h *Host) Waiting() (n int) {
 		n += len(a.gate.waiting)
 		a.gate.unlock()
 	}
+
 	return n
 }
 
@@ -77,6 +78,7 @@ func (h *Host) Locked(b wire.Block) (locked bool) {
 		a.gate.unlock()
 		locked = locked || by.Attempt == link.BranchOf(b).Holder.Attempt
 	}
+
 	return locked
 }
 
@@ -87,6 +89,7 @@ func (h *Host) Yielded() (n int) {
 		n += a.gate.yielded
 		a.gate.unlock()
 	}
+
 	return n
 }
 
@@ -105,6 +108,7 @@ func (h *Host) Ending() (n int) {
 			n++
 		}
 	}
+
 	return n
 }
 
@@ -138,6 +142,7 @@ func (h *Host) Forged(to wire.ID, method uint32, args []byte) []byte {
 		}
 		a.gate.unlock()
 	}
+
 	return req.Append(nil)
 }
 
@@ -153,6 +158,7 @@ func (h *Host) Seen(prefix string) int {
 		}
 		return true
 	})
+
 	return len(met)
 }
 

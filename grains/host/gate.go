@@ -79,8 +79,13 @@ func (g *gate) lock() {
 // unlock unlocks mu. It first returns the busyState to the pool, if nothing runs, waits or is locked, and the turnstile
 // remembers no attempt (Blank). So the caller must not use the fields of busyState afterwards.
 func (g *gate) unlock() {
-	if w := g.busyState; len(w.turns) == 0 && w.turnstile.Blank() && len(w.waiting) == 0 && w.changed == nil && w.yielded == 0 && w.secondary == nil && (w.streams == nil || w.streams.Empty()) {
-		g.busyState, w.streams, w.backlog, w.barred, w.youngest = nil, nil, nil, nil, commit.Timestamp{}
+	if w := g.busyState; len(w.turns) == 0 && w.turnstile.Blank() && len(w.waiting) == 0 &&
+		w.changed == nil && w.yielded == 0 && w.secondary == nil && (w.streams == nil || w.streams.Empty()) {
+		g.busyState = nil
+		w.streams = nil
+		w.backlog = nil
+		w.barred = nil
+		w.youngest = commit.Timestamp{}
 		_ = w.turnstile.Warm() // the next gate that takes it may be past its first turn
 		busyStatePool.Put(w)
 	} else if len(w.waiting) == 0 && w.turnstile.Shrink() { // a grain that blocks have visited keeps its busyState
@@ -117,6 +122,7 @@ func (g *gate) signal(signals []commit.Signal) (wounds []commit.Attempt) {
 			}
 		}
 	}
+
 	return wounds
 }
 
@@ -126,6 +132,7 @@ func (g *gate) addWaiter(call commit.CallID) *waiter {
 	if g.waiting == nil {
 		g.waiting = map[commit.CallID]*waiter{}
 	}
+
 	g.waiting[call] = w
 	return w
 }
@@ -139,6 +146,7 @@ func (g *gate) await(ctx context.Context, call commit.CallID, w *waiter, limit t
 		defer t.Stop()
 		late = t.C
 	}
+
 	var err error
 	select {
 	case <-w.done:
@@ -147,6 +155,7 @@ func (g *gate) await(ctx context.Context, call commit.CallID, w *waiter, limit t
 	case <-late:
 		err = errTooLong
 	}
+
 	if err != nil {
 		g.lock()
 		if g.waiting[call] == w {
@@ -155,11 +164,14 @@ func (g *gate) await(ctx context.Context, call commit.CallID, w *waiter, limit t
 			g.unlockAndWound(wounds)
 			return err
 		}
+
 		g.unlock() // answered meanwhile
 	}
+
 	if !w.granted {
 		return errRefused
 	}
+
 	return nil
 }
 
@@ -196,19 +208,24 @@ func (g *gate) awaitChange() {
 func (g *gate) waitWhile(ctx context.Context, limit time.Duration, holds func() bool) bool {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
+
 	for holds() {
 		// An attempt that waits lets the next block in its serial execution begin.
 		link.BranchOf(wire.BlockOf(ctx)).Waits()
 		if ctx.Err() != nil {
 			return false
 		}
+
 		changed := g.change()
 		g.unlock()
+
 		select {
 		case <-changed:
 		case <-ctx.Done():
 		}
+
 		g.lock()
 	}
+
 	return true
 }

@@ -46,6 +46,7 @@ func (g *gate) endSignals() *endSignals {
 			close(g.signals.gone)
 		}
 	}
+
 	return g.signals
 }
 
@@ -66,6 +67,7 @@ func (g *gate) refuseCalls() (wounds []commit.Attempt) {
 			g.signals.notify(nil)
 		}
 	}
+
 	if !g.shared.faults.keepWaiters.On() {
 		for call, w := range g.waiting {
 			if !w.returns {
@@ -76,6 +78,7 @@ func (g *gate) refuseCalls() (wounds []commit.Attempt) {
 			}
 		}
 	}
+
 	g.checkDrained()
 	return wounds
 }
@@ -85,11 +88,13 @@ func (g *gate) checkDrained() {
 	if g.phase == serving || !g.phase.hasTurns() || g.yielded > 0 || g.turnstile.Running() {
 		return
 	}
+
 	if g.phase.isClaimed() {
 		g.phase.to(deactivating)
 	} else {
 		g.phase.to(empty)
 	}
+
 	if g.signals != nil {
 		close(g.signals.drained)
 	}
@@ -114,23 +119,29 @@ func (g *gate) drop() (wounds []commit.Attempt) {
 // nothing to wait for. Moves says that the grain leaves this silo.
 func (g *gate) beginStop(moves bool) (first bool, over <-chan struct{}) {
 	g.lock()
+
 	// The gate counts as moving only if nothing else has begun to end it. refuseCalls clears the flag.
 	moving := moves && (g.phase == serving || g.moving)
 	wounds := g.refuseCalls()
 	g.moving = moving
+
 	if moves {
 		g.hurryStartup()
 	}
-	first, streams := g.claim(), g.streams
+
+	first = g.claim()
+	streams := g.streams
 	if !first {
 		over = g.endSignals().gone
 	} else if g.phase.hasTurns() { // millions of idle ones may end, and make no channel
 		over = g.endSignals().drained
 	}
+
 	g.unlockAndWound(wounds)
 	if streams != nil {
 		streams.Leave()
 	}
+
 	return first, over
 }
 
@@ -139,11 +150,13 @@ func (g *gate) claim() bool {
 	if g.phase.isClaimed() {
 		return false
 	}
+
 	if g.phase.hasTurns() {
 		g.phase.to(stopping)
 	} else {
 		g.phase.to(deactivating)
 	}
+
 	return true
 }
 
@@ -151,6 +164,7 @@ func (g *gate) claim() bool {
 func (g *gate) markGone() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	g.phase.to(gone)
 	if g.signals != nil {
 		close(g.signals.gone)
@@ -162,9 +176,11 @@ func (g *gate) markGone() {
 func (g *gate) endIfIdle(since, now time.Duration) bool {
 	g.lock()
 	defer g.unlock()
+
 	if g.phase != serving || g.yielded > 0 || g.lastUsed > since || g.keepUntil > now || !g.turnstile.Idle() || g.streaming() {
 		return false
 	}
+
 	_ = g.refuseCalls() // nobody waits
 	return true
 }
@@ -173,9 +189,11 @@ func (g *gate) endIfIdle(since, now time.Duration) bool {
 func (g *gate) endIfUnused() bool {
 	g.lock()
 	defer g.unlock()
+
 	if g.phase != serving || g.impl != nil || len(g.turns) > 0 || !g.turnstile.Idle() {
 		return false
 	}
+
 	_ = g.refuseCalls() // nobody waits
 	return true
 }
@@ -184,6 +202,7 @@ func (g *gate) endIfUnused() bool {
 func (g *gate) keepAlive(now, d time.Duration) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	g.keepUntil = 0
 	if d > 0 {
 		g.keepUntil = now + min(d, math.MaxInt64-now)
@@ -194,9 +213,11 @@ func (g *gate) keepAlive(now, d time.Duration) {
 func (g *gate) idleFor(now time.Duration) time.Duration {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	if g.phase != serving || g.keepUntil > now || g.busyState != nil && (g.yielded > 0 || !g.turnstile.Idle() || g.streaming()) {
 		return -1
 	}
+
 	return now - g.lastUsed
 }
 
@@ -204,9 +225,11 @@ func (g *gate) idleFor(now time.Duration) time.Duration {
 func (g *gate) unusedFor(now time.Duration) time.Duration {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	if g.phase != serving || g.keepUntil > now || g.busyState != nil && (g.streaming() || slices.ContainsFunc(g.turns, (*turn).isUse)) {
 		return -1
 	}
+
 	return now - g.lastUsed
 }
 
@@ -236,11 +259,14 @@ func (g *gate) markDropped() {
 // revoke calls [turn.lose] for all turns, including those of the secondary activation.
 func (g *gate) revoke(why error) {
 	g.lock()
-	turns, second := slices.Clone(g.turns), g.secondary
+	turns := slices.Clone(g.turns)
+	second := g.secondary
 	g.unlock()
+
 	if second != nil {
 		second.gate.revoke(why)
 	}
+
 	for _, t := range turns {
 		_ = t.lose(why)
 	}

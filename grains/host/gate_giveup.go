@@ -42,22 +42,26 @@ func (g *gate) giveUp(t *turn) bool {
 		// A nested call still runs in the turn, although nobody waits for its answer any more.
 		g.awaitChange()
 	}
+
 	if t.state&(exited|pinned|nested) != 0 || t.callsOut == math.MaxUint16 {
 		g.unlock()
 		return false
 	}
+
 	t.callsOut++
 	if t.state&givenUp != 0 {
 		t.marks.set(waitsConcurrently)
 		g.unlock()
 		return true
 	}
+
 	t.state |= givenUp
 	g.yielded++
 	g.inside = slices.DeleteFunc(g.inside, func(c commit.CallID) bool { return c == t.call })
 	g.notifyChange()
 	wounds := g.signal(g.turnstile.Leave(t.call))
 	g.unlockAndWound(wounds)
+
 	return true
 }
 
@@ -67,16 +71,19 @@ func (g *gate) giveUp(t *turn) bool {
 func (g *gate) comeBack(t *turn, by commit.Holder) {
 	g.lock()
 	defer g.unlock()
+
 	t.callsOut--
 	for t.state&givenUp != 0 {
 		if t.callsOut > 0 || t.state&returning != 0 {
 			g.awaitChange()
 			continue
 		}
+
 		t.state |= returning
 		if !g.awaitReturn(t, by) {
 			return
 		}
+
 		t.state &^= returning
 		if t.callsOut > 0 { // another call has begun meanwhile, on another goroutine
 			wounds := g.signal(g.turnstile.Leave(t.call))
@@ -85,6 +92,7 @@ func (g *gate) comeBack(t *turn, by commit.Holder) {
 			g.lock()
 			continue
 		}
+
 		g.noteBack(t)
 	}
 }
@@ -103,19 +111,24 @@ func (g *gate) awaitReturn(t *turn, by commit.Holder) bool {
 	if g.shared.faults.comeBackBeside.On() {
 		return true
 	}
+
 	granted, w, wounds := g.arriveAgain(t, by)
 	if w != nil {
 		w.returns = true
 	}
+
 	g.unlockAndWound(wounds)
 	if !granted {
 		g.awaitBack(t, t.call, w)
 	}
+
 	g.lock()
+
 	// If the turnstile has refused the attempt, the method still needs its turn, and asks as a plain call.
 	if t.state&exited == 0 && !granted && !w.granted && !by.IsPlain() { // the attempt has ended meanwhile
 		return g.awaitReturn(t, commit.Holder{})
 	}
+
 	return t.state&exited == 0
 }
 
@@ -142,10 +155,12 @@ func (g *gate) arriveAgain(t *turn, by commit.Holder) (granted bool, w *waiter, 
 	if by.IsPlain() {
 		return g.arrive(t, by, 0, t.state&sharing != 0)
 	}
+
 	granted, out := g.turnstile.Resume(t.call, by)
 	if !granted {
 		w = g.addWaiter(t.call)
 	}
+
 	return granted, w, g.signal(out)
 }
 
@@ -167,21 +182,26 @@ func (g *gate) pin(t *turn) (waited, ok bool) {
 	// The turn may have been given up early (oneblock.go).
 	g.takeBack(t)
 	g.lock()
+
 	for t.state&givenUp != 0 {
 		g.awaitChange()
 	}
+
 	if t.state&sharing != 0 && t.state&nested != 0 {
 		g.unlock()
 		return false, false
 	}
+
 	t.state |= pinned
 	if t.state&sharing == 0 {
 		g.unlock()
 		return false, true
 	}
+
 	t.state &^= sharing
 	g.yielded++
 	g.inside = slices.DeleteFunc(g.inside, func(c commit.CallID) bool { return c == t.call })
+
 	// The reader drops its share while it waits: two that kept theirs would wait for each other.
 	granted, out := g.turnstile.Alone(t.call)
 	var w *waiter
@@ -189,15 +209,18 @@ func (g *gate) pin(t *turn) (waited, ok bool) {
 		w = g.addWaiter(t.call)
 		w.returns = true
 	}
+
 	wounds := g.signal(out)
 	g.unlockAndWound(wounds)
 	if !granted {
 		g.awaitBack(t, t.call, w)
 	}
+
 	g.lock()
 	g.yielded--
 	g.inside = append(g.inside, t.call)
 	g.unlock()
+
 	return !granted, true
 }
 
@@ -235,8 +258,10 @@ func (g *gate) yield(t *turn, next commit.Holder) (retry bool) {
 		w.returns = true
 		g.yielded++
 	}
+
 	wounds := g.signal(out)
 	g.unlockAndWound(wounds)
+
 	switch {
 	case granted:
 	case t.isOneBlock() && len(inside) == 1:
@@ -244,16 +269,20 @@ func (g *gate) yield(t *turn, next commit.Holder) (retry bool) {
 			return g.stayAway(t)
 		}
 	default:
-		if g.awaitBack(t, call, w); !w.granted {
+		g.awaitBack(t, call, w)
+		if !w.granted {
 			g.regain(t, inside)
 		}
 	}
+
 	g.lock()
 	defer g.unlock()
+
 	g.inside = inside
 	if !granted {
 		g.yielded--
 	}
+
 	return g.mayRetry()
 }
 
@@ -261,10 +290,12 @@ func (g *gate) yield(t *turn, next commit.Holder) (retry bool) {
 func (g *gate) stayAway(t *turn) (retry bool) {
 	g.lock()
 	defer g.unlock()
+
 	t.state = t.state&^pinned | givenUp
 	t.callsOut++
 	t.marks.set(givenUpEarly)
 	g.notifyChange()
+
 	return g.mayRetry()
 }
 
@@ -284,13 +315,16 @@ func (g *gate) regain(t *turn, inside []commit.CallID) {
 		w = g.addWaiter(first)
 		w.returns = true
 	}
+
 	wounds := g.signal(out)
 	g.unlockAndWound(wounds)
 	if w != nil {
 		g.awaitBack(t, first, w) // nobody refuses a plain call that comes back
 	}
+
 	g.lock()
 	defer g.unlock()
+
 	for _, call := range inside[1:] {
 		g.turnstile.Arrive(call, commit.Holder{}, first)
 	}

@@ -23,6 +23,7 @@ func (g *gate) ask(t *turn, by commit.Holder, within commit.CallID, share, insid
 		g.noteTurn(t, share, inside && within != 0)
 		return nil, wounds
 	}
+
 	w.returns = inside
 	w.in = t.in
 	if t.in != nil {
@@ -31,6 +32,7 @@ func (g *gate) ask(t *turn, by commit.Holder, within commit.CallID, share, insid
 	if t.traits&ofBacklog != 0 && !share {
 		g.backlog = append(g.backlog, t.call)
 	}
+
 	// The turn that this attempt waits for may itself wait for serial execution. So the attempt lets the next block there
 	// begin.
 	if t.in != nil && (g.startup != nil || g.hasWaitingTurn()) {
@@ -39,6 +41,7 @@ func (g *gate) ask(t *turn, by commit.Holder, within commit.CallID, share, insid
 	if ahead {
 		g.yielded++ // the activation does not end before the call has had its turn
 	}
+
 	return w, wounds
 }
 
@@ -48,6 +51,7 @@ func (g *gate) arrive(t *turn, by commit.Holder, within commit.CallID, share boo
 		// Readers get the turn alone until one has activated the grain: see setInstance.
 		g.turnstile.Cold()
 	}
+
 	var out []commit.Signal
 	switch {
 	case share && g.shared.faults.readBeside.On():
@@ -57,9 +61,11 @@ func (g *gate) arrive(t *turn, by commit.Holder, within commit.CallID, share boo
 	default:
 		granted, out = g.turnstile.Arrive(t.call, by, within)
 	}
+
 	if !granted {
 		w = g.addWaiter(t.call)
 	}
+
 	return granted, w, g.signal(out)
 }
 
@@ -102,6 +108,7 @@ func (g *gate) turnAway(by commit.Holder) (wounds []commit.Attempt) {
 	if g.shared.faults.noWoundAtEnd.On() {
 		return nil
 	}
+
 	// younger says that such a block is here. Unless the grain only moves, blocks here then get no lock and no retry any
 	// more.
 	younger, out := g.turnstile.Outwait(by)
@@ -118,6 +125,7 @@ func (g *gate) leave(t *turn) (wounds []commit.Attempt) {
 	if t.state&givenUp != 0 {
 		g.abandon(t)
 	}
+
 	t.state |= exited
 	g.notifyChange()
 	return g.signal(g.turnstile.Leave(t.call))
@@ -130,6 +138,7 @@ func without[T comparable](all []T, one T) []T {
 		all[0] = none
 		return all[:0]
 	}
+
 	return slices.DeleteFunc(all, func(other T) bool { return other == one })
 }
 
@@ -145,6 +154,7 @@ func (g *gate) turnOf(call commit.CallID) *turn {
 			return t
 		}
 	}
+
 	return nil
 }
 
@@ -206,16 +216,19 @@ func (g *gate) lockStates(ctx context.Context, t *turn, in *link.Branch) error {
 		in.Doom(errNoLock)
 		return errNoLock
 	}
+
 	if g.turnstile.Passed(in.Holder.Attempt) {
 		g.unlock()
 		in.Doom(errReleased)
 		return errReleased
 	}
+
 	granted, out := g.turnstile.Lock(call, t.lockHolder(in))
 	var w *waiter
 	if !granted {
 		w = g.addWaiter(call)
 	}
+
 	wounds := g.signal(out)
 	g.unlockAndWound(wounds)
 	if !granted {
@@ -228,6 +241,7 @@ func (g *gate) lockStates(ctx context.Context, t *turn, in *link.Branch) error {
 			return err
 		}
 	}
+
 	return in.Err()
 }
 
@@ -238,6 +252,7 @@ func (g *gate) endAttempt(n link.Notice) (forgo bool, wounds []commit.Attempt) {
 		forgo = g.turnstile.Passed(n.Attempt)
 		g.turnstile.Failed(n.Attempt)
 	}
+
 	wounds = g.signal(g.turnstile.Release(n.Attempt))
 	g.notifyChange()
 	return forgo, wounds

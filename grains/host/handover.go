@@ -25,6 +25,7 @@ func (a *activation) handOver(e ending) {
 	if !ok || h.HandOver == nil || e.in.Err() != nil {
 		return
 	}
+
 	var memory []byte
 	err := a.runLast(e.in, e, handOverHook, func(ctx context.Context) (err error) {
 		memory, err = from.HandOver(ctx)
@@ -33,12 +34,14 @@ func (a *activation) handOver(e ending) {
 	if err == nil && memory == nil {
 		return // the grain has nothing to hand over
 	}
+
 	if err == nil {
 		err = a.checkGrant() // what it remembers may be old
 	}
 	if err == nil && len(memory) > h.Limit {
 		err = fmt.Errorf("%d bytes, of %d at most (Config.MaxMessage): %w", len(memory), h.Limit, wire.ErrTooLarge)
 	}
+
 	m := handover{a.id(), a.grant(), memory, e.seal}
 	m.grant.Token = e.token // the slot's present token, which a merge of pools raises without a new holder
 	if err == nil && e.to == h.Self {
@@ -46,6 +49,7 @@ func (a *activation) handOver(e ending) {
 	} else if err == nil {
 		_, err = h.HandOver(e.in, e.to, appendHandover(nil, m))
 	}
+
 	if err != nil {
 		h.Logger.Warn("a grain's memory was not handed over: it starts without at its next silo",
 			slog.String("grain", a.id().String()), slog.String("to", string(e.to)), slog.Any("error", err))
@@ -71,6 +75,7 @@ func decodeHandover(b []byte) (m handover, err error) {
 	if err == nil && (m.memory == nil || m.grant.Kind == "") {
 		err = errors.New("no grant, or no memory")
 	}
+
 	return m, err
 }
 
@@ -130,13 +135,16 @@ func (s *handovers) put(m handover) error {
 	s.observe(t)
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	row, ok := t.OfSlot(m.grant.Kind, m.grant.Slot)
 	if !ok || row.Token > m.grant.Token {
 		return fmt.Errorf("the memory of %s comes too late: its slot has been acquired since", m.id)
 	}
+
 	if m.seal == (sealID{}) {
 		m.seal = sealID{pool: row.Pool, membership: t.Number}
 	}
+
 	if !m.seal.holdsIn(t, row) {
 		return fmt.Errorf("the memory of %s comes too late: its slot may have been served since", m.id)
 	}
@@ -146,10 +154,12 @@ func (s *handovers) put(m handover) error {
 	if had := s.all[m.id]; had != nil && (had.from > m.grant.Token || had.from == m.grant.Token && had.seal.membership > m.seal.membership) {
 		return nil // newer memory has overtaken it
 	}
+
 	s.drop(m.id)
 	if s.bytes+len(m.memory) > s.config.HandoverRoom {
 		return fmt.Errorf("the memory of %s: %d bytes, and there is room for %d more", m.id, len(m.memory), s.config.HandoverRoom-s.bytes)
 	}
+
 	kept := &keptMemory{slot: m.grant.Slot, from: m.grant.Token, seal: m.seal, b: m.memory}
 	kept.timer = time.AfterFunc(handoverKept, func() {
 		s.mu.Lock()
@@ -158,6 +168,7 @@ func (s *handovers) put(m handover) error {
 			s.drop(m.id)
 		}
 	})
+
 	s.all[m.id] = kept
 	s.bytes += len(kept.b)
 	return nil
@@ -168,14 +179,17 @@ func (s *handovers) put(m handover) error {
 func (s *handovers) observe(t *view.Table) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if t.Number <= s.seen {
 		return
 	}
+
 	next := s.seen + 1
 	s.seen = t.Number
 	if s.faults.applyOldMemory.On() {
 		return
 	}
+
 	for id, m := range s.all {
 		row, ok := t.OfSlot(id.Kind(), m.slot)
 		switch {
@@ -200,10 +214,12 @@ func (s *handovers) take(id wire.ID, token uint64) ([]byte, bool) {
 	s.observe(s.ownership.newest())
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	m := s.all[id]
 	if m == nil {
 		return nil, false
 	}
+
 	s.drop(id)
 	return m.b, m.under == token || s.faults.applyOldMemory.On()
 }

@@ -30,7 +30,10 @@ func (w *world) remembering() {
 
 // turns is how many turns a grain remembers, this one too.
 func (w *world) turns(from *node, key string) (turns int) {
-	require.NoError(w.t, w.call(within(w.t, 20*time.Second), from, key, func(_ context.Context, g *grain) error { turns = g.turns; return nil }))
+	require.NoError(w.t, w.call(within(w.t, 20*time.Second), from, key, func(_ context.Context, g *grain) error {
+		turns = g.turns
+		return nil
+	}))
 	return turns
 }
 
@@ -50,25 +53,35 @@ func TestMemoryMovesWithItsGrain(t *testing.T) {
 		{"it is too large", func(k *kept) { k.onHandOver = func(*grain) ([]byte, error) { return make([]byte, 2<<20), nil } }, 1},
 		{"there is no room", func(k *kept) { k.onHandOver = func(*grain) ([]byte, error) { return make([]byte, 2<<10), nil } }, 1},
 		{"it is not understood", func(k *kept) {
-			k.onTakeOver = func(g *grain, _ []byte) error { g.turns = 100; return errors.New("what?") }
+			k.onTakeOver = func(g *grain, _ []byte) error {
+				g.turns = 100
+				return errors.New("what?")
+			}
 		}, 1},
 		{"taking it over panics", func(k *kept) { k.onTakeOver = func(*grain, []byte) error { panic("as asked") } }, 1},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()
+
 			k := keep(t, 2, 1)
 			k.remembering()
 			var left atomic.Int32
-			k.onDeactivate = func(context.Context, *grain) error { left.Add(1); return nil }
+			k.onDeactivate = func(context.Context, *grain) error {
+				left.Add(1)
+				return nil
+			}
+
 			test.upset(k)
 			a := k.moving(1)
 			for range 3 {
 				k.turns(k.silos[0], a)
 			}
+
 			k.join(1)
 			k.settle()
 			require.EqualValues(t, 1, left.Load(), "it is deactivated all the same")
 			require.Equal(t, test.want, k.turns(k.silos[0], a))
+
 			grains, bytes := k.silos[1].host.Kept()
 			require.Zero(t, grains)
 			require.Zero(t, bytes)
@@ -80,10 +93,12 @@ func TestMemoryMovesWithItsGrain(t *testing.T) {
 // other: what comes late, twice, or after somebody else has served the grain is not used.
 func TestOldMemoryIsNotTakenOver(t *testing.T) {
 	t.Parallel()
+
 	serve := func(w *world, n *node, key string, token uint64) error {
 		_, err := n.host.ServeHandover(w.t.Context(), host.Handover(wire.NewID(kindName, key), token, []byte("100")))
 		return err
 	}
+
 	remembered := func(see func(w *world, n *node), faults ...host.Fault) bool {
 		w := start(t, 2, faults...)
 		w.remembering()
@@ -91,10 +106,15 @@ func TestOldMemoryIsNotTakenOver(t *testing.T) {
 		w.up(2, w.silos[1])
 		require.NoError(t, serve(w, n, a, 2))
 		see(w, n)
+
 		return w.turns(n, a) > 100
 	}
 	require.True(t, remembered(func(w *world, n *node) { w.up(3, w.silos...) }))
-	require.False(t, remembered(func(w *world, n *node) { w.up(3, w.silos[1]); w.up(4, w.silos...) }), "somebody else served it")
+	require.False(t, remembered(func(w *world, n *node) {
+		w.up(3, w.silos[1])
+		w.up(4, w.silos...)
+	}), "somebody else served it")
+
 	folded := func(w *world, n *node) { w.up(4, w.silos...) }
 	require.False(t, remembered(folded), "somebody else may have served it")
 	require.True(t, remembered(folded, host.ApplyOldMemory), "nothing notices that memory of another time is taken over")
@@ -103,14 +123,17 @@ func TestOldMemoryIsNotTakenOver(t *testing.T) {
 	w.remembering()
 	n, a := w.silos[0], w.key(0, 0)
 	require.ErrorContains(t, serve(w, n, a, 0), "too late")
+
 	w.up(2, w.silos[1])
 	require.NoError(t, serve(w, n, a, 2))
 	require.NoError(t, serve(w, n, a, 2), "twice")
 	w.up(3, w.silos...)
 	require.Equal(t, 101, w.turns(n, a))
 	require.Error(t, serve(w, n, a, 2), "and once more")
+
 	<-w.seal(n, a)
 	require.Equal(t, 1, w.turns(n, a), "the second activation has it too")
+
 	for _, bad := range [][]byte{nil, {1}, host.Handover(wire.NewID("test.Other", a), 9, nil), host.Handover(wire.ID{}, 9, nil)} {
 		_, err := n.host.ServeHandover(t.Context(), bad)
 		require.Error(t, err)
@@ -171,10 +194,12 @@ func TestMemoryIsForgotten(t *testing.T) {
 		})
 		_, err := n.host.ServeHandover(t.Context(), host.Handover(wire.NewID(kindName, "a"), 1, []byte("x")))
 		require.NoError(t, err)
+
 		time.Sleep(29 * time.Second)
 		synctest.Wait()
 		kept, _ := n.host.Kept()
 		require.Equal(t, 1, kept)
+
 		time.Sleep(2 * time.Second)
 		synctest.Wait()
 		kept, _ = n.host.Kept()

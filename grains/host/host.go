@@ -302,6 +302,7 @@ func New(c Config) *Host {
 	if c.Logger == nil {
 		c.Logger = slog.Default()
 	}
+
 	h := &Host{Config: c, done: make(chan struct{}), deactivating: make(chan struct{}, deactivators)}
 	h.table.init()
 	h.ownership = ownership{config: &h.Config, faults: &h.faults}
@@ -322,24 +323,29 @@ func New(c Config) *Host {
 	h.faults.loadTwice = h.faults.readTwice
 	h.life, h.end = context.WithCancel(context.Background())
 	moved := make(chan struct{}, 1) // one: watch only needs to know that something has changed
+
 	if t := c.Views.Current(); t != nil {
 		h.ownership.fence.apply(t)
 		h.handovers.observe(t)
 	}
+
 	h.unwatch = c.Views.Subscribe(func(t *view.Table) {
 		h.ownership.fence.apply(t)
 		h.handovers.observe(t)
 		h.ordered.observe(t)
+
 		select {
 		case moved <- struct{}{}:
 		default:
 		}
 	})
+
 	h.collecting.Go(func() { h.watch(moved) })
 	every := h.collectEvery()
 	h.collecting.Go(func() { h.collect(every) })
 	monitor := &attemptMonitor{config: &h.Config, faults: &h.faults, attempts: &h.attempts, lines: &h.lines, life: h.life, questions: &h.leaving}
 	h.monitoring.Go(monitor.run)
+
 	return h
 }
 
@@ -350,16 +356,21 @@ func (h *Host) Stop(ctx context.Context) error {
 	if h.draining.Swap(true) {
 		return nil
 	}
+
 	h.flushOneWay(ctx)
+
 	// The deferred steps run in reverse, once no activation is left or ctx has ended. First h.end ends h.life, which bounds
 	// the goroutines that the later steps wait for.
 	defer h.outbox.Close(ctx)
+
 	h.unwatch()
 	h.sealing.Close()
 	defer h.handovers.forget()
+
 	close(h.done)
 	h.collecting.Wait()
 	defer context.AfterFunc(ctx, h.end)()
+
 	// The monitor runs until no turn is left: a turn may wait for a lock of an attempt that is over.
 	defer h.leaving.Wait()
 	defer h.monitoring.Wait()
@@ -367,12 +378,14 @@ func (h *Host) Stop(ctx context.Context) error {
 	defer h.timers.endAll() // those of activations that have not ended in time
 	defer h.leaving.Close() // a turn that was dropped may still end its activation afterwards
 	defer h.end()
+
 	for {
 		// Turns that still run may activate other grains, so the walk is repeated until the table is empty.
 		all := h.table.all()
 		if len(all) == 0 {
 			return nil
 		}
+
 		errs := make([]error, len(all))
 		var stops sync.WaitGroup
 		for i, a := range all {
@@ -381,10 +394,12 @@ func (h *Host) Stop(ctx context.Context) error {
 				stop()
 				continue
 			}
+
 			if a.gate.idleFor(h.now()) < 0 { // it takes as long as its turns do
 				stops.Go(stop)
 				continue
 			}
+
 			select {
 			case h.deactivating <- struct{}{}:
 				stops.Go(func() {
@@ -395,6 +410,7 @@ func (h *Host) Stop(ctx context.Context) error {
 				stops.Go(stop)
 			}
 		}
+
 		stops.Wait()
 		if err := errors.Join(errs...); err != nil || ctx.Err() != nil {
 			return err
@@ -407,6 +423,7 @@ func (h *Host) stopInBackground(a *activation, why string) {
 	if a.gate.isStopping() {
 		return
 	}
+
 	h.leaving.Go(func() {
 		if err := a.stop(h.life, ending{why: why}); err != nil {
 			h.Logger.Warn("deactivation", slog.String("grain", a.id().String()), slog.Any("error", err))
@@ -421,22 +438,29 @@ func (h *Host) findOrCreate(id wire.ID, kind *wire.GrainKind) (*activation, erro
 	s.mu.Lock()
 	a := s.find(hash, id)
 	s.mu.Unlock()
+
 	if a != nil {
 		return a, nil
 	}
+
 	grant, err := h.ownership.grantFor(id)
 	if err == nil {
 		err = h.groupsUnknown(id, kind)
 	}
+
 	if err != nil {
 		return nil, err
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if a = s.find(hash, id); a == nil {
+
+	a = s.find(hash, id)
+	if a == nil {
 		a = newActivation(h, shardOf(hash), id, kind, grant)
 		s.put(hash, a)
 	}
+
 	return a, nil
 }
 

@@ -53,10 +53,12 @@ func sampled(call commit.CallID) bool {
 func (t *callCounter) count(a *activation, call commit.CallID) {
 	weight := uint64(1)
 	if t.sampling.Load() {
-		if weight <<= sampleBits; !sampled(call) {
+		weight <<= sampleBits
+		if !sampled(call) {
 			return
 		}
 	}
+
 	if t.mu.TryLock() {
 		t.add(a.id(), weight)
 		t.mu.Unlock()
@@ -69,6 +71,7 @@ func (t *callCounter) add(id wire.ID, weight uint64) {
 		t.calls++
 		t.sampling.Store(t.calls == exactCalls)
 	}
+
 	least := &t.counts[0]
 	for i := range t.counts {
 		c := &t.counts[i]
@@ -76,10 +79,12 @@ func (t *callCounter) add(id wire.ID, weight uint64) {
 			c.count += weight
 			return
 		}
+
 		if c.count < least.count {
 			least = c
 		}
 	}
+
 	*least = callCount{id, least.count + weight, least.count}
 }
 
@@ -95,26 +100,32 @@ type hotGrains struct {
 func (h *Host) Hot() []HotGrain {
 	h.hot.mu.Lock()
 	defer h.hot.mu.Unlock()
+
 	window := time.Since(h.hot.since)
 	if window < hotWindow {
 		return h.hot.last
 	}
+
 	var all []HotGrain
 	for i := range h.table.shards {
 		t := &h.table.shards[i].counter
 		t.mu.Lock()
-		counts, least := t.counts, uint64(hotCalls)
+		counts := t.counts
+		least := uint64(hotCalls)
 		if t.sampling.Swap(false) {
 			least = hotSamples << sampleBits
 		}
-		t.calls, t.counts = 0, [len(counts)]callCount{}
+		t.calls = 0
+		t.counts = [len(counts)]callCount{}
 		t.mu.Unlock()
+
 		for _, c := range counts {
 			if sure := c.count - c.taken; sure >= least {
 				all = append(all, HotGrain{c.id, float64(sure) / window.Seconds()})
 			}
 		}
 	}
+
 	slices.SortStableFunc(all, func(a, b HotGrain) int { return cmp.Compare(b.Calls, a.Calls) })
 	h.hot.since, h.hot.last = time.Now(), all
 	return all

@@ -20,11 +20,13 @@ func TestHotGrains(t *testing.T) {
 		n, ctx := w.silos[0], t.Context()
 		time.Sleep(5 * time.Second)
 		require.Empty(t, n.host.Hot())
+
 		for i := range 5000 {
 			for _, key := range []string{"hot", "hot", "warm", fmt.Sprint(i)} {
 				require.NoError(t, w.call(ctx, n, key, nothing))
 			}
 		}
+
 		time.Sleep(5 * time.Second)
 		hot := n.host.Hot()
 		require.Len(t, hot, 2)
@@ -33,9 +35,11 @@ func TestHotGrains(t *testing.T) {
 		require.InEpsilon(t, 1000, hot[1].Calls, 0.25) // six
 		require.Equal(t, hot, n.host.Hot(), "a second reader sees the same")
 		require.Equal(t, 5002, n.host.Len())
+
 		for range 20 {
 			require.NoError(t, w.call(ctx, n, "mild", nothing))
 		}
+
 		time.Sleep(5 * time.Second)
 		require.Equal(t, []host.HotGrain{{ID: wire.NewID(kindName, "mild"), Calls: 4}}, n.host.Hot(), "few calls are counted exactly")
 		require.NoError(t, n.host.Stop(ctx))

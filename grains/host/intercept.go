@@ -16,15 +16,18 @@ func intercepted(ctx context.Context, t *turn, impl any, r request) error {
 	} else if n := len(t.chain); n > 0 {
 		c.Caller = t.chain[n-1].Grain
 	}
+
 	what := r.what // The closure would move all of r to the heap.
 	err := wire.InterceptIncoming(ctx, a.host.Incoming, c, r.method, what, func(ctx context.Context) error {
 		err := what.Run(ctx, impl)
 		if err == nil {
 			t.marks.set(returnedNil)
 		}
+
 		if f, ok := err.(*encodedError); ok {
 			return f.error
 		}
+
 		return err
 	})
 	if err == nil {
@@ -33,6 +36,7 @@ func intercepted(ctx context.Context, t *turn, impl any, r request) error {
 	if s, ok := r.what.(*encodedCall); ok {
 		return s.fail(err)
 	}
+
 	return wire.MethodError(err, r.method.ErrorTable()) // an interceptor's may be that of a call of its own
 }
 

@@ -18,6 +18,7 @@ import (
 // of its elements, and none of a call.
 func TestInterceptorsSeeStreams(t *testing.T) {
 	t.Parallel()
+
 	w := start(t, 2)
 	list := &wire.StreamMethod[int64, int64]{
 		Number: 1, Name: "List", Args: wire.IntCodec[int64](), Element: wire.IntCodec[int64](),
@@ -28,10 +29,12 @@ func TestInterceptorsSeeStreams(t *testing.T) {
 						return
 					}
 				}
+
 				yield(0, grains.ErrDenied)
 			}
 		},
 	}
+
 	build(w.silos[0], list)
 	build(w.silos[1], list)
 	var mu sync.Mutex
@@ -43,17 +46,21 @@ func TestInterceptorsSeeStreams(t *testing.T) {
 		seen = append(seen, fmt.Sprintf("in=%v %s stream=%v %v", c.Incoming, c.Method, c.Traits.Stream, err))
 		return err
 	}
+
 	for _, n := range w.silos {
 		n.host.Incoming = []grains.Interceptor{note}
 	}
+
 	from := wire.NewCaller(&engine.Engine{Route: w.silos[0].host.Call, Blocks: w.silos[0].blocks, Outgoing: []grains.Interceptor{note}})
 	for i := range w.silos {
 		seen = nil
 		var got int
 		var last error
 		for _, err := range wire.Stream(within(t, 10e9), wire.NewRef(from, kindName, w.key(i, 0)), list, 19) {
-			got, last = got+1, err
+			got = got + 1
+			last = err
 		}
+
 		require.Equal(t, 20, got)
 		require.ErrorIs(t, last, grains.ErrDenied)
 		batch := []string{"in=true List stream=true <nil>", "in=false List stream=true <nil>"}

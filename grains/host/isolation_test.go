@@ -20,9 +20,11 @@ import (
 // A block that reads a state in one version, and changes another, must not commit as if it had changed the first.
 func TestAStateThatChangesUnderABlock(t *testing.T) {
 	t.Parallel()
+
 	run := func(faults ...host.Fault) int64 {
 		w := start(t, 1, faults...)
-		a, s := w.key(0, 0), w.silos[0]
+		a := w.key(0, 0)
+		s := w.silos[0]
 		ctx := within(t, 20*time.Second)
 		submitted, let := make(chan struct{}), make(chan struct{})
 		var once sync.Once
@@ -34,12 +36,14 @@ func TestAStateThatChangesUnderABlock(t *testing.T) {
 				})
 			}
 		}
+
 		var calls sync.WaitGroup
 		calls.Go(func() {
 			assert.NoError(t, txn.Atomic(ctx, s, func(ctx context.Context) error {
 				return w.call(ctx, s, a, func(ctx context.Context, g *grain) error { return g.add(ctx, 100) })
 			}))
 		})
+
 		<-submitted
 		first := true
 		require.NoError(t, txn.Atomic(ctx, s, func(ctx context.Context) error {
@@ -47,19 +51,23 @@ func TestAStateThatChangesUnderABlock(t *testing.T) {
 				_, err := g.state.Read(ctx)
 				return err
 			}
+
 			if err := w.call(ctx, s, a, read); err != nil { // sees what was submitted
 				return err
 			}
 			if !first {
 				return w.call(ctx, s, a, func(ctx context.Context, g *grain) error { return g.add(ctx, 1) })
 			}
+
 			first = false
 			s.host.Unsettle()
 			err := w.call(ctx, s, a, func(ctx context.Context, g *grain) error { return g.add(ctx, 1) }) // sees what is committed
 			close(let)
 			calls.Wait()
+
 			return err
 		}))
+
 		return w.value(a)
 	}
 	require.EqualValues(t, 101, run())
@@ -69,9 +77,11 @@ func TestAStateThatChangesUnderABlock(t *testing.T) {
 // An attempt that a silo took for lost, and that goes on there, has lost what it did before.
 func TestAnAttemptThatComesBackFromTheDead(t *testing.T) {
 	t.Parallel()
+
 	run := func(faults ...host.Fault) int64 {
 		w := start(t, 1, faults...)
-		a, s := w.key(0, 0), w.silos[0]
+		a := w.key(0, 0)
+		s := w.silos[0]
 		ctx := within(t, 20*time.Second)
 		add := func(ctx context.Context, g *grain) error { return g.add(ctx, 1) }
 		first := true
@@ -79,9 +89,11 @@ func TestAnAttemptThatComesBackFromTheDead(t *testing.T) {
 			if err := w.call(block, s, a, add); err != nil {
 				return err
 			}
+
 			if first {
 				first = false
 				s.host.Lose(wire.BlockOf(block))
+
 				for range 70 { // more than the grain remembers
 					require.NoError(t, w.call(ctx, s, a, func(ctx context.Context, g *grain) error {
 						_, err := txn.AtomicValue(ctx, g, g.state.Read)
@@ -89,8 +101,10 @@ func TestAnAttemptThatComesBackFromTheDead(t *testing.T) {
 					}))
 				}
 			}
+
 			return w.call(block, s, a, add)
 		}))
+
 		return w.value(a)
 	}
 	require.EqualValues(t, 2, run())
@@ -119,7 +133,10 @@ func TestUpdatesInsideOfUpdates(t *testing.T) {
 		}, want: txn.ErrNestedUpdate},
 		"another state": {in: func(ctx context.Context, g *grain, v *int64) error {
 			*v -= 30
-			return g.other.Update(ctx, func(v *int64) error { *v = 30; return nil })
+			return g.other.Update(ctx, func(v *int64) error {
+				*v = 30
+				return nil
+			})
 		}, value: 70, also: 30},
 		"a read": {in: func(ctx context.Context, g *grain, v *int64) error {
 			*v -= 30
@@ -135,28 +152,39 @@ func TestUpdatesInsideOfUpdates(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			w := start(t, 2)
-			a, ctx := w.key(0, 0), within(t, 20*time.Second)
+			a := w.key(0, 0)
+			ctx := within(t, 20*time.Second)
 			require.NoError(t, w.call(ctx, w.silos[0], a, adds(100)))
+
 			for _, from := range w.silos {
 				err := w.call(ctx, from, a, func(ctx context.Context, g *grain) error {
 					return txn.Atomic(ctx, g, func(ctx context.Context) error {
-						if err := g.state.Update(ctx, func(v *int64) error { *v = 100; return nil }); err != nil {
+						if err := g.state.Update(ctx, func(v *int64) error {
+							*v = 100
+							return nil
+						}); err != nil {
 							return err
 						}
+
 						return g.state.Update(ctx, func(v *int64) error { return c.in(ctx, g, v) })
 					})
 				})
+
 				if c.want != nil {
 					if c.want != gaveUp {
 						require.ErrorIs(t, err, c.want)
 					}
+
 					require.Error(t, err)
 					require.EqualValues(t, 100, w.value(a))
 					continue
 				}
+
 				require.NoError(t, err)
 				require.Equal(t, c.value, w.value(a))
+
 				require.NoError(t, w.call(ctx, from, a, func(ctx context.Context, g *grain) error {
 					also, err := txn.AtomicValue(ctx, g, g.other.Read)
 					assert.Equal(t, c.also, also)
@@ -170,8 +198,10 @@ func TestUpdatesInsideOfUpdates(t *testing.T) {
 // The inner update stays where the outer one gives up, and the block goes on.
 func TestAnOuterUpdateThatGivesUp(t *testing.T) {
 	t.Parallel()
+
 	w := start(t, 1)
-	a, ctx := w.key(0, 0), within(t, 20*time.Second)
+	a := w.key(0, 0)
+	ctx := within(t, 20*time.Second)
 	require.NoError(t, w.call(ctx, w.silos[0], a, func(ctx context.Context, g *grain) error {
 		return txn.Atomic(ctx, g, func(ctx context.Context) error {
 			gaveUp := errors.New("gave up")
@@ -185,24 +215,30 @@ func TestAnOuterUpdateThatGivesUp(t *testing.T) {
 			if err != gaveUp {
 				return errors.Join(errors.New("another error than that of the function"), err)
 			}
+
 			return nil
 		})
 	}))
+
 	require.EqualValues(t, 5, w.value(a))
 }
 
 // What calls itself readonly changes no state: it is made again where its reply was lost.
 func TestReadonlyMethodsChangeNoState(t *testing.T) {
 	t.Parallel()
+
 	run := func(faults ...host.Fault) (int64, error) {
 		w := start(t, 1, faults...)
-		a, ctx := w.key(0, 0), within(t, 20*time.Second)
+		a := w.key(0, 0)
+		ctx := within(t, 20*time.Second)
 		err := w.callAs(ctx, w.silos[0], a, &look, adds(1))
 		return w.value(a), err
 	}
+
 	value, err := run()
 	require.ErrorIs(t, err, txn.ErrReadOnly)
 	require.Zero(t, value)
+
 	value, err = run(host.ReadersWrite)
 	require.NoError(t, err)
 	require.EqualValues(t, 1, value)
@@ -211,17 +247,22 @@ func TestReadonlyMethodsChangeNoState(t *testing.T) {
 // A call that arrives after its attempt was aborted takes nothing: nobody would release it.
 func TestACallThatComesAfterItsEnd(t *testing.T) {
 	t.Parallel()
+
 	tries := func(faults ...host.Fault) int {
 		w := start(t, 2, faults...)
-		b, s := w.key(1, 0), w.silos[0]
+		b := w.key(1, 0)
+		s := w.silos[0]
 		tries := 0
 		require.NoError(t, txn.Atomic(within(t, 20*time.Second), s, func(ctx context.Context) error {
-			if tries++; tries == 1 {
+			tries++
+			if tries == 1 {
 				w.silos[1].host.End(s.addr, wire.BlockOf(ctx))
 				w.silos[1].host.End("another", wire.BlockOf(ctx))
 			}
+
 			return w.call(ctx, s, b, func(ctx context.Context, g *grain) error { return g.add(ctx, 1) })
 		}))
+
 		require.EqualValues(t, 1, w.value(b))
 		return tries
 	}

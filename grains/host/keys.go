@@ -26,5 +26,6 @@ func (h *Host) refuseLongKey(req *link.CallRequest, client *Client) *link.CallRe
 	if err := CheckKey(req.To, h.MaxKey); err != nil {
 		return &link.CallReply{Status: link.StatusError, Error: wire.AppendError(nil, err, nil)}
 	}
+
 	return nil
 }

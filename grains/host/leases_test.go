@@ -34,17 +34,24 @@ type kept struct {
 func keep(t *testing.T, silos, joined int, faults ...host.Fault) *kept {
 	k := &kept{world: unseen(t, silos, faults...), registry: view.NewRegistry()}
 	k.clock.Store(int64(time.Second))
+
 	for _, n := range k.silos {
-		n.clock = func() time.Duration { k.looks.Add(1); return time.Duration(k.clock.Load()) }
+		n.clock = func() time.Duration {
+			k.looks.Add(1)
+			return time.Duration(k.clock.Load())
+		}
+
 		keeper, err := view.NewKeeper(view.KeeperConfig{Member: k.member(n), MaxSealed: view.Slots})
 		require.NoError(t, err)
 		k.keepers = append(k.keepers, keeper)
 		n.stands.Store(keeper.Standing())
 	}
+
 	for i := range joined {
 		k.join(i)
 		k.settle()
 	}
+
 	return k
 }
 
@@ -78,6 +85,7 @@ func (k *kept) renew(except ...*node) {
 			r.Renewals = append(r.Renewals, view.Renewal{Run: k.run(n), Mark: uint64(k.clock.Load())})
 		}
 	}
+
 	k.put(r)
 }
 
@@ -105,6 +113,7 @@ func (k *kept) step(i int, in view.Input) {
 	effects := k.keepers[i].Step(time.Duration(k.clock.Load()), in, nil)
 	n.stands.Store(k.keepers[i].Standing())
 	n.views.Set(k.keepers[i].Standing().Table())
+
 	for _, e := range effects {
 		switch e := e.(type) {
 		case view.Seal:
@@ -130,6 +139,7 @@ func (k *kept) drained(i int, rows []view.Row) {
 func (k *kept) key(i, n int) string {
 	k.mu.Lock()
 	defer k.mu.Unlock()
+
 	for j := range view.Slots * 10 {
 		key := fmt.Sprint("key-", j)
 		if owner, _ := k.registry.Table().Owner(wire.NewID(kindName, key)); owner.ID == k.silos[i].id {
@@ -139,6 +149,7 @@ func (k *kept) key(i, n int) string {
 			n--
 		}
 	}
+
 	k.t.Fatal("the silo holds no such grain")
 	return ""
 }
@@ -148,10 +159,14 @@ func (k *kept) key(i, n int) string {
 // told that it went well. The activation serves again when the lease is back.
 func TestLeaseThatRunsOutInATurn(t *testing.T) {
 	t.Parallel()
+
 	turns := func(faults ...host.Fault) (after *node, ranAfter int, committed int64, err error) {
 		k := keep(t, 2, 2, faults...)
 		ctx := within(t, 20*time.Second)
-		a, b, c := k.key(0, 0), k.key(1, 0), k.key(1, 1)
+		a := k.key(0, 0)
+		b := k.key(1, 0)
+		c := k.key(1, 1)
+
 		var activated atomic.Int32
 		k.onActivate = func(_ context.Context, g *grain) error {
 			if g.GrainID().Key() == a {
@@ -159,6 +174,7 @@ func TestLeaseThatRunsOutInATurn(t *testing.T) {
 			}
 			return nil
 		}
+
 		checks := len(faults) == 0
 		err = k.call(ctx, k.silos[0], a, func(ctx context.Context, g *grain) error {
 			got := g.call(ctx, b, func(context.Context, *grain) error {
@@ -166,11 +182,13 @@ func TestLeaseThatRunsOutInATurn(t *testing.T) {
 				k.renew(k.silos[0])
 				return nil
 			})
+
 			if checks {
 				assert.ErrorIs(t, got, grains.ErrFenced)
 				assert.ErrorIs(t, context.Cause(ctx), grains.ErrFenced)
 				assert.ErrorIs(t, g.call(context.Background(), c, nothing), grains.ErrFenced, "with another context too")
 			}
+
 			// It is lost for good, even when the lease is back.
 			k.renew()
 			if checks {
@@ -179,22 +197,27 @@ func TestLeaseThatRunsOutInATurn(t *testing.T) {
 				assert.ErrorIs(t, adds(1)(context.Background(), g), grains.ErrFenced)
 				return got
 			}
+
 			return adds(1)(ctx, g)
 		})
+
 		require.NoError(t, k.call(ctx, k.silos[0], a, func(_ context.Context, g *grain) error {
 			if g.turns != 2 {
 				t.Error("it lost its memory")
 			}
 			return nil
 		}))
+
 		require.EqualValues(t, 1, activated.Load(), "a lease that comes back ends no activation")
 		return k.silos[1], k.ran(k.silos[1]), k.value(a), err
 	}
+
 	_, ran, committed, err := turns()
 	require.ErrorIs(t, err, grains.ErrUnknown)
 	require.NotErrorIs(t, err, grains.ErrNotExecuted)
 	require.Equal(t, 1, ran, "a call was made after the lease had run out")
 	require.Zero(t, committed)
+
 	_, _, committed, err = turns(host.OutliveLeases)
 	require.NoError(t, err, "nothing notices that a turn outlives its lease")
 	require.EqualValues(t, 1, committed)
@@ -204,9 +227,11 @@ func TestLeaseThatRunsOutInATurn(t *testing.T) {
 // block is not submitted.
 func TestLeaseThatRunsOutInABlock(t *testing.T) {
 	t.Parallel()
+
 	commits := func(faults ...host.Fault) (int64, error) {
 		k := keep(t, 1, 1, faults...)
-		ctx, a := within(t, 20*time.Second), k.key(0, 0)
+		ctx := within(t, 20*time.Second)
+		a := k.key(0, 0)
 		err := k.call(ctx, k.silos[0], a, func(ctx context.Context, g *grain) error {
 			return txn.Atomic(ctx, g, func(ctx context.Context) error {
 				if err := g.add(ctx, 1); err != nil {
@@ -216,11 +241,14 @@ func TestLeaseThatRunsOutInABlock(t *testing.T) {
 				return nil
 			})
 		})
+
 		return k.value(a), err
 	}
+
 	value, err := commits()
 	require.ErrorIs(t, err, grains.ErrUnknown)
 	require.Zero(t, value)
+
 	value, err = commits(host.OutliveLeases)
 	require.NoError(t, err)
 	require.EqualValues(t, 1, value, "nothing notices that a block was submitted without a lease")
@@ -232,7 +260,10 @@ func TestLeaseThatRunsOutBeforeTheReply(t *testing.T) {
 	for _, from := range []int{0, 1} {
 		calls := func(faults ...host.Fault) error {
 			k := keep(t, 2, 2, faults...)
-			return k.call(within(t, 20*time.Second), k.silos[from], k.key(0, 0), func(context.Context, *grain) error { k.lapse(); return nil })
+			return k.call(within(t, 20*time.Second), k.silos[from], k.key(0, 0), func(context.Context, *grain) error {
+				k.lapse()
+				return nil
+			})
 		}
 		require.ErrorIs(t, calls(), grains.ErrUnknown)
 		require.NoError(t, calls(host.OutliveLeases))
@@ -242,6 +273,7 @@ func TestLeaseThatRunsOutBeforeTheReply(t *testing.T) {
 // The silo keeps its lease, and its host has not heard of the new view yet.
 func TestSlotThatIsLostBeforeTheReply(t *testing.T) {
 	t.Parallel()
+
 	w := start(t, 2)
 	here := w.silos[0]
 	err := w.call(within(t, 20*time.Second), here, w.key(0, 0), func(context.Context, *grain) error {
@@ -255,6 +287,7 @@ func TestSlotThatIsLostBeforeTheReply(t *testing.T) {
 // waits for a context that has no end.
 func TestCallsWithoutALease(t *testing.T) {
 	t.Parallel()
+
 	for _, from := range []int{0, 1} {
 		calls := func(faults ...host.Fault) (int, error) {
 			k := keep(t, 2, 2, faults...)
@@ -263,15 +296,18 @@ func TestCallsWithoutALease(t *testing.T) {
 			err := k.call(within(t, 20*time.Second), k.silos[from], k.key(0, 0), nothing)
 			return k.ran(k.silos[0]), err
 		}
+
 		ran, err := calls()
 		require.ErrorIs(t, err, grains.ErrNoLease)
 		require.ErrorIs(t, err, grains.ErrNotExecuted)
 		require.ErrorContains(t, err, "another silo")
 		require.Zero(t, ran)
+
 		ran, err = calls(host.OutliveLeases)
 		require.NoError(t, err)
 		require.Equal(t, 1, ran)
 	}
+
 	// A silo that is cut off reaches nobody else either.
 	k := keep(t, 2, 2)
 	k.lapse()
@@ -283,8 +319,10 @@ func TestCallsWithoutALease(t *testing.T) {
 // at once.
 func TestLeaseThatRunsOutInTheQueue(t *testing.T) {
 	t.Parallel()
+
 	k := keep(t, 1, 1)
-	ctx, a := within(t, 20*time.Second), k.key(0, 0)
+	ctx := within(t, 20*time.Second)
+	a := k.key(0, 0)
 	first, begun, let := blocking()
 	done := make(chan error, 2) // two: what is sent never waits
 	go func() { done <- k.call(ctx, k.silos[0], a, first) }()
@@ -293,6 +331,7 @@ func TestLeaseThatRunsOutInTheQueue(t *testing.T) {
 	soon(t, "the second call waits", func() bool { return k.silos[0].host.Waiting() == 1 })
 	k.lapse()
 	require.ErrorIs(t, k.call(ctx, k.silos[0], a, nothing), grains.ErrNoLease)
+
 	close(let)
 	errs := []error{<-done, <-done}
 	slices.SortFunc(errs, func(a, b error) int {
@@ -301,9 +340,11 @@ func TestLeaseThatRunsOutInTheQueue(t *testing.T) {
 		}
 		return len(a.Error()) - len(b.Error())
 	})
+
 	for _, err := range errs {
 		require.Error(t, err)
 	}
+
 	require.Equal(t, 1, k.ran(k.silos[0]))
 }
 
@@ -311,13 +352,17 @@ func TestLeaseThatRunsOutInTheQueue(t *testing.T) {
 // from elsewhere do.
 func TestCallsOfTheSiloWaitForItsLease(t *testing.T) {
 	t.Parallel()
+
 	k := keep(t, 1, 1)
-	ctx, a := within(t, 20*time.Second), k.key(0, 0)
+	ctx := within(t, 20*time.Second)
+	a := k.key(0, 0)
 	require.NoError(t, k.call(ctx, k.silos[0], a, nothing))
 	k.lapse()
 	require.ErrorIs(t, k.call(ctx, k.silos[0], a, nothing), grains.ErrNoLease, "in the end")
+
 	k.silos[0].host.Router.Patience = time.Minute
-	called, looks := make(chan error, 1), k.looks.Load()
+	called := make(chan error, 1)
+	looks := k.looks.Load()
 	go func() { called <- k.call(ctx, k.silos[0], a, nothing) }()
 	soon(t, "it is looked whether there is a lease", func() bool { return k.looks.Load() > looks })
 	k.renew()
@@ -335,7 +380,8 @@ func TestCallsWaitForTheFirstLease(t *testing.T) {
 		a := k.key(0, 0)
 		caller := k.silos[from]
 		caller.host.Router.Patience = time.Nanosecond
-		called, looks := make(chan error, 1), k.looks.Load()
+		called := make(chan error, 1)
+		looks := k.looks.Load()
 		go func() { called <- k.call(within(t, 20*time.Second), caller, a, nothing) }()
 		soon(t, "it is looked again and again whether there is a lease", func() bool { return k.looks.Load() > looks+20 || len(called) > 0 })
 		k.renew()

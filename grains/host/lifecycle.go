@@ -103,28 +103,35 @@ func (a *activation) stop(ctx context.Context, e ending) error {
 					a.gate.endStreams()
 				}()
 			}
+
 			return fmt.Errorf("%s still runs a turn: %w", a.id(), ctx.Err())
 		}
 	}
+
 	if !first {
 		return nil
 	}
 	defer a.markGone()
 	defer a.host.table.remove(a)
+
 	a.host.logDeactivated(a, e.why)
 	a.gate.endStreams()
 	if a.gate.isDropped() || a.gate.impl == nil {
 		return nil
 	}
+
 	if e.to != "" {
 		a.handOver(e)
 	}
+
 	off, ok := a.gate.impl.(onDeactivator)
 	if !ok || a.gate.isDropped() { // HandOver may still run
 		return nil
 	}
+
 	bounded, cancel := a.host.idleDeadline.bound(ctx, a.host.life)
 	defer cancel()
+
 	return a.runLast(bounded, e, onDeactivateHook, off.OnDeactivate)
 }
 
@@ -154,12 +161,15 @@ func (d *sharedDeadline) bound(ctx, life context.Context) (context.Context, cont
 	if ctx != life {
 		return context.WithTimeout(ctx, deactivateTime)
 	}
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	if time.Since(d.made) > deactivateTime/1000 {
 		d.made = time.Now()
 		d.ctx, d.cancel = context.WithTimeout(ctx, deactivateTime)
 	}
+
 	return d.ctx, func() {}
 }
 
@@ -185,6 +195,7 @@ func (a *activation) runLast(ctx context.Context, e ending, hook wire.Handler, f
 func (a *activation) endLost(in *view.Table) {
 	why := fmt.Errorf("in version %d of the membership its slot has another holder, or was acquired anew", in.Number)
 	a.gate.fence(why)
+
 	// With that time, retire ends any activation at which nothing runs, waits or is locked, however lately it was used.
 	if !a.host.retire(a, math.MaxInt64, why.Error()) { // it is not idle
 		a.host.stopInBackground(a, why.Error())
@@ -214,19 +225,24 @@ func (f *endWaits) wait(t *turn, ended *activation) (by *activation, ok bool) {
 	for t != nil && t.traits&inOnDeactivate == 0 {
 		t = t.from
 	}
+
 	if t == nil {
 		return nil, true
 	}
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	for next := ended; next != nil; next = f.waits[next] {
 		if next == t.activation {
 			return nil, false
 		}
 	}
+
 	if f.waits == nil {
 		f.waits = map[*activation]*activation{}
 	}
+
 	f.waits[t.activation] = ended
 	return t.activation, true
 }

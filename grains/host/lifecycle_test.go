@@ -27,13 +27,22 @@ func TestIdleGrainsGo(t *testing.T) {
 		n := &node{id: "store", addr: "silo", views: &view.Holder{}}
 		n.see(view.Frozen(1, []string{kindName}, view.Member{Run: view.Run{ID: "store", Incarnation: 1}, Addr: "silo"}))
 		var activated, deactivated atomic.Int32
-		w.onActivate = func(context.Context, *grain) error { activated.Add(1); return nil }
-		w.onDeactivate = func(context.Context, *grain) error { deactivated.Add(1); return nil }
+		w.onActivate = func(context.Context, *grain) error {
+			activated.Add(1)
+			return nil
+		}
+
+		w.onDeactivate = func(context.Context, *grain) error {
+			deactivated.Add(1)
+			return nil
+		}
+
 		kind := wire.NewKind(kindName, wire.KindOptions{}, func(at *wire.Grain) *grain { return &grain{world: w, at: n} }, &run)
 		n.host = host.New(host.Config{
 			Self: n.id, Addr: n.addr, Views: n.views, Standing: n.stands.Load, Now: n.now, Kinds: map[string]wire.Kind{kindName: kind}, IdleAfter: time.Minute,
 		})
 		n.AtCaller = wire.NewCaller(plain{call: n.host.Call})
+
 		ctx := t.Context()
 		for range 3 { // each call begins the time anew
 			require.NoError(t, w.call(ctx, n, "a", nothing))
@@ -41,6 +50,7 @@ func TestIdleGrainsGo(t *testing.T) {
 			synctest.Wait()
 			require.Equal(t, 1, n.host.Activations(kindName))
 		}
+
 		time.Sleep(2 * time.Minute)
 		synctest.Wait()
 		require.Zero(t, n.host.Activations(kindName))
@@ -48,12 +58,17 @@ func TestIdleGrainsGo(t *testing.T) {
 
 		// One that is busy for longer than that stays.
 		go func() {
-			_ = w.call(ctx, n, "a", func(context.Context, *grain) error { time.Sleep(5 * time.Minute); return nil })
+			_ = w.call(ctx, n, "a", func(context.Context, *grain) error {
+				time.Sleep(5 * time.Minute)
+				return nil
+			})
 		}()
+
 		time.Sleep(4 * time.Minute)
 		synctest.Wait()
 		require.Equal(t, 1, n.host.Activations(kindName))
 		require.EqualValues(t, 2, activated.Load())
+
 		time.Sleep(3 * time.Minute)
 		synctest.Wait()
 		require.EqualValues(t, 2, deactivated.Load())
@@ -74,6 +89,7 @@ func (p plain) Call(ctx context.Context, to wire.ID, c wire.Invocation) error {
 // A grain whose OnActivate fails, or panics, is not activated: each call tries anew.
 func TestActivationThatFails(t *testing.T) {
 	t.Parallel()
+
 	w := start(t, 2)
 	broken := errors.New("no mailbox")
 	var tries atomic.Int32
@@ -84,10 +100,17 @@ func TestActivationThatFails(t *testing.T) {
 		case 2:
 			panic("as asked")
 		}
+
 		return nil
 	}
-	w.onDeactivate = func(context.Context, *grain) error { t.Error("was never active"); return nil }
-	ctx, a := within(t, 20*time.Second), w.key(0, 0)
+
+	w.onDeactivate = func(context.Context, *grain) error {
+		t.Error("was never active")
+		return nil
+	}
+
+	ctx := within(t, 20*time.Second)
+	a := w.key(0, 0)
 	err := w.call(ctx, w.silos[0], a, nothing)
 	require.ErrorIs(t, err, broken)
 	require.ErrorContains(t, err, "activating test.Grain/"+a)
@@ -95,6 +118,7 @@ func TestActivationThatFails(t *testing.T) {
 	require.NoError(t, w.call(ctx, w.silos[1], a, nothing))
 	require.EqualValues(t, 3, tries.Load())
 	require.Equal(t, 1, w.ran(w.silos[0]))
+
 	w.onDeactivate = nil
 }
 
@@ -102,9 +126,11 @@ func TestActivationThatFails(t *testing.T) {
 // has not the call's id.
 func TestBlocksInOnActivate(t *testing.T) {
 	t.Parallel()
+
 	w := start(t, 1)
 	w.onActivate = func(ctx context.Context, g *grain) error { return adds(1)(ctx, g) }
-	ctx, a := within(t, 20*time.Second), w.key(0, 0)
+	ctx := within(t, 20*time.Second)
+	a := w.key(0, 0)
 	var root commit.ID
 	require.NoError(t, w.call(ctx, w.silos[0], a, func(ctx context.Context, g *grain) error {
 		return txn.Atomic(ctx, g, func(ctx context.Context) error {
@@ -112,6 +138,7 @@ func TestBlocksInOnActivate(t *testing.T) {
 			return g.add(ctx, 10)
 		})
 	}))
+
 	require.EqualValues(t, 11, w.value(a))
 	out, err := txn.Outcome(ctx, w.silos[0], txn.ID(root))
 	require.NoError(t, err)
@@ -123,13 +150,20 @@ func TestBlocksInOnActivate(t *testing.T) {
 // deactivated after its last turn.
 func TestStop(t *testing.T) {
 	t.Parallel()
+
 	w := start(t, 1)
 	n := w.silos[0]
 	a, b := w.key(0, 0), w.key(0, 1)
 	ctx := within(t, 20*time.Second)
 	var left atomic.Int32
-	w.onDeactivate = func(context.Context, *grain) error { left.Add(1); return nil }
-	begun, let, done := make(chan struct{}), make(chan struct{}), make(chan error, 2)
+	w.onDeactivate = func(context.Context, *grain) error {
+		left.Add(1)
+		return nil
+	}
+
+	begun := make(chan struct{})
+	let := make(chan struct{})
+	done := make(chan error, 2)
 	go func() {
 		done <- w.call(ctx, n, a, func(ctx context.Context, g *grain) error {
 			close(begun)
@@ -137,6 +171,7 @@ func TestStop(t *testing.T) {
 			return g.call(ctx, b, nothing)
 		})
 	}()
+
 	<-begun
 	stopped := make(chan error, 1)
 	go func() { stopped <- n.host.Stop(ctx) }()
@@ -153,9 +188,11 @@ func TestStop(t *testing.T) {
 // A turn that does not end keeps Stop no longer than its context says.
 func TestStopGivesUp(t *testing.T) {
 	t.Parallel()
+
 	w := start(t, 1)
 	first, begun, let := blocking()
 	defer close(let)
+
 	go func() { _ = w.call(context.Background(), w.silos[0], w.key(0, 0), first) }()
 	<-begun
 	ctx, cancel := context.WithCancel(t.Context())
@@ -166,6 +203,7 @@ func TestStopGivesUp(t *testing.T) {
 // An activation takes the place of one that ends only when that has run its last turn.
 func TestActivationsOfOneGrainFollowEachOther(t *testing.T) {
 	t.Parallel()
+
 	w := start(t, 2)
 	n, a := w.silos[0], w.key(0, 0)
 	ctx := within(t, 20*time.Second)
@@ -177,17 +215,20 @@ func TestActivationsOfOneGrainFollowEachOther(t *testing.T) {
 	soon(t, "the activation ends", func() bool { return n.host.Ending() == 1 })
 	w.up(3, w.silos...)
 	go func() { done <- w.call(ctx, n, a, nothing) }()
+
 	select {
 	case <-done:
 		t.Error("two activations at the same time")
 	case <-time.After(50 * time.Millisecond):
 	}
+
 	close(let)
 	for range 2 {
 		if err := <-done; err != nil {
 			require.ErrorIs(t, err, grains.ErrUnknown, "the first one lost its grain")
 		}
 	}
+
 	require.Equal(t, 2, w.ran(n))
 }
 
@@ -195,12 +236,17 @@ func TestActivationsOfOneGrainFollowEachOther(t *testing.T) {
 // that has the lock is over, and its coordinator may be gone.
 func TestStopAsksAboutAttempts(t *testing.T) {
 	t.Parallel()
+
 	w := start(t, 1)
 	client := w.client()
-	ctx, a := within(t, 20*time.Second), w.key(0, 0)
-	began, open, holds := make(chan struct{}), make(chan struct{}), make(chan struct{})
+	ctx := within(t, 20*time.Second)
+	a := w.key(0, 0)
+	began := make(chan struct{})
+	open := make(chan struct{})
+	holds := make(chan struct{})
 	older, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	go func() {
 		_ = txn.Atomic(older, client, func(ctx context.Context) error {
 			close(began)
@@ -208,9 +254,11 @@ func TestStopAsksAboutAttempts(t *testing.T) {
 			err := w.call(ctx, client, a, func(ctx context.Context, g *grain) error { return g.add(ctx, 1) })
 			close(holds)
 			<-older.Done() // as far as silo 0 can see, it runs
+
 			return err
 		})
 	}()
+
 	<-began
 	younger := make(chan error, 1) // one: the only send never waits
 	go func() {
@@ -222,10 +270,12 @@ func TestStopAsksAboutAttempts(t *testing.T) {
 					close(open)
 					<-ctx.Done() // by a wound
 				}
+
 				return g.add(ctx, 10)
 			})
 		})
 	}()
+
 	<-holds
 	soon(t, "the younger block waits for its turn to come back", func() bool { return w.silos[0].host.Waiting() == 1 })
 	stopped := make(chan error, 1) // one: the only send never waits
@@ -239,6 +289,7 @@ func TestStopAsksAboutAttempts(t *testing.T) {
 // Grains that call each other, or themselves, from OnDeactivate do not wait for each other's end.
 func TestGrainsThatSayGoodbyeToEachOther(t *testing.T) {
 	t.Parallel()
+
 	w := start(t, 1)
 	s := w.silos[0]
 	ctx := within(t, 20*time.Second)
@@ -246,6 +297,7 @@ func TestGrainsThatSayGoodbyeToEachOther(t *testing.T) {
 	for key := range partner {
 		require.NoError(t, w.call(ctx, s, key, nothing))
 	}
+
 	said := make(chan error, 100) // more than come
 	var once sync.Map
 	w.onDeactivate = func(ctx context.Context, g *grain) error {
@@ -254,9 +306,11 @@ func TestGrainsThatSayGoodbyeToEachOther(t *testing.T) {
 		}
 		return nil
 	}
+
 	// Again and again: a grain that another one calls in the meantime is not idle.
 	again := time.NewTicker(10 * time.Millisecond)
 	defer again.Stop()
+
 	cycles := 0
 	for answered := 0; answered < len(partner); {
 		select {
@@ -272,5 +326,6 @@ func TestGrainsThatSayGoodbyeToEachOther(t *testing.T) {
 			t.Fatal("they wait for each other")
 		}
 	}
+
 	require.GreaterOrEqual(t, cycles, 1, "who calls itself")
 }

@@ -45,12 +45,14 @@ func (r *request) ignoresCallLimit() bool { return r.internal || r.queue != nil 
 func (l *limits) checkRoom(t *table, to wire.ID, r *request) error {
 	// Background work has limits of its own (background.go).
 	calls := l.calls.Load()
-	if calls < int64(l.config.Calls) || calls < r.limitFactor()*int64(l.config.Calls) || r.ignoresCallLimit() || r.background != nil || l.faults.unbounded.On() {
+	if calls < int64(l.config.Calls) || calls < r.limitFactor()*int64(l.config.Calls) ||
+		r.ignoresCallLimit() || r.background != nil || l.faults.unbounded.On() {
 		return nil
 	}
 	if s, _ := t.locate(to); s.room.Load() > 0 {
 		return nil
 	}
+
 	return l.refuseAtSilo(to, r)
 }
 
@@ -62,12 +64,15 @@ func (l *limits) admit(s *shard, to wire.ID, r *request) error {
 	if !l.takeRoom(s, r) {
 		return l.refuseAtSilo(to, r)
 	}
+
 	if r.size > 0 && l.bytes.Add(int64(r.size)) > r.limitFactor()*int64(l.config.CallBytes) && !l.faults.unbounded.On() {
 		l.bytes.Add(-int64(r.size))
 		l.returnRoom(s)
 		l.tooBig.Add(1)
-		return overloaded(to, r, fmt.Sprintf("the arguments of calls that wait or run at the silo would measure more than %d bytes (Config.CallBytes)", r.limitFactor()*int64(l.config.CallBytes)))
+		return overloaded(to, r, fmt.Sprintf("the arguments of calls that wait or run at the silo would measure more than %d bytes (Config.CallBytes)",
+			r.limitFactor()*int64(l.config.CallBytes)))
 	}
+
 	return nil
 }
 
@@ -76,6 +81,7 @@ func (l *limits) release(s *shard, r *request) {
 	if r.background != nil {
 		return
 	}
+
 	l.returnRoom(s)
 	if r.size > 0 {
 		l.bytes.Add(-int64(r.size))
@@ -105,6 +111,7 @@ func (l *limits) takeRoom(s *shard, r *request) bool {
 			return true
 		}
 	}
+
 	most := r.limitFactor() * int64(l.config.Calls)
 	if batch := l.batch(); batch > 1 {
 		if l.calls.Add(batch) <= most {
@@ -113,10 +120,12 @@ func (l *limits) takeRoom(s *shard, r *request) bool {
 		}
 		l.calls.Add(-batch)
 	}
+
 	if l.calls.Add(1) > most && !r.ignoresCallLimit() && !l.faults.unbounded.On() {
 		l.calls.Add(-1)
 		return false
 	}
+
 	return true
 }
 

@@ -24,13 +24,21 @@ func single(t *testing.T, c host.Config, kind wire.KindOptions, faults ...host.F
 	w := &world{t: t, runs: map[string]int{}}
 	n := &node{id: "store", addr: "silo", views: &view.Holder{}}
 	n.see(view.Frozen(1, []string{kindName}, view.Member{Run: view.Run{ID: "store", Incarnation: 1}, Addr: "silo"}))
-	c.Self, c.Addr, c.Views, c.Standing, c.Now = n.id, n.addr, n.views, n.stands.Load, n.now
-	c.Kinds = map[string]wire.Kind{kindName: wire.NewKind(kindName, kind, func(at *wire.Grain) *grain { return &grain{world: w, at: n} }, &run, &look, &weave, &glide)}
+	c.Self = n.id
+	c.Addr = n.addr
+	c.Views = n.views
+	c.Standing = n.stands.Load
+	c.Now = n.now
+	c.Kinds = map[string]wire.Kind{kindName: wire.NewKind(kindName, kind, func(at *wire.Grain) *grain {
+		return &grain{world: w, at: n}
+	}, &run, &look, &weave, &glide)}
 	c.Logger = slog.New(slog.DiscardHandler)
+
 	n.host = host.New(c)
 	for _, f := range faults {
 		n.host.Break(w.t, f)
 	}
+
 	n.AtCaller = wire.NewCaller(plain{call: n.host.Call})
 	w.silos = []*node{n}
 	return w
@@ -48,6 +56,7 @@ func bounded(w *world, queue, calls, bytes int) *world {
 // again. What comes back to a turn that waits for it is no more.
 func TestTheQueueOfAGrainIsBounded(t *testing.T) {
 	t.Parallel()
+
 	const most = 4
 	overflow := func(faults ...host.Fault) (refused int) {
 		w := bounded(start(t, 2, faults...), most, 100, 1<<20)
@@ -57,9 +66,11 @@ func TestTheQueueOfAGrainIsBounded(t *testing.T) {
 		var calls sync.WaitGroup
 		calls.Go(func() { assert.NoError(t, w.call(ctx, n, a, first)) })
 		<-begun
+
 		for range most {
 			calls.Go(func() { assert.NoError(t, w.call(ctx, n, a, nothing)) })
 		}
+
 		soon(t, "as many wait as may", func() bool { return n.host.Waiting() == most })
 		require.EqualValues(t, most, n.host.Stats().Waiting)
 		errs := make(chan error, 4) // four: what is sent never waits
@@ -69,10 +80,12 @@ func TestTheQueueOfAGrainIsBounded(t *testing.T) {
 		calls.Go(func() {
 			errs <- txn.Atomic(ctx, w.silos[1], func(ctx context.Context) error { return w.call(ctx, w.silos[1], a, nothing) })
 		})
+
 		if len(faults) > 0 {
 			soon(t, "more wait", func() bool { return n.host.Waiting() > most })
 			close(let)
 		}
+
 		for range 4 {
 			if err := <-errs; err != nil {
 				require.ErrorIs(t, err, grains.ErrOverloaded)
@@ -81,13 +94,16 @@ func TestTheQueueOfAGrainIsBounded(t *testing.T) {
 				refused++
 			}
 		}
+
 		if len(faults) == 0 {
 			require.EqualValues(t, 4, n.host.Stats().Refused.Grain)
 			close(let)
 		}
+
 		calls.Wait()
 		require.Zero(t, n.host.Stats().Waiting)
 		require.Zero(t, n.host.Stats().Calls)
+
 		return refused
 	}
 	require.Equal(t, 4, overflow())
@@ -97,6 +113,7 @@ func TestTheQueueOfAGrainIsBounded(t *testing.T) {
 // The calls of a silo are bounded in number; those that grains make have room once more.
 func TestTheCallsOfASiloAreBounded(t *testing.T) {
 	t.Parallel()
+
 	refusedOf := func(faults ...host.Fault) uint64 {
 		w := bounded(start(t, 2, faults...), 100, 2, 1<<20)
 		n := w.silos[0]
@@ -105,6 +122,7 @@ func TestTheCallsOfASiloAreBounded(t *testing.T) {
 		var calls sync.WaitGroup
 		calls.Go(func() { assert.NoError(t, w.call(ctx, n, w.key(0, 0), first)) })
 		<-begun
+
 		second := make(chan struct{})
 		calls.Go(func() {
 			assert.NoError(t, w.call(ctx, n, w.key(0, 1), func(ctx context.Context, g *grain) error {
@@ -112,10 +130,12 @@ func TestTheCallsOfASiloAreBounded(t *testing.T) {
 				return g.call(ctx, w.key(0, 2), nothing) // the third
 			}))
 		})
+
 		<-second
 		soon(t, "it is over", func() bool { return n.host.Stats().Calls == 1 })
 		calls.Go(func() { _ = w.call(ctx, n, w.key(0, 0), nothing) })
 		soon(t, "it waits", func() bool { return n.host.Stats().Waiting == 1 })
+
 		for _, from := range w.silos {
 			err := w.call(ctx, from, w.key(0, 3), nothing)
 			if len(faults) == 0 {
@@ -126,6 +146,7 @@ func TestTheCallsOfASiloAreBounded(t *testing.T) {
 				require.NoError(t, err)
 			}
 		}
+
 		close(let)
 		calls.Wait()
 		require.NoError(t, w.call(ctx, n, w.key(0, 3), nothing))
@@ -138,6 +159,7 @@ func TestTheCallsOfASiloAreBounded(t *testing.T) {
 // What the arguments of calls from elsewhere measure is bounded.
 func TestTheBytesOfASiloAreBounded(t *testing.T) {
 	t.Parallel()
+
 	w := bounded(start(t, 2), 100, 100, 0)
 	ctx := within(t, 20*time.Second)
 	err := w.call(ctx, w.silos[1], w.key(0, 0), nothing)
@@ -166,6 +188,7 @@ func TestACallWithoutADeadlineWaitsForSoLong(t *testing.T) {
 		require.ErrorContains(t, err, "without a deadline")
 		require.Equal(t, 30*time.Second, time.Since(began))
 		require.EqualValues(t, 1, n.host.Stats().Refused.Expired)
+
 		time.Sleep(time.Minute)
 		close(let)
 		require.NoError(t, <-done)
@@ -178,11 +201,13 @@ func TestACallWithoutADeadlineWaitsForSoLong(t *testing.T) {
 				return again(ctx, g)
 			})
 		}()
+
 		<-begun
 		began = time.Now()
 		err = w.call(ctx, n, "a", nothing)
 		require.ErrorIs(t, err, grains.ErrNotExecuted)
 		require.Less(t, time.Since(began), 31*time.Second)
+
 		close(let)
 		require.NoError(t, <-done)
 		require.NoError(t, n.host.Stop(ctx))
@@ -192,12 +217,14 @@ func TestACallWithoutADeadlineWaitsForSoLong(t *testing.T) {
 // A call that comes back to a turn which waits for it is not one too many.
 func TestAFullQueueLetsBackIn(t *testing.T) {
 	t.Parallel()
+
 	w := bounded(start(t, 2), 1, 100, 1<<20)
 	n, a, b := w.silos[0], w.key(0, 0), w.key(1, 0)
 	ctx := within(t, 20*time.Second)
 	require.NoError(t, w.call(ctx, n, a, nothing))
 	begun, let := make(chan struct{}), make(chan struct{})
 	other, otherBegun, otherLet := blocking()
+
 	var calls sync.WaitGroup
 	calls.Go(func() {
 		assert.NoError(t, w.callAs(ctx, n, a, &weave, func(ctx context.Context, g *grain) error {
@@ -208,6 +235,7 @@ func TestAFullQueueLetsBackIn(t *testing.T) {
 			})
 		}))
 	})
+
 	<-begun
 	calls.Go(func() { assert.NoError(t, w.call(ctx, n, a, other)) })
 	<-otherBegun
@@ -216,6 +244,7 @@ func TestAFullQueueLetsBackIn(t *testing.T) {
 	close(let)
 	soon(t, "the call that comes back waits too", func() bool { return n.host.Waiting() == 2 })
 	require.True(t, errors.Is(w.call(ctx, n, a, nothing), grains.ErrOverloaded))
+
 	close(otherLet)
 	calls.Wait()
 }

@@ -29,8 +29,10 @@ type attemptMonitor struct {
 func (m *attemptMonitor) run() {
 	tick := time.NewTicker(m.config.AskAfter / 2)
 	defer tick.Stop()
+
 	age := time.NewTicker(tuning.Get().OverFor)
 	defer age.Stop()
+
 	for {
 		m.config.Views.Lull.Await(m.life.Done())
 		select {
@@ -44,6 +46,7 @@ func (m *attemptMonitor) run() {
 		case <-tick.C:
 			backoff.Align(tick, m.config.AskAfter/2)
 		}
+
 		m.lines.tick()
 		silent, missed, wounded := m.attempts.overdue(time.Now().Add(-m.config.AskAfter))
 		for a, coordinator := range wounded {
@@ -51,9 +54,11 @@ func (m *attemptMonitor) run() {
 				m.config.Blocks.Wound(coordinator, a)
 			}
 		}
+
 		for a, coordinator := range missed {
 			m.loseIfGone(a, coordinator)
 		}
+
 		for a, coordinator := range silent {
 			m.questions.Go(func() { m.askAbout(a, coordinator) })
 		}
@@ -65,8 +70,10 @@ func (m *attemptMonitor) run() {
 func (m *attemptMonitor) askAbout(a commit.Attempt, coordinator string) {
 	ctx, cancel := context.WithTimeout(m.life, m.config.AskAfter)
 	defer cancel()
+
 	n, err := m.config.Blocks.Ask(ctx, coordinator, a)
 	m.attempts.answered(a, err == nil)
+
 	switch {
 	case m.faults.breakSilent.On():
 		m.attempts.tell(link.Notice{Kind: link.NoticeLost, Attempt: a})
@@ -85,6 +92,7 @@ func (m *attemptMonitor) isClient(addr string) bool {
 	if t == nil {
 		return false
 	}
+
 	_, silo := t.At(addr)
 	return !silo
 }
@@ -103,6 +111,7 @@ func (m *attemptMonitor) loseIfGone(a commit.Attempt, coordinator string) {
 			gone = !member.Alive()
 		}
 	}
+
 	if gone || m.faults.breakUnheard.On() {
 		m.lose(a, coordinator)
 	}

@@ -29,6 +29,7 @@ func (k *kept) moving(to int) string {
 	require.NoError(k.t, r.Restore(bytes.NewReader(k.registry.Snapshot())))
 	_, err := r.Apply(view.EncodeCommands(view.Join{Member: k.member(k.silos[to])}, view.Ready{Run: k.run(k.silos[to])}))
 	require.NoError(k.t, err)
+
 	for j := 0; ; j++ {
 		key := fmt.Sprint("key-", j)
 		id := wire.NewID(kindName, key)
@@ -44,46 +45,56 @@ func (k *kept) moving(to int) string {
 // other slot from moving.
 func TestASlotMoves(t *testing.T) {
 	t.Parallel()
+
 	moves := func(faults ...host.Fault) (first error, ranAtOnce bool) {
 		k := keep(t, 2, 1, faults...)
 		old, now := k.silos[0], k.silos[1]
-		ctx, a := within(t, 20*time.Second), k.moving(1)
+		ctx := within(t, 20*time.Second)
+		a := k.moving(1)
 		script, begun, let := blocking()
 		done := make(chan error, 2) // two: what is sent never waits
 		firstDone := make(chan error, 1)
 		go func() { firstDone <- k.call(ctx, old, a, script) }()
 		<-begun
+
 		for _, from := range []*node{old, now} {
 			go func() { done <- k.call(ctx, from, a, nothing) }()
 		}
+
 		soon(t, "one waits here, the other knows nobody yet", func() bool { return old.host.Waiting() >= 1 })
 		k.join(1)
 		soon(t, "all other slots have moved", func() bool {
 			held, moving := k.stand(1).Held(k.run(now))
 			return held >= view.Slots/2-1 && moving == 0
 		})
+
 		if len(faults) == 0 {
 			require.NoError(t, k.call(ctx, old, k.key(1, 0), nothing))
 			soon(t, "what waits is sent away", func() bool { return old.host.Waiting() == 0 })
 		} else {
 			soon(t, "the waiting calls run elsewhere", func() bool { return k.ran(now) >= 2 })
 		}
+
 		select {
 		case <-done:
 			ranAtOnce = true
 		default:
 		}
+
 		close(let)
 		first = <-firstDone
 		if !ranAtOnce {
 			require.NoError(t, <-done)
 		}
+
 		require.NoError(t, <-done)
 		return first, ranAtOnce
 	}
+
 	first, early := moves()
 	require.NoError(t, first, "the turn that ran was to finish")
 	require.False(t, early, "two silos served a grain at the same time")
+
 	first, early = moves(host.DrainAtOnce)
 	require.True(t, early, "nothing notices that a slot was released under a turn")
 	require.ErrorIs(t, first, grains.ErrUnknown, "its token is old by then")
@@ -95,6 +106,7 @@ func (k *kept) stand(i int) *view.Table { return k.silos[i].stands.Load().Table(
 // Calls of grains that move all the time run once each, one at a time, wherever they are.
 func TestCallsWhileSlotsMove(t *testing.T) {
 	t.Parallel()
+
 	k := keep(t, 5, 1)
 	ctx := within(t, 30*time.Second)
 	var busy, sum [8]atomic.Int32
@@ -109,11 +121,13 @@ func TestCallsWhileSlotsMove(t *testing.T) {
 					return
 				default:
 				}
+
 				at := i % len(busy)
 				err := k.call(ctx, k.silos[c%2], fmt.Sprint("key-", at), func(ctx context.Context, g *grain) error {
 					if !busy[at].CompareAndSwap(0, 1) {
 						t.Error("two turns of one grain at the same time")
 					}
+
 					sum[at].Add(1)
 					busy[at].Store(0)
 					return nil
@@ -122,33 +136,45 @@ func TestCallsWhileSlotsMove(t *testing.T) {
 					t.Error(err)
 					return
 				}
+
 				asked[at].Add(1)
 			}
 		})
 	}
+
 	for i := 1; i < 5; i++ {
 		k.join(i)
 		k.settle()
 	}
+
 	k.put(view.Leave{Run: k.run(k.silos[0])})
 	soon(t, "the first silo has nothing any more", func() bool {
 		held, _ := k.stand(0).Held(k.run(k.silos[0]))
 		return held == 0
 	})
+
 	close(over)
 	calls.Wait()
+
 	for i := range sum {
 		require.Equal(t, asked[i].Load(), sum[i].Load(), "calls are made once")
 	}
+
 	require.Zero(t, k.silos[0].host.Activations(kindName))
 }
 
 // A run that was removed drops its grains at once: they are not told, and their callers get no reply.
 func TestARemovedRunDropsItsGrains(t *testing.T) {
 	t.Parallel()
+
 	k := keep(t, 2, 2)
-	k.onDeactivate = func(context.Context, *grain) error { t.Error("it is not this silo's to end"); return nil }
-	ctx, a := within(t, 20*time.Second), k.key(0, 0)
+	k.onDeactivate = func(context.Context, *grain) error {
+		t.Error("it is not this silo's to end")
+		return nil
+	}
+
+	ctx := within(t, 20*time.Second)
+	a := k.key(0, 0)
 	begun, cause := make(chan struct{}), make(chan error, 1) // one: what is sent never waits
 	done := make(chan error, 1)
 	go func() {
@@ -159,29 +185,34 @@ func TestARemovedRunDropsItsGrains(t *testing.T) {
 			return nil
 		})
 	}()
+
 	<-begun
 	k.put(view.Remove{Run: k.run(k.silos[0]), Mark: uint64(k.clock.Load())})
 	require.ErrorIs(t, <-cause, grains.ErrFenced)
 	require.ErrorIs(t, <-done, grains.ErrUnknown)
 	require.Zero(t, k.silos[0].host.Activations(kindName))
 	require.NoError(t, k.call(ctx, k.silos[1], a, nothing), "the other silo serves it")
+
 	k.onDeactivate = nil
 }
 
 // An activation ends with its token: views in which the slot was away and is back may come as one.
 func TestViewsThatAreFolded(t *testing.T) {
 	t.Parallel()
+
 	folds := func(faults ...host.Fault) bool {
 		w := start(t, 2, faults...)
 		n, a := w.silos[0], w.key(0, 0)
 		require.NoError(t, w.call(within(t, 20*time.Second), n, a, nothing))
 		n.see(w.view(3, w.silos...)) // the one in which it was away is not seen
+
 		for range 1000 {
 			if n.host.Activations(kindName) == 0 {
 				return true
 			}
 			time.Sleep(time.Millisecond)
 		}
+
 		return false
 	}
 	require.True(t, folds())
@@ -190,8 +221,13 @@ func TestViewsThatAreFolded(t *testing.T) {
 	// Nor is a turn begun in it that comes before that was noticed.
 	w := start(t, 2)
 	var activated atomic.Int32
-	w.onActivate = func(context.Context, *grain) error { activated.Add(1); return nil }
-	ctx, a := within(t, 20*time.Second), w.key(0, 0)
+	w.onActivate = func(context.Context, *grain) error {
+		activated.Add(1)
+		return nil
+	}
+
+	ctx := within(t, 20*time.Second)
+	a := w.key(0, 0)
 	require.NoError(t, w.call(ctx, w.silos[0], a, nothing))
 	w.silos[0].stands.Store(view.Always(view.Run{ID: w.silos[0].id, Incarnation: 1}, w.view(3, w.silos...)))
 	require.NoError(t, w.call(ctx, w.silos[0], a, nothing))
@@ -206,6 +242,7 @@ func (w *world) served(ctx context.Context, n *node, req *link.CallRequest) *lin
 		w.scripts = append(w.scripts, nothing)
 	}
 	w.mu.Unlock()
+
 	b, err := n.host.Serve(ctx, req.Append(nil))
 	require.NoError(w.t, err)
 	reply, err := link.DecodeCallReply(b)
@@ -217,7 +254,8 @@ func (w *world) served(ctx context.Context, n *node, req *link.CallRequest) *lin
 func TestCallsAreSentOnOnce(t *testing.T) {
 	t.Parallel()
 	w := start(t, 2)
-	ctx, a := within(t, 20*time.Second), wire.NewID(kindName, w.key(1, 0))
+	ctx := within(t, 20*time.Second)
+	a := wire.NewID(kindName, w.key(1, 0))
 	require.Equal(t, link.StatusOK, w.served(ctx, w.silos[0], &link.CallRequest{To: a}).Status)
 	require.Equal(t, []int{0, 1}, []int{w.ran(w.silos[0]), w.ran(w.silos[1])})
 	reply := w.served(ctx, w.silos[0], &link.CallRequest{To: a, Forwarded: true})
@@ -249,6 +287,7 @@ func TestCallsAreSentOnOnce(t *testing.T) {
 // A grain is activated where its slot is held, and nowhere else.
 func TestOwnershipIsCheckedAtActivation(t *testing.T) {
 	t.Parallel()
+
 	ran := func(faults ...host.Fault) (turns int) {
 		synctest.Test(t, func(t *testing.T) {
 			w := start(t, 2, faults...)
@@ -257,6 +296,7 @@ func TestOwnershipIsCheckedAtActivation(t *testing.T) {
 			w.served(within(t, 20*time.Second), w.silos[0], &link.CallRequest{To: a, Forwarded: true})
 			turns = w.ran(w.silos[0])
 		})
+
 		return turns
 	}
 	require.Zero(t, ran())
@@ -275,6 +315,7 @@ func TestCallsOfGrainsThatHaveSuccessors(t *testing.T) {
 	}{{"here", 0, false, grains.ErrUnknown}, {"elsewhere", 1, false, grains.ErrUnknown}, {"elsewhere in a block", 1, true, grains.ErrUnknown}} {
 		t.Run(place.name, func(t *testing.T) {
 			t.Parallel()
+
 			calls := func(faults ...host.Fault) (got, err error, ran bool) {
 				// What is refused is the call: that the silo finds out about a as well, sooner or later, is
 				// another test's.
@@ -286,23 +327,32 @@ func TestCallsOfGrainsThatHaveSuccessors(t *testing.T) {
 					// The view is known, and not yet what this silo stands by.
 					w.silos[0].views.Set(next)
 				}
+
 				w.silos[1].see(next)
-				effect := func(ctx context.Context, g *grain) error { ran = true; return nil }
+				effect := func(ctx context.Context, g *grain) error {
+					ran = true
+					return nil
+				}
+
 				ctx := within(t, 20*time.Second)
 				err = w.call(ctx, w.silos[0], a, func(ctx context.Context, g *grain) error {
 					if place.atomic {
 						got = txn.Atomic(ctx, g, func(ctx context.Context) error { return g.call(ctx, b, effect) })
 						return nil
 					}
+
 					got = g.call(ctx, b, effect)
 					return nil
 				})
+
 				return got, err, ran
 			}
+
 			got, err, ran := calls()
 			require.ErrorIs(t, got, grains.ErrFenced)
 			require.ErrorIs(t, err, place.refused)
 			require.False(t, ran)
+
 			got, err, ran = calls(host.AdmitStale)
 			require.NoError(t, errors.Join(got, err))
 			require.True(t, ran, "nothing notices the call of a grain that has a successor")
@@ -314,13 +364,17 @@ func TestCallsOfGrainsThatHaveSuccessors(t *testing.T) {
 // nobody has.
 func TestClientsSpeakForNoGrain(t *testing.T) {
 	t.Parallel()
+
 	w := start(t, 1)
-	ctx, a, b := within(t, 20*time.Second), w.key(0, 0), w.key(0, 1)
+	ctx := within(t, 20*time.Second)
+	a := w.key(0, 0)
+	b := w.key(0, 1)
 	id := wire.NewID(kindName, a)
 	req := &link.CallRequest{
 		To: wire.NewID(kindName, b), Method: 1, Args: wire.IntCodec[int64]().Append(nil, 0),
 		By: view.Grant{Kind: kindName, Slot: view.Slot(id), Token: 1 << 60},
 	}
+
 	w.scripts = []script{nothing}
 	_, err := w.silos[0].host.ServeClient(ctx, host.Client{}, req.Append(nil))
 	require.NoError(t, err)
@@ -331,8 +385,10 @@ func TestClientsSpeakForNoGrain(t *testing.T) {
 // that come back to it.
 func TestATurnFinishesInASealedSlot(t *testing.T) {
 	t.Parallel()
+
 	k := keep(t, 2, 1)
-	ctx, a := within(t, 20*time.Second), k.moving(1)
+	ctx := within(t, 20*time.Second)
+	a := k.moving(1)
 	require.NoError(t, k.call(ctx, k.silos[0], a, func(ctx context.Context, g *grain) error {
 		return txn.Atomic(ctx, g, func(ctx context.Context) error {
 			if err := g.add(ctx, 1); err != nil {
@@ -341,6 +397,7 @@ func TestATurnFinishesInASealedSlot(t *testing.T) {
 			if g.at != k.silos[0] || k.silos[0].host.Ending() > 0 {
 				return nil // a further attempt
 			}
+
 			k.join(1)
 			soon(t, "the activation ends", func() bool { return k.silos[0].host.Ending() == 1 })
 			return g.call(ctx, k.stays(a), func(ctx context.Context, g *grain) error {
@@ -348,6 +405,7 @@ func TestATurnFinishesInASealedSlot(t *testing.T) {
 			})
 		})
 	}))
+
 	require.EqualValues(t, 11, k.value(a))
 	k.settle()
 	require.NoError(t, k.call(ctx, k.silos[0], a, adds(100)))
@@ -368,9 +426,11 @@ func (k *kept) stays(but string) string {
 // A turn that does not end keeps neither its grain nor any other from moving: it is lost.
 func TestATurnThatDoesNotEndKeepsNoSlot(t *testing.T) {
 	t.Parallel()
+
 	k := keep(t, 2, 1)
 	k.silos[0].host.FinishWithin = 50 * time.Millisecond
-	ctx, a := within(t, 20*time.Second), k.moving(1)
+	ctx := within(t, 20*time.Second)
+	a := k.moving(1)
 	began, on := make(chan struct{}), make(chan struct{})
 	var cause error
 	caller := make(chan error, 1)
@@ -382,6 +442,7 @@ func TestATurnThatDoesNotEndKeepsNoSlot(t *testing.T) {
 			return g.call(context.WithoutCancel(ctx), k.stays(a), adds(1))
 		})
 	}()
+
 	<-began
 	k.join(1)
 	k.settle()

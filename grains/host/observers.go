@@ -26,12 +26,14 @@ type observerTable struct {
 func (s *observerTable) add(a *activation, ref wire.ObserverRef, end func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.all == nil {
 		s.all = map[*activation]map[wire.ObserverRef]func(){}
 	}
 	if s.all[a] == nil {
 		s.all[a] = map[wire.ObserverRef]func(){}
 	}
+
 	s.all[a][ref] = end
 	s.count.Add(1)
 }
@@ -43,10 +45,12 @@ func (s *observerTable) remove(a *activation, ref wire.ObserverRef) {
 	if ok {
 		s.count.Add(-1)
 	}
-	if delete(s.all[a], ref); len(s.all[a]) == 0 {
+	delete(s.all[a], ref)
+	if len(s.all[a]) == 0 {
 		delete(s.all, a)
 	}
 	s.mu.Unlock()
+
 	if ok {
 		end()
 	}
@@ -57,9 +61,11 @@ func (s *observerTable) end(a *activation) {
 	if s.count.Load() == 0 {
 		return
 	}
+
 	s.mu.Lock()
 	refs := slices.Collect(maps.Keys(s.all[a]))
 	s.mu.Unlock()
+
 	for _, ref := range refs {
 		s.remove(a, ref)
 	}
@@ -70,6 +76,7 @@ func (a *activation) Observe(hear wire.Hear) (ref wire.ObserverRef, stop func(),
 	if a.host.Observers == nil {
 		return ref, nil, fmt.Errorf("observing: %w", wire.ErrUnsupported)
 	}
+
 	ref, end, err := a.host.Observers.Observe(func(ctx context.Context, t wire.Told) error {
 		v, err := a.run(ctx, &request{method: observerMethod, name: "an observer's method", what: observerCall{hear, t}, internal: true})
 		if err == errEnded && v == notRun {
@@ -80,12 +87,14 @@ func (a *activation) Observe(hear wire.Hear) (ref wire.ObserverRef, stop func(),
 	if err != nil {
 		return ref, nil, err
 	}
+
 	a.host.Meter.pin(a)
 	a.host.observers.add(a, ref, end)
 	stop = func() { a.host.observers.remove(a, ref) }
 	if !a.gate.isHere() { // it may have ended before the observer was there to be ended with it
 		stop()
 	}
+
 	return ref, stop, nil
 }
 

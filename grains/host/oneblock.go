@@ -31,11 +31,13 @@ func (a *activation) runsOneBlock(impl any, r *request) bool {
 	if r.in != nil || r.method == nil || r.background != nil || r.traits.OneWay || len(h.Incoming) > 0 || h.erasing.Load() > 0 {
 		return false
 	}
+
 	number := r.method.Info().Number
 	isNamed := a.kind.IsPipelined(number) || mayLendTurn(a.kind, r)
 	if !isNamed || !onlyStates(impl) {
 		return false
 	}
+
 	_, stale := h.staleMethods.Load(methodOf{a.id().Kind(), number})
 	return !stale
 }
@@ -50,6 +52,7 @@ func (a *activation) checkOneBlock(ctx context.Context, t *turn) {
 	if !t.isOneBlock() || inBlock || wire.BlockOf(ctx) != nil {
 		return
 	}
+
 	t.marks.set(exceedsBlock)
 	info := t.method.Info()
 	if _, known := a.host.staleMethods.LoadOrStore(methodOf{a.id().Kind(), info.Number}, true); !known {
@@ -59,6 +62,7 @@ func (a *activation) checkOneBlock(ctx context.Context, t *turn) {
 		}
 		a.host.Logger.Error(problem+". Other calls may have run during its turn", "kind", a.id().Kind(), "method", info.Name)
 	}
+
 	a.gate.takeBack(t)
 }
 
@@ -72,10 +76,12 @@ func (t *turn) Queue(ctx context.Context, next commit.Holder, wait func()) error
 				return err
 			}
 		}
+
 		t.marks.set(isWaiting)
 		wait()
 		return a.mayContinue(ctx)
 	}
+
 	a.gate.giveUpEarly(t)
 	wait()
 	if err := a.gate.takeBackWithin(ctx, t); err != nil {
@@ -87,6 +93,7 @@ func (t *turn) Queue(ctx context.Context, next commit.Holder, wait func()) error
 	if retry {
 		return t.retryWithTurn(ctx)
 	}
+
 	return a.mayContinue(ctx)
 }
 
@@ -105,6 +112,7 @@ func (g *gate) giveUpEarly(t *turn) {
 	if t.marks.has(givenUpEarly) {
 		return
 	}
+
 	g.unpin(t)
 	if g.giveUp(t) {
 		t.marks.set(givenUpEarly)
@@ -123,20 +131,25 @@ func (g *gate) takeBackWithin(ctx context.Context, t *turn) error {
 	if !t.marks.has(givenUpEarly) {
 		return nil
 	}
+
 	g.lock()
 	granted, w, wounds := g.arrive(t, commit.Holder{}, 0, false)
 	if !granted {
 		w.returns = true
 	}
+
 	g.unlockAndWound(wounds)
 	if !granted {
 		if err := g.await(ctx, t.call, w, maxWait); err != nil {
 			return err
 		}
 	}
+
 	g.lock()
 	defer g.unlock()
+
 	t.marks.clear(givenUpEarly)
+
 	// This undoes giveUp, as comeBack does.
 	t.callsOut--
 	g.noteBack(t)
@@ -156,6 +169,7 @@ func (g *gate) earlyTurns() (n int) {
 			n++
 		}
 	}
+
 	return n
 }
 

@@ -46,9 +46,11 @@ func (h *Host) deliver(ctx context.Context, by view.Grant, to wire.ID, inv wire.
 	if done {
 		return err
 	}
+
 	here := func(wire.BlockID, bool) (done bool, refused, err error) {
 		return h.callHere(ctx, callSiteOf(ctx, by), to, inv, wire.BlockID{}, false)
 	}
+
 	return h.Router.Call(ctx, h.Self, to, inv, link.Calling{By: by, Here: here})
 }
 
@@ -60,12 +62,14 @@ func (h *Host) acceptOneWay(ctx context.Context, s *callBuffers) (*link.CallRepl
 		reply   *link.CallReply
 		refused error
 	}
+
 	admitted := make(chan struct{})
 	first := make(chan answer, 1) // one: the call is made once before its caller has its answer
 	name := ""
 	if k := h.Kinds[req.To.Kind()].Grain(); k != nil && k.Method(req.Method) != nil {
 		name = k.Method(req.Method).Info().Name
 	}
+
 	err := h.outbox.Go(ctx, req.To, name, len(req.Args), func(ctx context.Context) (err error) {
 		// in says that the call was admitted. Before that, the sender gets the result through first, and link.ErrTold keeps
 		// the outbox from counting it. After that, the sender has been told StatusOK.
@@ -74,25 +78,30 @@ func (h *Host) acceptOneWay(ctx context.Context, s *callBuffers) (*link.CallRepl
 			if in {
 				return
 			}
+
 			if v := recover(); v != nil { // Hooks run here, where no handler of a request would catch it.
 				h.Logger.Error("the check of a one-way call panicked", "grain", req.To.String(), "method", name, "panic", v, "stack", string(debug.Stack()))
 				first <- answer{reply: &link.CallReply{Status: link.StatusDenied, Detail: "the silo panicked while it checked the call. Its log has the stack"}}
 				err = link.ErrTold
 			}
 		}()
+
 		reply, refused := h.serve(ctx, s, func() {
 			in = true
 			close(admitted)
 		})
+
 		if !in {
 			first <- answer{reply, refused}
 			return link.ErrTold
 		}
+
 		return h.finishOneWay(ctx, req, reply, refused)
 	})
 	if err != nil {
 		return &link.CallReply{Status: link.StatusOverloaded, Detail: err.Error()}, nil
 	}
+
 	select {
 	case <-admitted:
 		return &link.CallReply{Status: link.StatusOK}, nil
@@ -119,11 +128,13 @@ func (h *Host) finishOneWay(ctx context.Context, req *link.CallRequest, reply *l
 			return &wire.CallError{To: req.To, Method: method.Info().Name, Cause: wire.ErrNotExecuted, Detail: reply.Detail}
 		}
 	}
+
 	// The call has not run, and its sender will not repeat it. So this silo makes it again, wherever the grain is now.
 	var again wire.Invocation = &relayedCall{encodedCall{method: method, args: req.Args}}
 	if wire.IsIfActive(req.Method) {
 		again = wire.OnlyIfActive(again)
 	}
+
 	return h.deliver(ctx, req.By, req.To, again)
 }
 
@@ -151,8 +162,10 @@ func (h *Host) flushOneWay(ctx context.Context) {
 	if deadline, ok := ctx.Deadline(); ok {
 		within = time.Until(deadline) / 2
 	}
+
 	ctx, cancel := context.WithTimeoutCause(ctx, within, errNotFlushed)
 	defer cancel()
+
 	h.outbox.Wait(ctx)
 	h.ordered.flush(ctx)
 	h.outbox.Wait(ctx) // for those that ordered methods have made

@@ -23,10 +23,12 @@ func TestAOneWayCallMayWaitForALaterOne(t *testing.T) {
 			got <- n
 			return nil
 		}))
+
 		require.NoError(t, w.poke(ctx, w.silos[0], key, func(context.Context, *grain) error {
 			later <- 7
 			return nil
 		}))
+
 		require.Equal(t, 7, <-got)
 	})
 }
@@ -40,10 +42,12 @@ func TestOneWayCallsBehindASlowOneKeepDeadlinesAndBounds(t *testing.T) {
 			time.Sleep(time.Duration(d))
 			return struct{}{}, nil
 		}
+
 		send := func(ctx context.Context, d time.Duration) {
 			require.NoError(t, wire.Send(ctx, wire.NewRef(n, kindName, "a"), &sleep, int64(d)))
 			synctest.Wait()
 		}
+
 		send(t.Context(), 2*time.Millisecond)
 		send(within(t, time.Millisecond), 0)
 		time.Sleep(time.Second)
@@ -53,6 +57,7 @@ func TestOneWayCallsBehindASlowOneKeepDeadlinesAndBounds(t *testing.T) {
 		for range 10 {
 			send(t.Context(), 0)
 		}
+
 		time.Sleep(time.Second)
 		require.Equal(t, wire.OneWayCounts{Delivered: 1, Undelivered: 8, Pending: 4}, n.host.OneWay())
 		require.Equal(t, host.Refused{Grain: 7, Expired: 1}, n.host.Stats().Refused)

@@ -45,11 +45,17 @@ func hermit(t *testing.T, c host.Config) *node {
 	n := &node{id: "store", addr: "silo", views: &view.Holder{}}
 	n.see(view.Frozen(1, []string{kindName}, view.Member{Run: view.Run{ID: "store", Incarnation: 1}, Addr: "silo"}))
 	kind := wire.NewKind(kindName, wire.KindOptions{}, func(at *wire.Grain) *grain { return &grain{world: &world{}, at: n} }, moreMethods...)
-	c.Self, c.Addr, c.Views, c.Standing, c.Now = n.id, n.addr, n.views, n.stands.Load, n.now
-	c.Kinds, c.Logger = map[string]wire.Kind{kindName: kind}, slog.New(slog.DiscardHandler)
+	c.Self = n.id
+	c.Addr = n.addr
+	c.Views = n.views
+	c.Standing = n.stands.Load
+	c.Now = n.now
+	c.Kinds = map[string]wire.Kind{kindName: kind}
+	c.Logger = slog.New(slog.DiscardHandler)
 	n.host = host.New(c)
 	t.Cleanup(func() { require.NoError(t, n.host.Stop(context.Background())) })
 	n.AtCaller = wire.NewCaller(plain{call: n.host.Call})
+
 	return n
 }
 
@@ -67,20 +73,25 @@ func TestAOneWayCallIsNotWaitedFor(t *testing.T) {
 			if !bounded {
 				ended <- errors.New("no deadline")
 			}
+
 			ended <- ctx.Err()
 			return errListed
 		}))
+
 		cancel()
 		close(let)
 		require.NoError(t, <-ended)
+
 		soon(t, "the error is counted where the method ran", func() bool {
 			for _, n := range w.silos {
 				if c := n.host.OneWay(); c.Failed == 1 && c.Delivered >= 1 && c.Pending == 0 {
 					return true
 				}
 			}
+
 			return false
 		})
+
 		require.ErrorIs(t, w.poke(ctx, w.silos[0], key, nothing), wire.ErrNotExecuted, "the context has ended before")
 	})
 }
@@ -88,6 +99,7 @@ func TestAOneWayCallIsNotWaitedFor(t *testing.T) {
 // A grain may send to itself: nobody waits.
 func TestAOneWayCallClosesNoCycle(t *testing.T) {
 	t.Parallel()
+
 	w := start(t, 1)
 	done := make(chan struct{})
 	require.NoError(t, w.call(within(t, 20*time.Second), w.silos[0], "a", func(ctx context.Context, g *grain) error {
@@ -96,12 +108,14 @@ func TestAOneWayCallClosesNoCycle(t *testing.T) {
 			return nil
 		})
 	}))
+
 	<-done
 }
 
 // It would leave before the block is decided.
 func TestNoOneWayCallInABlock(t *testing.T) {
 	t.Parallel()
+
 	w := start(t, 1)
 	var ran atomic.Bool
 	err := txn.Atomic(within(t, 20*time.Second), w.silos[0], func(ctx context.Context) error {
@@ -117,6 +131,7 @@ func TestNoOneWayCallInABlock(t *testing.T) {
 // What was taken in by a silo that the grain leaves before its turn is made again where the grain is then.
 func TestAOneWayCallFollowsItsGrain(t *testing.T) {
 	t.Parallel()
+
 	w := start(t, 3)
 	key := w.key(1, 0)
 	ctx := within(t, 20*time.Second)
@@ -128,22 +143,26 @@ func TestAOneWayCallFollowsItsGrain(t *testing.T) {
 		at <- g.at.addr
 		return nil
 	}))
+
 	soon(t, "both were taken in", func() bool { return w.silos[0].host.OneWay().Delivered == 2 })
 	soon(t, "it waits", func() bool { return w.silos[1].host.Waiting() == 1 })
 	w.up(2, w.silos[0], w.silos[2])
 	close(let)
+
 	select {
 	case addr := <-at:
 		require.NotEqual(t, w.silos[1].addr, addr)
 	case <-ctx.Done():
 		t.Fatal("it was lost")
 	}
+
 	require.Empty(t, at)
 }
 
 // A silo that stops waits for what is on its way.
 func TestStopWaitsForOneWayCalls(t *testing.T) {
 	t.Parallel()
+
 	n := hermit(t, host.Config{})
 	w := &world{t: t, runs: map[string]int{}}
 	slow, begun, let := blocking()
@@ -155,16 +174,19 @@ func TestStopWaitsForOneWayCalls(t *testing.T) {
 		}
 		return nil
 	}
+
 	n.host.Kinds[kindName].Grain().Methods[poke.Number] = &wire.Method[int64, struct{}]{
 		Number: poke.Number, Name: "Poke", Traits: poke.Traits, Args: poke.Args, Result: poke.Result,
 		Do: func(ctx context.Context, impl any, _ int64) (struct{}, error) {
 			return struct{}{}, s(ctx, impl.(*grain))
 		},
 	}
+
 	m := n.host.Kinds[kindName].Grain().Methods[poke.Number].(*wire.Method[int64, struct{}])
 	for range 5 {
 		require.NoError(t, wire.Send(t.Context(), wire.NewRef(n, kindName, "a"), m, w.script(nothing)))
 	}
+
 	<-begun
 	stopped := make(chan error, 1)
 	go func() { stopped <- n.host.Stop(context.Background()) }()
@@ -184,6 +206,7 @@ func TestIdempotentCallsAreMadeAgain(t *testing.T) {
 	}{"idempotent": {&twice, true}, "read-only": {&look, true}, "plain": {&run, false}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			w := start(t, 2)
 			key := w.key(1, 0)
 			ctx := within(t, 20*time.Second)
@@ -193,12 +216,14 @@ func TestIdempotentCallsAreMadeAgain(t *testing.T) {
 				ran.Add(1)
 				return nil
 			}
+
 			err := w.callAs(ctx, w.silos[0], key, at.method, count)
 			if !at.again {
 				require.ErrorIs(t, err, wire.ErrUnknown)
 				require.EqualValues(t, 1, ran.Load())
 				return
 			}
+
 			require.NoError(t, err)
 			require.EqualValues(t, 3, ran.Load())
 			if at.method == &twice {
@@ -208,17 +233,21 @@ func TestIdempotentCallsAreMadeAgain(t *testing.T) {
 					_, err := txn.AtomicValue(ctx, g, func(ctx context.Context) (int64, error) { return result, g.add(ctx, 1) })
 					return err
 				}))
+
 				require.EqualValues(t, 1, w.value(key), "the block has committed once")
 			}
+
 			lost.Store(1)
 			ran.Store(0)
 			inBlock, cancel := context.WithTimeout(ctx, 10*time.Second)
 			defer cancel()
+
 			tries := int32(0)
 			_ = txn.Atomic(inBlock, w.silos[0], func(ctx context.Context) error {
 				tries++
 				return w.callAs(ctx, w.silos[0], key, at.method, count)
 			})
+
 			require.Equal(t, tries, ran.Load(), "inside a block it is made once a try")
 		})
 	}

@@ -210,7 +210,8 @@ func (h *Host) awaitOrdered(ctx context.Context, a *activation, r *request) (wai
 func (s *orderedQueues) await(ctx context.Context, r *request, w *queueWaiter, giveUp time.Time) (passed bool, err error) {
 	to := w.queue.id
 	shard, _ := s.host.table.locate(to)
-	if err = s.host.limits.admit(shard, to, r); err != nil {
+	err = s.host.limits.admit(shard, to, r)
+	if err != nil {
 		return s.leave(w), err
 	}
 	defer s.host.limits.release(shard, r)

@@ -52,11 +52,13 @@ func (o *ownership) slot(id wire.ID) int {
 	if k == nil {
 		return o.config.Standing().Table().Slot(id)
 	}
+
 	if k.ChoosesSlot() {
 		if slot, ok := o.config.Directory.Find(id); ok {
 			return slot
 		}
 	}
+
 	return view.SlotIn(id, k.Group)
 }
 
@@ -114,20 +116,25 @@ func mayBeginAt(a *activation, at time.Duration, standing *view.Standing, by vie
 	if inside && a.gate.isDropped() { // so the turn that the call is a part of is lost too
 		return 0, errEnded
 	}
+
 	if at == 0 {
 		at = h.ownership.clock()
 	}
+
 	if a.isWorker() {
 		return at, h.ownership.admits(by)
 	}
+
 	if inside {
 		err = standing.Resume(at, a.grant())
 	} else {
 		err = standing.Begin(at, a.grant())
 	}
+
 	if err != nil && !(h.faults.serveAnything.On() && isGrantLost(err)) {
 		return at, err
 	}
+
 	return at, h.ownership.admits(by)
 }
 
@@ -136,10 +143,12 @@ func (a *activation) checkGrant() error {
 	if a.isWorker() {
 		return nil
 	}
+
 	err := a.host.Standing().Resume(a.host.ownership.clock(), a.grant())
 	if a.host.faults.serveAnything.On() && isGrantLost(err) {
 		return nil
 	}
+
 	return err
 }
 
@@ -152,15 +161,18 @@ func (a *activation) mayContinue(ctx context.Context) error {
 			return err
 		}
 	}
+
 	// own says that ctx is that of a turn of this activation. Only such a turn is marked as lost here.
 	own := t != nil && t.activation == a
 	if own {
 		stopwatchOf(t).pause()
 		a.checkOneBlock(ctx, t)
 	}
+
 	if !own && a.gate.isLosing() { // ctx may belong to a goroutine that a lost turn has started
 		return fmt.Errorf("%s: it was lost, or a turn that has not ended yet has lost it: %w", a.id(), wire.ErrFenced)
 	}
+
 	err := a.checkGrant()
 	switch {
 	case err == nil:
@@ -168,6 +180,7 @@ func (a *activation) mayContinue(ctx context.Context) error {
 	case own:
 		return t.lose(err)
 	}
+
 	return fenced(a.id(), err)
 }
 
@@ -194,19 +207,23 @@ func (a *activation) mayReply(t *turn, began *view.Standing) error {
 	if err := t.isLost(); err != nil {
 		return err
 	}
+
 	now := a.host.ownership.clock()
 	t.repliedAt = max(now, 0) // the clock is negative if leases are switched off
 	if a.isWorker() {
 		return nil
 	}
+
 	standing := a.host.Standing()
 	if standing == began && standing.Leased(now) { // it is immutable, so it still holds the slot
 		return nil
 	}
+
 	err := standing.Reply(now, a.grant())
 	if err == nil || a.host.faults.serveAnything.On() && isGrantLost(err) {
 		return nil
 	}
+
 	return t.lose(err)
 }
 
@@ -224,12 +241,15 @@ func (t *turn) lose(why error) error {
 	if !errors.Is(err, wire.ErrFenced) {
 		err = fenced(t.activation.id(), why)
 	}
+
 	own := t.cancellable()
 	if !own.why.CompareAndSwap(nil, &err) {
 		return t.isLost()
 	}
+
 	own.cancel(err)
 	t.stopAttempt(err)
+
 	// The method of an iterator has kept the turn: see Keep.
 	if tell := own.lost.Load(); tell != nil {
 		(*tell)(err)
@@ -240,6 +260,7 @@ func (t *turn) lose(why error) error {
 	if t.in != nil {
 		t.in.Doom(fmt.Errorf("%w: %w", err, wire.ErrAborted))
 	}
+
 	return err
 }
 
@@ -270,8 +291,10 @@ func (f *fence) admit(g view.Grant) (err error) {
 	lock.RLock()
 	newest := f.seen.Newest(g.Kind, g.Slot)
 	lock.RUnlock()
+
 	if g.Token != newest {
 		f.change(func() { err = f.seen.Admit(g) })
 	}
+
 	return err
 }

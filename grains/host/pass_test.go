@@ -30,9 +30,11 @@ func passingWorld(t *testing.T, f func(ctx context.Context, t *testing.T, w *wor
 			t: t, network: &actor.Network{}, runs: map[string]int{}, ledger: commit.NewLedger(commit.Config{}),
 			format: 5, patient: true, order: &blocks.Order[func()]{},
 		}
+
 		w.up(1, w.with(3, faults...).silos...)
 		f(within(t, time.Minute), t, w)
 		time.Sleep(3 * time.Second)
+
 		for _, s := range w.silos {
 			require.Zero(t, s.host.Present()+s.host.Planned()+s.host.Waiting()+s.host.Yielded())
 		}
@@ -55,6 +57,7 @@ func (w *world) rush(ctx context.Context, hot string, then func(ctx context.Cont
 	var callers sync.WaitGroup
 	var tried atomic.Int64
 	began := time.Now()
+
 	for c := range 8 {
 		callers.Go(func() {
 			for n := range 50 {
@@ -64,6 +67,7 @@ func (w *world) rush(ctx context.Context, hot string, then func(ctx context.Cont
 						if err := g.call(ctx, hot, credit(1)); err != nil {
 							return err
 						}
+
 						time.Sleep(time.Millisecond)
 						return then(ctx, g, 50*c+n)
 					})
@@ -74,6 +78,7 @@ func (w *world) rush(ctx context.Context, hot string, then func(ctx context.Cont
 			}
 		})
 	}
+
 	callers.Wait()
 	return time.Since(began), tried.Load()
 }
@@ -100,8 +105,10 @@ func TestBlocksThatFailOrComeBackAtAHotGrainLoseNoUpdate(t *testing.T) {
 			case n%50 == 45:
 				_ = g.call(ctx, hot, credit(1000)) // a function that hides the error must not commit without
 			}
+
 			return nil
 		})
+
 		require.EqualValues(t, 400-8+8*1000, w.value(hot))
 		require.Less(t, took, 600*time.Millisecond, "nobody waits for a decision that will not come")
 	})
@@ -117,21 +124,25 @@ func (w *world) transfers(ctx context.Context, trouble bool) (blocks, tries int6
 		callers.Go(func() {
 			r := rand.New(rand.NewPCG(c, 0))
 			for range 20 {
-				at, kind := r.Perm(len(keys))[:3], r.IntN(15)
+				at := r.Perm(len(keys))[:3]
+				kind := r.IntN(15)
 				if !trouble {
 					kind = -1
 				}
 				if kind == 0 {
 					at[2] = at[r.IntN(2)] // a second call, or one that comes back
 				}
+
 				err := w.call(ctx, w.silos[c%3], keys[at[0]], func(ctx context.Context, g *grain) error {
-					plan, again := g.plan(keys[at[1]], keys[at[2]]), int64(0)
+					plan := g.plan(keys[at[1]], keys[at[2]])
+					again := int64(0)
 					switch kind {
 					case 1:
 						plan = g.plan(keys[at[1]], keys[(at[2]+1)%len(keys)])
 					case 2:
 						again = 1
 					}
+
 					f := func(ctx context.Context) error {
 						tried.Add(1)
 						err := g.add(ctx, -2-again)
@@ -139,19 +150,24 @@ func (w *world) transfers(ctx context.Context, trouble bool) (blocks, tries int6
 							time.Sleep(100 * time.Microsecond)
 							err = errors.Join(err, g.call(ctx, keys[to], credit(1)))
 						}
+
 						if again != 0 {
 							err = errors.Join(err, g.add(ctx, again))
 						}
 						if kind == 3 && err == nil {
 							err = errDeclined
 						}
+
 						return err
 					}
+
 					if kind == 4 {
 						return txn.Atomic(ctx, g, f)
 					}
+
 					return txn.Planned(ctx, g, plan, f)
 				})
+
 				if kind == 3 {
 					assert.ErrorContains(w.t, err, errDeclined.Error())
 				} else if assert.NoError(w.t, err) {
@@ -162,10 +178,12 @@ func (w *world) transfers(ctx context.Context, trouble bool) (blocks, tries int6
 			}
 		})
 	}
+
 	callers.Wait()
 	for i, key := range keys {
 		require.Equal(w.t, want[i].Load(), w.value(key))
 	}
+
 	return 12 * 20, tried.Load()
 }
 
@@ -178,6 +196,7 @@ func TestPlannedBlocks(t *testing.T) {
 				require.Less(t, tries, blocks+blocks/10, "only one that finds no place in time runs without its plan")
 			}, faults...)
 		})
+
 		t.Run(name+", wrong plans, errors and blocks without a plan", func(t *testing.T) {
 			passingWorld(t, func(ctx context.Context, t *testing.T, w *world) {
 				began := time.Now()
@@ -186,6 +205,7 @@ func TestPlannedBlocks(t *testing.T) {
 			}, faults...)
 		})
 	}
+
 	t.Run("beside silos that know no plans", func(t *testing.T) {
 		passingWorld(t, func(ctx context.Context, t *testing.T, w *world) {
 			w.planless.Store(true)
@@ -205,6 +225,7 @@ func TestABlockWhosePlanNamesItsOwnGrainKeepsIt(t *testing.T) {
 					return errors.Join(g.add(ctx, 1), g.call(ctx, other, credit(1)), g.add(ctx, 1))
 				})
 			}))
+
 			return n
 		}
 		require.Equal(t, []int{2, 1, 1}, []int{runs(other), runs(other, own), runs()})
@@ -214,13 +235,15 @@ func TestABlockWhosePlanNamesItsOwnGrainKeepsIt(t *testing.T) {
 
 func TestABlockThatCallsMoreOftenThanPlannedRunsTwice(t *testing.T) {
 	passingWorld(t, func(ctx context.Context, t *testing.T, w *world) {
-		other, runs := w.key(1, 0), 0
+		other := w.key(1, 0)
+		runs := 0
 		require.NoError(t, w.call(ctx, w.silos[0], w.key(0, 0), func(ctx context.Context, g *grain) error {
 			return txn.Planned(ctx, g, g.plan(other), func(ctx context.Context) error {
 				runs++
 				return errors.Join(g.call(ctx, other, credit(1)), g.call(ctx, other, credit(1)))
 			})
 		}))
+
 		require.Equal(t, 2, runs)
 		require.EqualValues(t, 2, w.value(other))
 	})
@@ -237,32 +260,44 @@ func TestALockIsNotPassedOnWhileAStateIsInUse(t *testing.T) {
 					var late sync.WaitGroup
 					defer late.Wait()
 					defer close(over)
+
 					err := g.call(ctx, other, func(ctx context.Context, g *grain) error {
 						err := g.add(ctx, 1)
 						if lingers {
-							late.Go(func() { _ = g.other.Update(ctx, func(*int64) error { <-over; return errDeclined }) })
+							late.Go(func() {
+								_ = g.other.Update(ctx, func(*int64) error {
+									<-over
+									return errDeclined
+								})
+							})
+
 							synctest.Wait()
 						}
+
 						return err
 					})
+
 					assert.Equal(t, lingers, w.silos[1].host.Locked(wire.BlockOf(ctx)))
 					return err
 				})
 			}))
 		}
+
 		require.EqualValues(t, 2, w.value(other))
 	})
 }
 
 func TestAWriterWaitsForWhoHasReadTheStateAndPassedTheLockOn(t *testing.T) {
 	passingWorld(t, func(ctx context.Context, t *testing.T, w *world) {
-		hot, runs := w.key(1, 0), 0
+		hot := w.key(1, 0)
+		runs := 0
 		var first sync.WaitGroup
 		first.Go(func() {
 			assert.NoError(t, w.call(ctx, w.silos[0], w.key(0, 0), func(ctx context.Context, g *grain) error {
 				return txn.Planned(ctx, g, g.plan(hot), func(ctx context.Context) error {
 					runs++
 					defer time.Sleep(10 * time.Millisecond)
+
 					return g.call(ctx, hot, func(ctx context.Context, g *grain) error {
 						_, err := g.other.Read(ctx)
 						return errors.Join(err, g.add(ctx, 1))
@@ -270,12 +305,17 @@ func TestAWriterWaitsForWhoHasReadTheStateAndPassedTheLockOn(t *testing.T) {
 				})
 			}))
 		})
+
 		time.Sleep(time.Millisecond)
 		require.NoError(t, w.call(ctx, w.silos[0], hot, func(ctx context.Context, g *grain) error {
 			return txn.Atomic(ctx, g, func(ctx context.Context) error {
-				return g.other.Update(ctx, func(v *int64) error { *v++; return nil })
+				return g.other.Update(ctx, func(v *int64) error {
+					*v++
+					return nil
+				})
 			})
 		}))
+
 		first.Wait()
 		require.Equal(t, 1, runs)
 	})
@@ -286,6 +326,7 @@ func TestAPlannedReaderSeesOneMomentAmongPlannedWriters(t *testing.T) {
 		keys := []string{w.key(0, 0), w.key(0, 1), w.key(1, 0), w.key(1, 1), w.key(2, 0)}
 		var reader sync.WaitGroup
 		defer reader.Wait()
+
 		reader.Go(func() {
 			for range 20 {
 				var sum atomic.Int64
@@ -303,10 +344,12 @@ func TestAPlannedReaderSeesOneMomentAmongPlannedWriters(t *testing.T) {
 						return err
 					})
 				}))
+
 				assert.Zero(t, sum.Load())
 				time.Sleep(time.Millisecond)
 			}
 		})
+
 		blocks, tries := w.transfers(ctx, false)
 		require.Less(t, tries, blocks+blocks/10)
 	}, host.PassFields)
@@ -323,12 +366,14 @@ func TestASlowPlannedBlockLosesItsPlace(t *testing.T) {
 				})
 			}
 		}
+
 		var slow sync.WaitGroup
 		slow.Go(func() { assert.NoError(t, w.call(ctx, w.silos[0], w.key(1, 0), after(10*time.Second))) })
 		time.Sleep(time.Millisecond)
 		began := time.Now()
 		require.NoError(t, w.call(ctx, w.silos[0], w.key(2, 0), after(0)))
 		require.LessOrEqual(t, time.Since(began), time.Second)
+
 		slow.Wait()
 		require.EqualValues(t, 2, w.value(hot))
 	})
@@ -341,18 +386,21 @@ func TestWhoHasTheTurnDuringACommit(t *testing.T) {
 		waits := func(key string, s script) time.Duration {
 			var first sync.WaitGroup
 			defer first.Wait()
+
 			first.Go(func() { assert.NoError(t, w.call(ctx, w.silos[0], key, s)) })
 			time.Sleep(50 * time.Millisecond)
 			began := time.Now()
 			require.NoError(t, w.call(ctx, w.silos[0], key, nothing))
 			return time.Since(began)
 		}
+
 		planned := func(ctx context.Context, g *grain) error {
 			return txn.Planned(ctx, g, nil, func(ctx context.Context) error { return g.add(ctx, 1) })
 		}
 		waits(w.key(0, 0), adds(1)) // the silo gets its numbers
 		require.Equal(t, 50*time.Millisecond, waits(w.key(0, 0), adds(1)))
 		require.Zero(t, waits(w.key(0, 0), planned))
+
 		w.onActivate = planned
 		require.Positive(t, waits(w.key(0, 1), nothing), "no call runs beside OnActivate")
 	})
@@ -384,7 +432,8 @@ func TestAPlanHasALimit(t *testing.T) {
 func TestALineDoesNotDelayAMove(t *testing.T) {
 	passingWorld(t, func(ctx context.Context, t *testing.T, w *world) {
 		const older = 20
-		moving, sealed := w.key(0, 0), make(chan struct{})
+		moving := w.key(0, 0)
+		sealed := make(chan struct{})
 		var calls sync.WaitGroup
 		pay := func(from, to string) {
 			calls.Go(func() {
@@ -395,13 +444,17 @@ func TestALineDoesNotDelayAMove(t *testing.T) {
 					})
 				}))
 			})
+
 			time.Sleep(time.Millisecond)
 		}
+
 		for n := range older {
 			pay(w.key(1, n), moving)
 		}
+
 		pay(moving, w.key(2, 0))
-		began, drained := time.Now(), w.seal(w.silos[0], moving)
+		began := time.Now()
+		drained := w.seal(w.silos[0], moving)
 		synctest.Wait()
 		close(sealed)
 		<-drained

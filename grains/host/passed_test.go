@@ -20,26 +20,34 @@ func TestTheOutcomeOfACallThatIsPassedOn(t *testing.T) {
 	for name, place := range map[string]int{"to a grain elsewhere": 2, "to a grain here": 1} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			w := start(t, 3)
 			w.format = 3
-			ctx, a, b, c := within(t, 20*time.Second), w.key(1, 0), w.key(place, 1), w.key(0, 0)
+			ctx := within(t, 20*time.Second)
+			a := w.key(1, 0)
+			b := w.key(place, 1)
+			c := w.key(0, 0)
 			w.loses = func(_ *node, request []byte) bool {
 				req, err := link.DecodeCallRequest(request)
 				return err == nil && req.To.Key() == a
 			}
+
 			passes := func(ctx context.Context, g *grain) error {
 				return g.call(ctx, c, func(ctx context.Context, g *grain) error { return g.call(ctx, b, adds(5)) })
 			}
 			err := w.call(ctx, w.silos[0], a, passes)
 			require.ErrorIs(t, err, grains.ErrUnknown)
+
 			id, ok := txn.IDOf(err)
 			require.True(t, ok)
 			outcome, err := txn.Outcome(ctx, w.silos[0], id)
 			require.NoError(t, err)
 			require.Equal(t, txn.Committed, outcome)
+
 			w.loses = nil
 			require.ErrorIs(t, w.call(txn.Retry(ctx, id), w.silos[0], a, passes), txn.ErrReplyLost)
 			require.EqualValues(t, 5, w.value(b))
+
 			// Another silo does not know the call's method.
 			require.NoError(t, w.callAs(txn.Retry(ctx, id), w.silos[2], a, &twice, passes), "to run it again does no harm")
 			require.EqualValues(t, 10, w.value(b))
@@ -55,6 +63,7 @@ func TestTheOutcomeOfACallThatIsPassedOn(t *testing.T) {
 					require.Equal(t, txn.Aborted, outcome)
 				}
 			}
+
 			require.ErrorIs(t, w.call(ctx, w.silos[0], a, passes), txn.ErrAborted)
 			require.False(t, asked.IsZero())
 			require.EqualValues(t, 10, w.value(b))
@@ -66,6 +75,7 @@ func TestTheOutcomeOfACallThatIsPassedOn(t *testing.T) {
 				}
 				return adds(1)(ctx, g)
 			}))
+
 			require.EqualValues(t, 15, w.value(b))
 			require.EqualValues(t, 1, w.value(a))
 		})

@@ -53,25 +53,30 @@ func (p *pause) holdBack(ctx context.Context, a *activation, r *request) {
 // At first only calls from outside wait, so that the turns and blocks under way can end. Once each activation has been
 // quiet, all calls wait (pause.whole), and Rest looks again.
 func (h *Host) Rest(ctx context.Context, places []view.Place) (busy []view.Place, end func()) {
-	p, table := &pause{places: map[kindSlot]view.Place{}, over: make(chan struct{})}, h.Standing().Table()
+	p := &pause{places: map[kindSlot]view.Place{}, over: make(chan struct{})}
+	table := h.Standing().Table()
 	for _, at := range places {
 		for _, kind := range table.Kinds(at.Pool) {
 			p.places[kindSlot{kind, at.Slot}] = at
 		}
 	}
+
 	h.paused.Store(p)
 	ctx, cancel := context.WithTimeout(ctx, pauseTime)
 	defer cancel()
+
 	working := p.await(ctx, h.table.all())
 	if len(working) == 0 { // others may have begun turns meanwhile
 		p.whole.Store(true)
 		working = p.await(ctx, h.table.all())
 	}
+
 	for _, a := range working {
 		if at, _ := p.slotOf(a); !slices.Contains(busy, at) {
 			busy = append(busy, at)
 		}
 	}
+
 	return busy, sync.OnceFunc(func() {
 		h.paused.CompareAndSwap(p, nil)
 		close(p.over)
@@ -81,9 +86,14 @@ func (h *Host) Rest(ctx context.Context, places []view.Place) (busy []view.Place
 // await waits for the turns of those activations that are in paused slots. It returns the ones that are still busy when
 // ctx ends.
 func (p *pause) await(ctx context.Context, all []*activation) []*activation {
-	working := slices.DeleteFunc(all, func(a *activation) bool { _, paused := p.slotOf(a); return !paused })
+	working := slices.DeleteFunc(all, func(a *activation) bool {
+		_, paused := p.slotOf(a)
+		return !paused
+	})
+
 	for len(working) > 0 && backoff.Sleep(ctx, time.Millisecond) {
 		working = slices.DeleteFunc(working, func(a *activation) bool { return a.gate.isQuiet() })
 	}
+
 	return working
 }

@@ -22,6 +22,7 @@ func TestPhasesGoForward(t *testing.T) {
 				require.Equal(t, from, p)
 			}
 		}
+
 		p := from
 		for p != gone {
 			require.NotEmpty(t, nextPhases[p])

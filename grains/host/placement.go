@@ -52,16 +52,21 @@ func (h *Host) ensureSlot(ctx context.Context, id wire.ID, kind *wire.GrainKind)
 	if _, err := h.ownership.grantFor(id); err != nil && !isGrantLost(err) { // no lease
 		return err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, recordSlotWithin)
 	defer cancel()
-	table, silo := h.ownership.newest(), h.Self
+
+	table := h.ownership.newest()
+	silo := h.Self
 	if kind.LeastLoadedOf > 0 {
 		silo = h.leastLoaded(ctx, table, id.Kind(), kind.LeastLoadedOf)
 	}
+
 	if err := h.Directory.Record(ctx, id, slotAt(table, id, silo)); err != nil {
 		h.Logger.Debug("the slot of a grain was not recorded", "grain", id.String(), "error", err)
 		return &view.Refusal{Reason: view.Unplaced, Silo: view.Run{ID: h.Self}, Kind: id.Kind(), Slot: view.Slot(id), View: table.Number}
 	}
+
 	return nil
 }
 
@@ -73,6 +78,7 @@ func slotAt(t *view.Table, id wire.ID, silo view.SiloID) int {
 			return row.Slot
 		}
 	}
+
 	return first
 }
 
@@ -86,14 +92,17 @@ func (h *Host) leastLoaded(ctx context.Context, t *view.Table, kind string, n in
 	if len(silos) == 0 {
 		return h.Self
 	}
+
 	rand.Shuffle(len(silos), func(i, j int) { silos[i], silos[j] = silos[j], silos[i] })
 	ctx, cancel := context.WithTimeout(ctx, loadWithin)
 	defer cancel()
+
 	loads := make([]uint64, min(n, len(silos)))
 	var asked sync.WaitGroup
 	for i := range loads {
 		asked.Go(func() { loads[i] = h.loadOf(ctx, silos[i].ID) })
 	}
+
 	asked.Wait()
 	return silos[slices.Index(loads, slices.Min(loads))].ID
 }
@@ -103,10 +112,12 @@ func (h *Host) loadOf(ctx context.Context, silo view.SiloID) uint64 {
 	if silo == h.Self {
 		return uint64(h.Len())
 	}
+
 	b, err := h.Router.Peers.With(link.ServiceLoad).Request(ctx, silo, nil)
 	if load, n := binary.Uvarint(b); err == nil && n > 0 {
 		return load
 	}
+
 	return math.MaxUint64
 }
 

@@ -70,6 +70,7 @@ func (l *lines) await(ctx context.Context, at commit.Place) {
 		l.mu.Unlock()
 		return
 	}
+
 	first := l.waiting[at]
 	if first == nil {
 		if l.waiting == nil {
@@ -79,6 +80,7 @@ func (l *lines) await(ctx context.Context, at commit.Place) {
 		l.waiting[at] = first
 	}
 	l.mu.Unlock()
+
 	select {
 	case <-first:
 	case <-ctx.Done():
@@ -123,10 +125,12 @@ func (h *Host) ServePlan(coordinator string, payload []byte) ([]byte, error) {
 // enterLines puts an attempt into the lines of its grains on this silo, unless it is over.
 func (h *Host) enterLines(coordinator string, r link.PlanRequest) link.PlanReply {
 	reply := h.lines.enter(r)
+
 	// From now on the attempt's notice takes it out of the lines. If it is over already, none will come.
 	if !h.attempts.addPlanned(r.By.Attempt, coordinator) {
 		h.lines.leave(r.By.Attempt)
 	}
+
 	return reply
 }
 
@@ -167,6 +171,7 @@ func (p *planner) PassOwn(in *link.Branch, to wire.ID) {
 		return
 	}
 	defer p.mu.Unlock()
+
 	if !p.gave && p.activation.releaseOwnEarly(p.turn, in) {
 		p.giveUp()
 	}
@@ -175,14 +180,17 @@ func (p *planner) PassOwn(in *link.Branch, to wire.ID) {
 func (p *planner) Back(ctx context.Context, next commit.Holder) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	a := p.activation
 	if p.gave {
 		a.gate.comeBack(p.turn, next)
 	}
+
 	p.gave = false
 	if err := a.pin(ctx, p.turn); err != nil {
 		return err
 	}
+
 	return a.mayContinue(ctx)
 }
 
@@ -206,19 +214,24 @@ func (p *planner) Enter(ctx context.Context, by commit.Holder) (told []commit.Pa
 	p.activation.gate.unlock()
 	h := p.activation.host
 	parts := h.splitPlan(p.activation.id(), p.plan)
-	if reply = h.enterLines(h.Addr, link.PlanRequest{By: by, Steps: parts[0].steps}); reply.Late || len(parts) == 1 {
+	reply = h.enterLines(h.Addr, link.PlanRequest{By: by, Steps: parts[0].steps})
+	if reply.Late || len(parts) == 1 {
 		return nil, reply, nil // the coordinator's silo hears of every end
 	}
+
 	others := parts[1:]
 	ctx, cancel := context.WithTimeout(ctx, tuning.Get().EnterTime)
 	defer cancel()
+
 	ask := func(s *planPart) {
 		var b []byte
 		request := link.PlanRequest{By: by, Steps: s.steps}.Append(make([]byte, 0, 128))
-		if b, s.err = h.Router.Peers.With(link.ServicePlans).Request(ctx, s.at.ID, request); s.err == nil {
+		b, s.err = h.Router.Peers.With(link.ServicePlans).Request(ctx, s.at.ID, request)
+		if s.err == nil {
 			s.reply, s.err = link.DecodePlanReply(b)
 		}
 	}
+
 	var asking sync.WaitGroup
 	for i := 1; i < len(others); i++ {
 		asking.Go(func() {
@@ -226,8 +239,10 @@ func (p *planner) Enter(ctx context.Context, by commit.Holder) (told []commit.Pa
 			ask(&others[i])
 		})
 	}
+
 	ask(&others[0])
 	asking.Wait()
+
 	for _, s := range others {
 		told = append(told, commit.Participant{Node: s.at.Addr, Grain: s.steps[0].Grain})
 		reply = link.PlanReply{Late: reply.Late || s.reply.Late, After: max(reply.After, s.reply.After)}
@@ -235,6 +250,7 @@ func (p *planner) Enter(ctx context.Context, by commit.Holder) (told []commit.Pa
 			err = s.err
 		}
 	}
+
 	return told, reply, err
 }
 
@@ -243,15 +259,19 @@ func (h *Host) splitPlan(own wire.ID, plan []wire.ID) []planPart {
 	table := h.ownership.newest()
 	parts := append(make([]planPart, 0, 3), planPart{steps: []commit.Step{{Grain: own, Calls: 1}}})
 	parts[0].at.ID = h.Self
+
 	for _, grain := range plan {
 		at, ok := table.OwnerOfSlot(grain.Kind(), h.Slot(grain))
 		if !ok || grain == own {
 			continue
 		}
+
 		i := slices.IndexFunc(parts, func(s planPart) bool { return s.at.ID == at.ID })
 		if i < 0 {
-			i, parts = len(parts), append(parts, planPart{at: at})
+			i = len(parts)
+			parts = append(parts, planPart{at: at})
 		}
+
 		s := &parts[i]
 		if step := slices.IndexFunc(s.steps, func(s commit.Step) bool { return s.Grain == grain }); step >= 0 {
 			s.steps[step].Calls++
@@ -259,5 +279,6 @@ func (h *Host) splitPlan(own wire.ID, plan []wire.ID) []planPart {
 			s.steps = append(s.steps, commit.Step{Grain: grain, Calls: 1})
 		}
 	}
+
 	return parts
 }

@@ -47,9 +47,11 @@ func MemoryShort(limit int64) bool {
 	if limit == 0 {
 		limit = memoryLimit()
 	}
+
 	if limit <= 0 {
 		return false
 	}
+
 	live, _ := liveHeap()
 	return float64(live) > shortAbove*float64(limit)
 }
@@ -61,6 +63,7 @@ func (h *Host) freeMemory(live, cycle uint64) {
 	if float64(live) <= shortAbove*limit || cycle == h.freedAtCycle {
 		return
 	}
+
 	h.freedAtCycle = cycle
 	var idle ages
 	now := h.now()
@@ -68,10 +71,12 @@ func (h *Host) freeMemory(live, cycle uint64) {
 		idle.add(h.collectableFor(a, now))
 		return !h.draining.Load()
 	})
+
 	share := min(max(1-relievedAt*limit/float64(live), 1./16), 1./2)
 	most := int(math.Ceil(share * float64(idle.all)))
 	oldest := idle.oldest(most)
 	ended := 0
+
 	// First those that are older for sure, then as many of about the same age as are missing.
 	for _, least := range []int{oldest + 1, oldest} {
 		h.table.each(func(a *activation) bool {
@@ -82,7 +87,9 @@ func (h *Host) freeMemory(live, cycle uint64) {
 			return ended < most && !h.draining.Load()
 		})
 	}
-	h.Logger.Warn("memory is short: grains that nobody has called for long are deactivated", "grains", ended, "of", idle.all, "alive", live, "limit", h.MemoryLimit)
+
+	h.Logger.Warn("memory is short: grains that nobody has called for long are deactivated",
+		"grains", ended, "of", idle.all, "alive", live, "limit", h.MemoryLimit)
 }
 
 // ages counts idle times by classes, each an eighth of a power of two wide.
@@ -96,6 +103,7 @@ func age(idle time.Duration) int {
 	if idle < minIdle {
 		return -1
 	}
+
 	v := uint64(idle) >> 20 // about milliseconds
 	e := bits.Len64(v) - 4  // v is 953 or more
 	return e*8 + int(v>>e)&7
@@ -111,9 +119,11 @@ func (c *ages) add(idle time.Duration) {
 // oldest is the class in which the n-th oldest is.
 func (c *ages) oldest(n int) int {
 	for i := len(c.count) - 1; i > 0; i-- {
-		if n -= c.count[i]; n <= 0 {
+		n -= c.count[i]
+		if n <= 0 {
 			return i
 		}
 	}
+
 	return 0
 }

@@ -26,10 +26,12 @@ var wanders = listed(27, "Wander", wire.Traits{Reentrant: true})
 // without the grain's turn: the first one has to come back into it.
 func TestAPullThatIsMadeTwice(t *testing.T) {
 	t.Parallel()
+
 	w := start(t, 1)
 	n, a, b := w.silos[0], w.key(0, 0), w.key(0, 1)
 	ctx := within(t, 10*time.Second)
 	begun, let := make(chan struct{}), make(chan struct{})
+
 	listings.Lock()
 	number := int64(len(listings.all))
 	listings.all = append(listings.all, func(ctx context.Context, g *grain, yield func(int64, error) bool) {
@@ -42,6 +44,7 @@ func TestAPullThatIsMadeTwice(t *testing.T) {
 		}
 	})
 	listings.Unlock()
+
 	pull := wire.AppendUint(nil, 1, rand.Uint64()>>1+1)
 	pull = wire.AppendUint(pull, 3, uint(8))
 	pull = wire.AppendElement(pull, 5, number, wire.IntCodec[int64]().Append)
@@ -56,6 +59,7 @@ func TestAPullThatIsMadeTwice(t *testing.T) {
 			assert.NoError(t, err)
 		})
 	}
+
 	serve(0)
 	<-begun
 	serve(1)
@@ -71,7 +75,8 @@ func TestAPullThatIsMadeTwice(t *testing.T) {
 func TestAReaderThatBreaksOffInABlock(t *testing.T) {
 	t.Parallel()
 	eachPlace(t, func(t *testing.T, w *world, key string) {
-		ctx, ended := within(t, 20*time.Second), make(chan struct{})
+		ctx := within(t, 20*time.Second)
+		ended := make(chan struct{})
 		require.NoError(t, txn.Atomic(ctx, w.silos[0], func(ctx context.Context) error {
 			for v, err := range w.list(ctx, w.silos[0], key, func(ctx context.Context, g *grain, yield func(int64, error) bool) {
 				defer close(ended)
@@ -82,13 +87,16 @@ func TestAReaderThatBreaksOffInABlock(t *testing.T) {
 					return err
 				}
 			}
+
 			return errors.New("it ended")
 		}))
+
 		select {
 		case <-ended:
 		case <-ctx.Done():
 			require.Fail(t, "the method goes on")
 		}
+
 		require.EqualValues(t, 24, w.value(key))
 	})
 }
@@ -96,6 +104,7 @@ func TestAReaderThatBreaksOffInABlock(t *testing.T) {
 // All streams of a silo share its room, and give it back however they end.
 func TestTheStreamsOfASiloAreBounded(t *testing.T) {
 	t.Parallel()
+
 	n := hermit(t, host.Config{CallBytes: 200 << 10}) // room for three batches
 	w := &world{t: t}
 	ctx := within(t, 20*time.Second)
@@ -104,6 +113,7 @@ func TestTheStreamsOfASiloAreBounded(t *testing.T) {
 		_, err, _ = next()
 		return stop, err
 	}
+
 	for range 3 {
 		var stops []func()
 		for i := range 3 {
@@ -111,19 +121,24 @@ func TestTheStreamsOfASiloAreBounded(t *testing.T) {
 			require.NoError(t, err)
 			stops = append(stops, stop)
 		}
+
 		stop, err := open(3)
 		require.ErrorIs(t, err, wire.ErrOverloaded)
 		stop()
+
 		for _, stop := range stops {
 			stop()
 		}
+
 		soon(t, "there is room again", func() bool { return n.host.StreamBytes() == 0 })
 	}
+
 	for i := range 20 {
 		all, errs := collect(w.list(ctx, n, fmt.Sprint("grain-", i), upTo(100)))
 		require.Empty(t, errs)
 		require.Len(t, all, 100)
 	}
+
 	require.Zero(t, n.host.StreamBytes())
 	_, err := open(0)
 	require.NoError(t, err)

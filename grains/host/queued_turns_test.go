@@ -109,7 +109,10 @@ func TestAFailureInABatchLosesNoOtherCall(t *testing.T) {
 		for _, failure := range []func() error{
 			func() error { return errors.New("failed") },
 			func() error { panic("failed") },
-			func() error { runtime.Goexit(); return nil },
+			func() error {
+				runtime.Goexit()
+				return nil
+			},
 		} {
 			for _, s := range []script{nothing, func(context.Context, *grain) error { return failure() }, nothing} {
 				sent = append(sent, fmt.Sprint(len(sent)))

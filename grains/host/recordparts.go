@@ -26,10 +26,14 @@ func addPart[T commit.Read | commit.Write | commit.Operation](free *[]T, parts [
 	if len(parts) > 0 {
 		return append(slices.Clip(parts), part)
 	}
+
 	if len(*free) == 0 {
 		*free = make([]T, partsAtOnce)
 	}
-	parts, *free = (*free)[:1:1], (*free)[1:]
+
+	parts = (*free)[:1:1]
+	*free = (*free)[1:]
 	parts[0] = part
+
 	return parts
 }

@@ -40,16 +40,19 @@ func (a *activation) findReentry(t *turn, r *request) (b reentry, err error) {
 	if t.from == nil && len(t.chain) == 0 || a.host.faults.waitInCycles.On() || a.isWorker() {
 		return b, nil // a worker has another activation for the call: see acquireWorker
 	}
+
 	blocked := false
 	for l := range t.waiters(r.in) {
 		if l.Grain != a.id() {
 			continue
 		}
+
 		// InBlock says that the waiting turn belongs to the call's block, or that the block began in it. That decides,
 		// unless a nearer turn of this grain already has.
 		if l.InBlock && b == (reentry{}) && !blocked {
 			return reentry{within: l.Call}, nil
 		}
+
 		switch a.gate.howWaits(l.Call, r) {
 		case waitsWithoutTurn:
 			b.of = l.Call
@@ -61,13 +64,16 @@ func (a *activation) findReentry(t *turn, r *request) (b reentry, err error) {
 			blocked = true
 		}
 	}
+
 	if !blocked {
 		return b, nil
 	}
+
 	var path []string
 	for _, l := range append(t.from.links(t.in), t.chain...) {
 		path = append(path, l.Grain.String())
 	}
+
 	path = slices.Compact(path) // an activation follows the first call of its grain
 	return b, &wire.CallError{To: a.id(), Method: r.name, Cause: wire.ErrCycle,
 		Detail: strings.Join(append(path, a.id().String()), " → ")}
@@ -123,6 +129,7 @@ const (
 func (g *gate) howWaits(call commit.CallID, r *request) waitKind {
 	g.lock()
 	defer g.unlock()
+
 	switch t := g.turnOf(call); {
 	case t == nil:
 		return notWaiting
@@ -131,6 +138,7 @@ func (g *gate) howWaits(call commit.CallID, r *request) waitKind {
 	case t.traits&readOnly != 0 && t.in == nil && r.shares():
 		return waitsReading
 	}
+
 	return waitsWithTurn
 }
 
@@ -139,13 +147,15 @@ func (t *turn) waiters(in *link.Branch) func(yield func(link.Link) bool) {
 	return func(yield func(link.Link) bool) {
 		// The outermost turn in this process has the chain from other processes. The InBlock of those links refers to the
 		// block of that turn. foreign says that the call is not in that block.
-		chain, foreign := t.chain, false
+		chain := t.chain
+		foreign := false
 		for f := t.from; f != nil; f = f.from {
 			if !yield(f.link(in)) || !f.isAwaited(in) {
 				return
 			}
 			chain, foreign = f.chain, !f.isOf(in)
 		}
+
 		for i := len(chain) - 1; i >= 0; i-- {
 			l := chain[i]
 			l.InBlock = l.InBlock && !foreign
@@ -166,11 +176,13 @@ func (h *Host) Within(ctx context.Context) (grain wire.ID, ok bool) {
 			at = slices.Clone(c.busy)
 		}
 		s.mu.Unlock()
+
 		for _, a := range at {
 			if a != nil && a.gate.hasTurn(l.Call) {
 				return l.Grain, true
 			}
 		}
 	}
+
 	return wire.ID{}, false
 }

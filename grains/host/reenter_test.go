@@ -23,6 +23,7 @@ import (
 func meeting(n int) script {
 	var there sync.WaitGroup
 	there.Add(n)
+
 	return func(ctx context.Context, _ *grain) error {
 		there.Done()
 		all := make(chan struct{})
@@ -30,6 +31,7 @@ func meeting(n int) script {
 			there.Wait()
 			close(all)
 		}()
+
 		select {
 		case <-all:
 			return nil
@@ -42,8 +44,11 @@ func meeting(n int) script {
 // Calls that only read are in a grain at one time, from wherever they come; the first of all activates it alone.
 func TestReadersRunSideBySide(t *testing.T) {
 	t.Parallel()
+
 	w := start(t, 2)
-	ctx, a := within(t, 20*time.Second), w.key(0, 0)
+	ctx := within(t, 20*time.Second)
+	a := w.key(0, 0)
+
 	var activated, busy atomic.Int32
 	w.onActivate = func(ctx context.Context, g *grain) error {
 		require.EqualValues(t, 1, busy.Add(1), "beside another turn")
@@ -51,11 +56,13 @@ func TestReadersRunSideBySide(t *testing.T) {
 		activated.Add(1)
 		return txn.Atomic(ctx, g, func(ctx context.Context) error { return g.add(ctx, 1) })
 	}
+
 	together := meeting(8)
 	var calls sync.WaitGroup
 	for i := range 8 {
 		calls.Go(func() { assert.NoError(t, w.callAs(ctx, w.silos[i%2], a, &look, together)) })
 	}
+
 	calls.Wait()
 	require.EqualValues(t, 1, activated.Load())
 	require.EqualValues(t, 1, w.value(a))
@@ -64,6 +71,7 @@ func TestReadersRunSideBySide(t *testing.T) {
 // A call that writes waits for those that read, and those that come later wait for it.
 func TestAWriterIsNotStarved(t *testing.T) {
 	t.Parallel()
+
 	w := start(t, 1)
 	n, a := w.silos[0], w.key(0, 0)
 	ctx := within(t, 20*time.Second)
@@ -73,9 +81,14 @@ func TestAWriterIsNotStarved(t *testing.T) {
 	var calls sync.WaitGroup
 	calls.Go(func() { assert.NoError(t, w.callAs(ctx, n, a, &look, reads)) })
 	<-begun
+
 	note := func(what string) script {
-		return func(context.Context, *grain) error { order = append(order, what); return nil }
+		return func(context.Context, *grain) error {
+			order = append(order, what)
+			return nil
+		}
 	}
+
 	calls.Go(func() { assert.NoError(t, w.call(ctx, n, a, note("writes"))) })
 	soon(t, "the writer waits", func() bool { return n.host.Waiting() == 1 })
 	calls.Go(func() { assert.NoError(t, w.callAs(ctx, n, a, &look, note("reads"))) })
@@ -110,6 +123,7 @@ func (d *door) leave(reads bool) {
 // after a wait for which a turn was given up. With a check switched off some turn is seen beside another.
 func TestTurnsOfAllSorts(t *testing.T) {
 	t.Parallel()
+
 	seen := func(t *testing.T, seed uint64, faults ...host.Fault) bool {
 		w := start(t, 2, faults...)
 		keys := []string{w.key(0, 0), w.key(1, 0), w.key(0, 1)}
@@ -119,20 +133,32 @@ func TestTurnsOfAllSorts(t *testing.T) {
 			if !doors[i].enter(reads) {
 				beside.Store(true)
 			}
+
 			for range 5 {
 				runtime.Gosched() // somebody else has the chance to come in
 			}
+
 			err := what()
 			doors[i].leave(reads)
 			return err
 		}
+
 		done := func() error { return nil }
 		type sort struct {
 			m             *wire.Method[int64, int64]
 			reads, gives  bool
 			block, nested bool
 		}
-		sorts := []sort{{m: &run}, {m: &look, reads: true}, {m: &weave, gives: true}, {m: &glide, reads: true, gives: true}, {m: &look, reads: true, block: true}, {m: &run, nested: true}}
+
+		sorts := []sort{
+			{m: &run},
+			{m: &look, reads: true},
+			{m: &weave, gives: true},
+			{m: &glide, reads: true, gives: true},
+			{m: &look, reads: true, block: true},
+			{m: &run, nested: true},
+		}
+
 		var visit func(ctx context.Context, from grains.Caller, r uint64, i, depth int) error
 		visit = func(ctx context.Context, from grains.Caller, r uint64, i, depth int) error {
 			choice := rand.New(rand.NewPCG(seed, r)) // of its own: who gave up waiting for a call goes on beside it
@@ -144,14 +170,17 @@ func TestTurnsOfAllSorts(t *testing.T) {
 						return within(i, false, func() error { return g.add(ctx, 0) })
 					})
 				}
+
 				err := within(i, s.reads, done)
 				if depth > 0 && (s.gives || s.nested) {
 					_ = visit(ctx, g, r, next, depth-1)
 					err = within(i, s.reads, done)
 				}
+
 				return err
 			})
 		}
+
 		var calls sync.WaitGroup
 		for n := range 8 {
 			calls.Go(func() {
@@ -162,19 +191,24 @@ func TestTurnsOfAllSorts(t *testing.T) {
 				}
 			})
 		}
+
 		calls.Wait()
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 		defer cancel()
+
 		for _, key := range keys {
 			require.NoError(t, w.call(ctx, w.silos[0], key, nothing), "something is held that nobody needs, seed %d", seed)
 		}
+
 		return beside.Load()
 	}
+
 	t.Run("sound", func(t *testing.T) {
 		t.Parallel()
 		seed := rand.Uint64()
 		require.False(t, seen(t, seed), "seed %d", seed)
 	})
+
 	for name, fault := range map[string]host.Fault{"readers beside others": host.ReadBeside, "back beside others": host.ComeBackBeside} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -183,6 +217,7 @@ func TestTurnsOfAllSorts(t *testing.T) {
 					return
 				}
 			}
+
 			t.Error("nothing notices turns beside each other")
 		})
 	}
@@ -191,6 +226,7 @@ func TestTurnsOfAllSorts(t *testing.T) {
 // A block in a method that reads: the turn is its own, and those who share it do not wait for each other.
 func TestReadersBeginBlocks(t *testing.T) {
 	t.Parallel()
+
 	w := start(t, 1, host.ReadersWrite) // to count them
 	n, a := w.silos[0], w.key(0, 0)
 	ctx := within(t, 20*time.Second)
@@ -207,6 +243,7 @@ func TestReadersBeginBlocks(t *testing.T) {
 			}))
 		})
 	}
+
 	calls.Wait()
 	require.EqualValues(t, 4, w.value(a))
 }
@@ -214,6 +251,7 @@ func TestReadersBeginBlocks(t *testing.T) {
 // In a block to have the turn is a lock, for methods that read as well.
 func TestReadersInBlocksAreAlone(t *testing.T) {
 	t.Parallel()
+
 	w := start(t, 2)
 	n, a := w.silos[0], w.key(0, 0)
 	ctx := within(t, 20*time.Second)
@@ -225,6 +263,7 @@ func TestReadersInBlocksAreAlone(t *testing.T) {
 			return w.callAs(ctx, w.silos[1], a, &look, reads)
 		}))
 	})
+
 	<-begun
 	calls.Go(func() { assert.NoError(t, w.callAs(ctx, n, a, &look, nothing)) })
 	soon(t, "the second waits", func() bool { return n.host.Waiting() == 1 })
@@ -235,6 +274,7 @@ func TestReadersInBlocksAreAlone(t *testing.T) {
 // While a reentrant method waits for a call, others run; its code goes on when they do not.
 func TestAReentrantTurnIsGivenUp(t *testing.T) {
 	t.Parallel()
+
 	beside := func(faults ...host.Fault) bool {
 		w := start(t, 2, faults...)
 		n, a, b := w.silos[0], w.key(0, 0), w.key(1, 0)
@@ -251,8 +291,10 @@ func TestAReentrantTurnIsGivenUp(t *testing.T) {
 				return err
 			}))
 		})
+
 		<-begun
 		require.NoError(t, w.call(ctx, n, a, nothing))
+
 		calls.Go(func() {
 			assert.NoError(t, w.call(ctx, n, a, func(ctx context.Context, g *grain) error {
 				busy.Store(true)
@@ -260,6 +302,7 @@ func TestAReentrantTurnIsGivenUp(t *testing.T) {
 				return other(ctx, g)
 			}))
 		})
+
 		<-otherBegun
 		close(let)
 		var was bool
@@ -271,6 +314,7 @@ func TestAReentrantTurnIsGivenUp(t *testing.T) {
 			was = <-found
 			close(otherLet)
 		}
+
 		calls.Wait()
 		return was
 	}
@@ -282,6 +326,7 @@ func TestAReentrantTurnIsGivenUp(t *testing.T) {
 func TestChainsThatComeBack(t *testing.T) {
 	t.Parallel()
 	type m = *wire.Method[int64, int64]
+
 	for _, place := range []struct {
 		name string
 		b    int // the silo of the other grain
@@ -308,8 +353,10 @@ func TestChainsThatComeBack(t *testing.T) {
 		} {
 			t.Run(place.name+"/"+c.name, func(t *testing.T) {
 				t.Parallel()
+
 				w := start(t, 2)
-				ctx, a := within(t, 20*time.Second), w.key(0, 0)
+				ctx := within(t, 20*time.Second)
+				a := w.key(0, 0)
 				require.NoError(t, w.call(ctx, w.silos[0], a, nothing))
 				var reached atomic.Int32
 				var from func(i int) script
@@ -319,11 +366,13 @@ func TestChainsThatComeBack(t *testing.T) {
 						if i == len(c.chain) {
 							return nil
 						}
+
 						return g.call(ctx, w.key(place.b, i), func(ctx context.Context, g *grain) error {
 							return g.callAs(ctx, a, c.chain[i], from(i+1))
 						})
 					}
 				}
+
 				err := w.callAs(ctx, w.silos[1], a, c.chain[0], from(1))
 				if c.runs {
 					require.NoError(t, err)
@@ -340,8 +389,11 @@ func TestChainsThatComeBack(t *testing.T) {
 // Somebody who waits to write keeps a chain of reads from nothing, since he waits for it.
 func TestAChainOfReadsPassesWhoWaits(t *testing.T) {
 	t.Parallel()
+
 	w := start(t, 2)
-	ctx, a, b := within(t, 20*time.Second), w.key(0, 0), w.key(1, 0)
+	ctx := within(t, 20*time.Second)
+	a := w.key(0, 0)
+	b := w.key(1, 0)
 	require.NoError(t, w.call(ctx, w.silos[0], a, nothing))
 	begun, let := make(chan struct{}), make(chan struct{})
 	var calls sync.WaitGroup
@@ -350,6 +402,7 @@ func TestAChainOfReadsPassesWhoWaits(t *testing.T) {
 			return g.call(ctx, b, func(ctx context.Context, g *grain) error {
 				close(begun)
 				<-let
+
 				return g.callAs(ctx, a, &look, func(ctx context.Context, g *grain) error {
 					// A block would need the turn that the first of them has.
 					err := txn.Atomic(ctx, g, func(context.Context) error { return nil })
@@ -361,6 +414,7 @@ func TestAChainOfReadsPassesWhoWaits(t *testing.T) {
 			})
 		}))
 	})
+
 	<-begun
 	calls.Go(func() { assert.NoError(t, w.call(ctx, w.silos[0], a, nothing)) })
 	soon(t, "the writer waits", func() bool { return w.silos[0].host.Waiting() == 1 })
@@ -371,13 +425,16 @@ func TestAChainOfReadsPassesWhoWaits(t *testing.T) {
 // A turn that has given itself up may finish, with all that comes back to it, where no turn starts any more.
 func TestAReentrantTurnFinishesWhereItsGrainMoves(t *testing.T) {
 	t.Parallel()
+
 	k := keep(t, 2, 1)
 	old, now := k.silos[0], k.silos[1]
-	ctx, a := within(t, 20*time.Second), k.moving(1)
+	ctx := within(t, 20*time.Second)
+	a := k.moving(1)
 	b := k.key(0, 0)
 	if b == a {
 		b = k.key(0, 1)
 	}
+
 	begun, let := make(chan struct{}), make(chan struct{})
 	done := make(chan error, 1) // one: the only send never waits
 	go func() {
@@ -389,6 +446,7 @@ func TestAReentrantTurnFinishesWhereItsGrainMoves(t *testing.T) {
 			})
 		})
 	}()
+
 	<-begun
 	k.join(1)
 	soon(t, "the grain ends", func() bool { return old.host.Ending() > 0 })
@@ -402,6 +460,7 @@ func TestAReentrantTurnFinishesWhereItsGrainMoves(t *testing.T) {
 // A turn with several calls under way is back when the last of them is, and none is refused as a cycle.
 func TestAReentrantTurnThatMakesSeveralCalls(t *testing.T) {
 	t.Parallel()
+
 	w := start(t, 2)
 	n, a := w.silos[0], w.key(0, 0)
 	ctx := within(t, 20*time.Second)
@@ -416,23 +475,28 @@ func TestAReentrantTurnThatMakesSeveralCalls(t *testing.T) {
 					if i > 0 {
 						<-begun // else they may be back before the first has left
 					}
+
 					assert.NoError(t, g.call(ctx, w.key(1, i), func(ctx context.Context, g *grain) error {
 						if i > 0 {
 							return g.call(ctx, a, nothing)
 						}
 						return far(ctx, g)
 					}))
+
 					fast.Store(fast.Load() || i > 0)
 				})
 			}
+
 			calls.Wait()
 			return nil
 		})
 	}()
+
 	<-begun
 	soon(t, "both others have come back", func() bool { return w.ran(n) == 3 })
 	require.NoError(t, w.call(ctx, n, a, nothing))
 	require.False(t, fast.Load(), "code went on while another turn may run")
+
 	close(let)
 	require.NoError(t, <-done)
 }
@@ -440,6 +504,7 @@ func TestAReentrantTurnThatMakesSeveralCalls(t *testing.T) {
 // A method that does not wait for its own calls is over when it returns, and nothing waits for them.
 func TestAReentrantTurnThatLeavesCallsBehind(t *testing.T) {
 	t.Parallel()
+
 	w := start(t, 2)
 	n, a, b := w.silos[0], w.key(0, 0), w.key(1, 0)
 	ctx := within(t, 20*time.Second)
@@ -450,11 +515,13 @@ func TestAReentrantTurnThatLeavesCallsBehind(t *testing.T) {
 		<-begun
 		return nil
 	}))
+
 	require.NoError(t, w.callAs(ctx, n, a, &weave, func(turn context.Context, g *grain) error {
 		go func() { left <- g.call(turn, b, nothing) }()
 		soon(t, "the call is under way", func() bool { return w.silos[1].host.Waiting() == 1 })
 		return nil
 	}))
+
 	require.NoError(t, w.call(ctx, n, a, nothing))
 	require.Error(t, <-left)
 	close(let)
@@ -465,6 +532,7 @@ func TestAReentrantTurnThatLeavesCallsBehind(t *testing.T) {
 // Clients have no turns that wait: what one says of them does not let its call in beside a turn.
 func TestClientsChainsAreNotBelieved(t *testing.T) {
 	t.Parallel()
+
 	w := start(t, 1)
 	n, a := w.silos[0], w.key(0, 0)
 	ctx := within(t, 20*time.Second)
@@ -480,6 +548,7 @@ func TestClientsChainsAreNotBelieved(t *testing.T) {
 		assert.NoError(t, err)
 		close(answered)
 	}()
+
 	soon(t, "it waits", func() bool { return n.host.Waiting() == 1 })
 	close(let)
 	require.NoError(t, <-done)

@@ -28,17 +28,20 @@ func (a *activation) WriteReminders(ctx context.Context, s wire.Saved, change fu
 		return err
 	}
 	defer a.states.unloadReminders(&a.gate)
+
 	err := a.host.Blocks.Swap(ctx, commit.StateKey{Grain: a.id(), State: wire.ReminderState}, func(stored []byte) ([]byte, error) {
 		all, err := wire.ReminderCodec.Decode(stored)
 		if err == nil {
 			all, err = change(all)
 		}
+
 		// The grant is checked after the read. If this silo still has the grain, no later activation has written the record.
 		return wire.ReminderCodec.Append(nil, all), a.afterWait(ctx, err)
 	})
 	if err != nil {
 		err = fmt.Errorf("the expiry of state %s of %s: %w", s.Name(), a.id(), err)
 	}
+
 	return a.afterWait(ctx, err)
 }
 
@@ -135,6 +138,7 @@ func (a *activation) Takes(all wire.Reminders, r wire.Reminder) error {
 	if (r.IsDelayed() || r.IsAlwaysActive()) && a.host.Format != nil && a.host.Format() < view.CausalFormat {
 		return wire.ErrUpgradeUnfinished
 	}
+
 	return all.Admit(a, a.id(), r, a.host.Limit-2*patchSlack)
 }
 
@@ -151,20 +155,24 @@ var errHasExpiry = errors.New("the value has its reminder")
 // SetExpiry gives a value the reminder that deletes it at a time. Without replace, a reminder that fits that time stays.
 func (h *Host) SetExpiry(ctx context.Context, id wire.ID, s wire.Store, end time.Time, replace bool) error {
 	defer h.UnloadReminders(id)
+
 	err := h.Blocks.Swap(ctx, commit.StateKey{Grain: id, State: wire.ReminderState}, func(stored []byte) ([]byte, error) {
 		all, err := wire.ReminderCodec.Decode(stored)
 		if err != nil {
 			return nil, err
 		}
+
 		all, changed := s.WithExpiry(all, end, replace)
 		if !changed {
 			return nil, errHasExpiry
 		}
+
 		return wire.ReminderCodec.Append(nil, all), nil
 	})
 	if errors.Is(err, errHasExpiry) {
 		return nil
 	}
+
 	return err
 }
 

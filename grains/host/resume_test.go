@@ -29,6 +29,7 @@ func TestACallThatCannotBeResumedIsUnknown(t *testing.T) {
 		for _, n := range w.silos {
 			n.host.Blocks = leaderless{n.host.Blocks}
 		}
+
 		ctx := wire.WithRetry(within(t, 20*time.Second), wire.BlockID{Client: 3, Seq: 4})
 		err := w.call(ctx, w.silos[0], key, nothing)
 		require.ErrorIs(t, err, wire.ErrUnknown)
@@ -45,14 +46,19 @@ func TestACallThatCannotBeResumedIsUnknown(t *testing.T) {
 func TestAnIDThatIsUsedAgainChangesNothing(t *testing.T) {
 	t.Parallel()
 	eachPlaceInABubble(t, func(t *testing.T, w *world, key string) {
-		ctx, n := within(t, 20*time.Second), w.silos[0]
+		ctx := within(t, 20*time.Second)
+		n := w.silos[0]
 		results, err := commit.DecodeResults(w.apply(commit.EncodeEntry(commit.Register{})))
 		require.NoError(t, err)
 		faulty := wire.NewCaller(plain{call: func(ctx context.Context, to wire.ID, c wire.Invocation, _ wire.BlockID, _ bool) error {
 			return n.host.Call(ctx, to, c, wire.BlockID{Client: results[0].Client, Seq: 1}, false)
 		}})
 		require.NoError(t, w.call(ctx, faulty, key, adds(1)))
-		require.NoError(t, w.call(ctx, n, key, func(_ context.Context, g *grain) error { grains.Deactivate(g); return nil }))
+		require.NoError(t, w.call(ctx, n, key, func(_ context.Context, g *grain) error {
+			grains.Deactivate(g)
+			return nil
+		}))
+
 		time.Sleep(time.Second)               // simulated
 		_ = w.call(ctx, faulty, key, adds(1)) // its reply may be lost
 		require.NoError(t, w.call(ctx, n, key, adds(10)))

@@ -33,7 +33,10 @@ func (h *Host) Replace(ctx context.Context, id wire.ID, field states.Field, chan
 }
 
 func (h *Host) rewrite(ctx context.Context, id wire.ID, by string, r rewrite) error {
-	return h.runWithoutGrain(ctx, id, by, func(a *activation) runner { r.a = a; return r })
+	return h.runWithoutGrain(ctx, id, by, func(a *activation) runner {
+		r.a = a
+		return r
+	})
 }
 
 // runWithoutGrain takes a turn of a grain without activating it. By names who asks, for errors and the log.
@@ -45,22 +48,27 @@ func (h *Host) runWithoutGrain(ctx context.Context, id wire.ID, by string, at fu
 			return err
 		}
 	}
+
 	for {
 		a, err := h.findOrCreate(id, kind)
 		if err != nil {
 			return err
 		}
+
 		v, err := a.run(ctx, &request{method: hostMethod, name: by, what: at(a), internal: true, withoutGrain: true})
 		if v == notRun {
 			err = h.afterNotRun(a, err)
 		}
+
 		if err != errEnded {
 			if a.gate.endIfUnused() {
 				h.discard(a, "only "+by+" has used it")
 			}
 			return err
 		}
-		if h.awaitSuccessor(ctx, a); ctx.Err() != nil {
+
+		h.awaitSuccessor(ctx, a)
+		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
 	}
@@ -76,18 +84,22 @@ type rewrite struct {
 
 // Run implements runner.
 func (r rewrite) Run(ctx context.Context, _ any) error {
-	a, owner := r.a, r.a.owner()
+	a := r.a
+	owner := r.a.owner()
 	a.gate.lock()
 	active := a.gate.impl != nil
 	a.gate.unlock()
+
 	if active { // even a load may change the version
 		// false: the value keeps its meaning, so the grain's next save only has to load the version.
 		a.host.durable.rewritten.add(a, r.field.Number, false)
 	}
+
 	records, err := a.host.States.Load(ctx, owner, []states.Field{r.field})
 	if err != nil {
 		return err
 	}
+
 	value, err := r.change(records[0].Value, records[0].Version != "")
 	if err != nil || value == nil {
 		return err
@@ -95,10 +107,12 @@ func (r rewrite) Run(ctx context.Context, _ any) error {
 	if err := a.mayContinue(ctx); err != nil {
 		return err
 	}
+
 	if active && r.replaces { // also if the save fails, because it may have arrived
 		a.host.durable.rewritten.add(a, r.field.Number, true)
 		defer a.DeactivateFor(wire.DeactivatedStateChanged)
 	}
+
 	_, err = a.host.States.Save(ctx, owner, r.field, states.Record{Version: records[0].Version, Value: value})
 	return err
 }
@@ -114,12 +128,14 @@ type rewritten struct {
 func (s *rewritten) add(a stateOwner, record uint32, replaced bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.all == nil {
 		s.all = map[stateOwner]map[uint32]bool{}
 	}
 	if s.all[a] == nil {
 		s.all[a] = map[uint32]bool{}
 	}
+
 	s.all[a][record] = s.all[a][record] || replaced
 	s.count.Store(int64(len(s.all)))
 }
@@ -129,14 +145,20 @@ func (s *rewritten) take(a stateOwner, record uint32) (was, replaced bool) {
 	if s.count.Load() == 0 {
 		return false, false
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if replaced, was = s.all[a][record]; replaced {
+
+	replaced, was = s.all[a][record]
+	if replaced {
 		return true, true
 	}
-	if delete(s.all[a], record); len(s.all[a]) == 0 {
+
+	delete(s.all[a], record)
+	if len(s.all[a]) == 0 {
 		s.forget(a)
 	}
+
 	return was, false
 }
 
@@ -150,7 +172,8 @@ func (s *rewritten) end(a stateOwner) {
 }
 
 func (s *rewritten) forget(a stateOwner) {
-	if delete(s.all, a); len(s.all) == 0 {
+	delete(s.all, a)
+	if len(s.all) == 0 {
 		s.all = nil // a map does not shrink
 	}
 	s.count.Store(int64(len(s.all)))

@@ -21,6 +21,7 @@ func (a *activation) owner() states.Owner {
 			silos++
 		}
 	}
+
 	return states.Owner{Grain: a.id(), Slot: int(a.slot), Token: a.token, Silos: silos}
 }
 
@@ -75,5 +76,6 @@ func (a *activation) maySave(ctx context.Context, s wire.Saved) error {
 	default:
 		return a.mayContinue(ctx)
 	}
+
 	return fmt.Errorf("state %s of %s: %w", s.Name(), a.id(), err)
 }

@@ -44,21 +44,29 @@ func expect(n int64, isSaved bool) script {
 // What was saved is there before the first turn of the next activation, on any silo; what was not is gone.
 func TestDurableStateOutlivesItsActivation(t *testing.T) {
 	t.Parallel()
+
 	w := saving(t, 2)
 	key := w.key(0, 0)
 	first := int64(-1)
-	w.onActivate = func(_ context.Context, g *grain) error { first = g.saved.Value; return nil }
+	w.onActivate = func(_ context.Context, g *grain) error {
+		first = g.saved.Value
+		return nil
+	}
+
 	require.NoError(t, w.call(t.Context(), w.silos[0], key, expect(0, false)))
 	require.NoError(t, w.call(t.Context(), w.silos[0], key, saves(7)))
+
 	require.NoError(t, w.call(t.Context(), w.silos[0], key, func(ctx context.Context, g *grain) error {
 		g.saved.Value = 8
 		grains.Deactivate(g)
 		return nil
 	}))
+
 	require.NoError(t, w.call(t.Context(), w.silos[0], key, expect(7, true)))
 	require.EqualValues(t, 7, first, "OnActivate came before the state")
 	w.up(2, w.silos[1])
 	require.NoError(t, w.call(t.Context(), w.silos[1], key, expect(7, true)))
+
 	require.NoError(t, w.call(t.Context(), w.silos[1], key, func(ctx context.Context, g *grain) error {
 		g.saved.Value = 9
 		if err := g.saved.Load(ctx); err != nil || g.saved.Value != 7 {
@@ -66,6 +74,7 @@ func TestDurableStateOutlivesItsActivation(t *testing.T) {
 		}
 		return g.saved.Clear(ctx)
 	}))
+
 	require.NoError(t, w.call(t.Context(), w.silos[1], key, expect(0, false)))
 	require.NoError(t, w.call(t.Context(), w.silos[1], key, saves(0)))
 	require.NoError(t, w.call(t.Context(), w.silos[1], key, expect(0, true)))
@@ -74,6 +83,7 @@ func TestDurableStateOutlivesItsActivation(t *testing.T) {
 // A block may be the first to call a grain with durable state. What the silo writes for that is no part of the block.
 func TestABlockActivatesAGrainWithDurableState(t *testing.T) {
 	t.Parallel()
+
 	w := saving(t, 2)
 	key := w.key(1, 0)
 	undone := errors.New("undone")
@@ -85,6 +95,7 @@ func TestABlockActivatesAGrainWithDurableState(t *testing.T) {
 			return want
 		}), want)
 	}
+
 	require.EqualValues(t, 1, w.value(key))
 	require.NoError(t, w.call(t.Context(), w.silos[0], key, saves(7)))
 }
@@ -92,17 +103,20 @@ func TestABlockActivatesAGrainWithDurableState(t *testing.T) {
 // A grain whose silo does not know yet that it has moved saves nothing any more, and learns why.
 func TestAReplacedActivationSavesNothing(t *testing.T) {
 	t.Parallel()
+
 	w := saving(t, 2)
 	key := w.key(0, 0)
 	old, successor := w.silos[0], w.silos[1]
 	require.NoError(t, w.call(t.Context(), old, key, saves(1)))
 	successor.see(w.view(2, successor))
 	require.NoError(t, w.call(t.Context(), successor, key, expect(1, true)))
+
 	var saved error
 	err := w.call(t.Context(), old, key, func(ctx context.Context, g *grain) error {
 		saved = saves(2)(ctx, g)
 		return saved
 	})
+
 	require.ErrorIs(t, saved, grains.ErrFenced)
 	require.ErrorIs(t, err, grains.ErrUnknown)
 	require.NoError(t, w.call(t.Context(), successor, key, saves(3)))
@@ -111,6 +125,7 @@ func TestAReplacedActivationSavesNothing(t *testing.T) {
 
 func TestWhereDurableStateIsNotSaved(t *testing.T) {
 	t.Parallel()
+
 	w := saving(t, 1)
 	key := w.key(0, 0)
 	require.ErrorIs(t, w.callAs(t.Context(), w.silos[0], key, &look, saves(1)), txn.ErrReadOnly)
@@ -140,16 +155,20 @@ func (f *failing) Save(ctx context.Context, by state.Owner, field state.Field, r
 	f.mu.Lock()
 	var fails failure
 	if len(f.next) > 0 {
-		fails, f.next = f.next[0], f.next[1:]
+		fails = f.next[0]
+		f.next = f.next[1:]
 	}
 	f.mu.Unlock()
+
 	if fails.err != nil && !fails.done {
 		return "", fails.err
 	}
+
 	version, err := f.Memory.Save(ctx, by, field, r)
 	if fails.err != nil {
 		return "", fails.err
 	}
+
 	return version, err
 }
 
@@ -165,9 +184,11 @@ func TestSavesAfterFailures(t *testing.T) {
 		require.NoError(t, w.call(t.Context(), w.silos[0], key, saves(1)))
 		lost := errors.New("the answer was lost")
 		p.next = []failure{{done, lost}, {done, lost}}
+
 		for range 2 {
 			require.ErrorContains(t, w.call(t.Context(), w.silos[0], key, saves(2)), "the answer was lost")
 		}
+
 		require.NoError(t, w.call(t.Context(), w.silos[0], key, expect(2, true)), "what is in memory stays")
 		require.NoError(t, w.call(t.Context(), w.silos[0], key, saves(3)))
 

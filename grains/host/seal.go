@@ -57,6 +57,7 @@ func (h *Host) SealWithin(rows []view.Row, graceOver <-chan struct{}, drained fu
 func (h *Host) seal(rows []view.Row, graceOver <-chan struct{}, drained func([]view.Row)) {
 	var stopping sync.WaitGroup
 	defer stopping.Wait()
+
 	mutations.Pause("slots/sealed")
 	membership := h.Standing().Table()
 	index := membership.IndexRows(rows)
@@ -64,6 +65,7 @@ func (h *Host) seal(rows []view.Row, graceOver <-chan struct{}, drained func([]v
 	h.closing.remove(rows)
 	in, cancel := context.WithTimeout(h.life, handoverTime)
 	defer cancel()
+
 	left := make([]int, len(rows)) // activations, by row
 	all := h.table.all()
 	ended := make(chan int, len(all)) // indexes of rows; with room for all, so that no sender waits
@@ -74,43 +76,52 @@ func (h *Host) seal(rows []view.Row, graceOver <-chan struct{}, drained func([]v
 		if !ok || a.isWorker() {
 			continue
 		}
+
 		if h.faults.drainAtOnce.On() {
 			h.stopInBackground(a, why)
 			continue
 		}
+
 		left[i]++
 		ends++
+
 		stopping.Go(func() {
 			seal := sealID{pool: rows[i].Pool, membership: membership.Number}
 			h.finishOrDrop(&stopping, a, graceOver, ending{why: why, moves: true, to: rows[i].Target.ID, token: rows[i].Token, seal: seal, in: in})
 			ended <- i
 		})
 	}
+
 	var empty []view.Row
 	for i, n := range left {
 		if n == 0 {
 			empty = append(empty, rows[i])
 		}
 	}
+
 	for {
 		if h.life.Err() != nil { // what is left may still run
 			return
 		}
+
 		if len(empty) > 0 {
 			h.ordered.handOver(empty)
 			mutations.Pause("slots/drained")
 			drained(empty)
 		}
+
 		if ends == 0 {
 			return
 		}
+
 		empty = nil
 		together := (<-chan time.Time)(nil) // nil until there is something to report
 		for waiting := true; waiting && ends > 0; {
 			select {
 			case i := <-ended:
 				ends--
-				if left[i]--; left[i] == 0 {
+				left[i]--
+				if left[i] == 0 {
 					empty = append(empty, rows[i])
 					if together == nil {
 						together = time.After(drainedTogether)
@@ -148,7 +159,8 @@ func (h *Host) finishOrDrop(stopping *sync.WaitGroup, a *activation, graceOver <
 		return
 	}
 
-	h.Logger.Warn("a turn keeps its grain from moving: it has no effect any more, and its caller is told that the outcome is unknown", "grain", a.id().String(), "after", time.Since(began))
+	h.Logger.Warn("a turn keeps its grain from moving: it has no effect any more, and its caller is told that the outcome is unknown",
+		"grain", a.id().String(), "after", time.Since(began))
 	mutations.Probe("slots/turn-outlasts-move")
 	a.drop(errTurnTooLong)
 }

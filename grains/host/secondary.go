@@ -14,7 +14,8 @@ import (
 
 // A method may keep its grain's turn for hours, and so may a backlog: durable calls and events that follow each other.
 // Others must still be able to store durable calls there, and to list and clear reminders. So a secondary activation serves
-// those requests meanwhile, and also those that the grain's own turn waits for. It has nothing but the reminders, and is not in the table. The ledger keeps the two activations
+// those requests meanwhile, and also those that the grain's own turn waits for. It has nothing but the reminders, and is
+// not in the table. The ledger keeps the two activations
 // apart, because it refuses a block that has read an old version. The rest of this file only avoids such conflicts, which
 // would cost the slow method its turn. A request that the secondary activation cannot serve overtakes the backlog instead.
 
@@ -55,12 +56,15 @@ func (a *activation) mayUseSecondary(r *request, b reentry) bool {
 	if r.in == nil {
 		return true
 	}
+
 	attempt := r.in.Holder.Attempt
 	if r.in.Mode&link.ModePlanned != 0 || a.host.attempts.reported(attempt, a) {
 		return false
 	}
+
 	a.gate.lock()
 	defer a.gate.unlock()
+
 	return !slices.Contains(a.gate.barred, attempt.ID)
 }
 
@@ -69,9 +73,11 @@ func (a *activation) hasUsedSecondary(r *request) bool {
 	if r.in == nil {
 		return false
 	}
+
 	a.gate.lock()
 	d := a.gate.secondary
 	a.gate.unlock()
+
 	return d != nil && a.host.attempts.reported(r.in.Holder.Attempt, d.activation)
 }
 
@@ -104,11 +110,13 @@ func (a *activation) hasSlowTurn(waited time.Duration) bool {
 func (a *activation) hasSlowTurnLocked(waited time.Duration) bool {
 	g := &a.gate
 	now := a.host.Now()
+
 	// Once there is a secondary activation, waiting saves nothing.
 	overdue := waited >= backlogWait || g.secondary != nil
 	slow := func(t *turn) bool {
 		return t.state&givenUp == 0 && (t.began != 0 && t.began.since(now) >= slowTurn || overdue && t.traits&ofBacklog != 0)
 	}
+
 	return g.allowsSecondary(&a.states) && (overdue && len(g.backlog) > 0 || slices.ContainsFunc(g.turns, slow))
 }
 
@@ -149,12 +157,15 @@ func (a *activation) untilSlowTurn(ctx context.Context, call commit.CallID, mayD
 			if waited == slowTurn {
 				a.gate.overtakeBacklog(call)
 			}
+
 			if !backoff.Sleep(ctx, backlogWait) {
 				return
 			}
 		}
+
 		cancel(errSlowTurn)
 	}()
+
 	return ctx, cancel
 }
 
@@ -162,17 +173,21 @@ func (a *activation) untilSlowTurn(ctx context.Context, call commit.CallID, mayD
 func (g *gate) overtakeBacklog(call commit.CallID) {
 	var wounds []commit.Attempt
 	g.lock()
+
 	for _, try := range g.backlog {
 		if g.waiting[call] == nil || g.waiting[try] == nil {
 			continue
 		}
+
 		wounds = append(wounds, g.signal(g.turnstile.Cancel(try))...)
 		granted, out := g.turnstile.Arrive(try, commit.Holder{}, 0)
 		if granted {
 			out = append(out, commit.Signal{Kind: commit.Grant, Call: try})
 		}
+
 		wounds = append(wounds, g.signal(out)...)
 	}
+
 	g.unlockAndWound(wounds)
 }
 
@@ -189,6 +204,7 @@ func (a *activation) runAtSecondary(ctx context.Context, r request) (verdict, er
 	// ended.
 	again := a.hasUsedSecondary(&r)
 	a.gate.lock()
+
 	switch {
 	case a.gate.phase != serving:
 		a.gate.unlock()
@@ -198,9 +214,11 @@ func (a *activation) runAtSecondary(ctx context.Context, r request) (verdict, er
 		a.gate.unlock()
 		return a.run(ctx, &r)
 	}
+
 	s := a.gate.enterSecondary(a.newSecondary)
 	a.gate.unlock()
 	defer a.gate.leaveSecondary(s)
+
 	r.diverted = true
 	return s.run(ctx, &r)
 }
@@ -212,12 +230,14 @@ func (a *activation) AwaitRoom(ctx context.Context, all wire.Reminders) bool {
 	if primary == nil || primary == a {
 		return false
 	}
+
 	since := primary.gate.noteFull(a, all)
 	for !slices.ContainsFunc(all, a.Finished) {
 		if time.Since(since) >= roomWait || !backoff.Sleep(ctx, backlogWait) {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -227,15 +247,20 @@ func (g *gate) noteFull(at *activation, all wire.Reminders) time.Time {
 	for i := range all {
 		ids[i] = all[i].ID
 	}
+
 	g.lock()
 	defer g.unlock()
+
 	s := g.secondary
 	if s == nil || s.activation != at {
 		return time.Time{}
 	}
+
 	if !slices.Equal(s.full, ids) {
-		s.full, s.fullSince = ids, time.Now()
+		s.full = ids
+		s.fullSince = time.Now()
 	}
+
 	return s.fullSince
 }
 
@@ -252,6 +277,7 @@ func (g *gate) enterSecondary(create func() *secondary) *secondary {
 	if g.secondary == nil {
 		g.secondary = create()
 	}
+
 	g.secondary.calls++
 	g.yielded++
 	return g.secondary
@@ -273,6 +299,7 @@ func (g *gate) recallSecondary() {
 			g.secondary = nil
 			break
 		}
+
 		g.unlock()
 		time.Sleep(time.Millisecond)
 		g.lock()

@@ -35,10 +35,15 @@ func (w *world) seriesOfThree(key string, second func(*grain)) (passed int32, er
 	for _, n := range w.silos {
 		n.host.Engine = engineWithEvents{n.host.Engine}
 	}
+
 	w.scripts = []script{
 		func(context.Context, *grain) error { return nil },
-		func(_ context.Context, g *grain) error { second(g); return nil },
+		func(_ context.Context, g *grain) error {
+			second(g)
+			return nil
+		},
 	}
+
 	series := &wire.Series{Args: [][]byte{takeEvent.Args.Append(nil, 1), takeEvent.Args.Append(nil, 0)}}
 	_, err = wire.Try(w.t.Context(), wire.NewRef(w.silos[0], kindName, key), &takeEvent, 0, wire.Background{Series: series})
 	return series.Passed.Load(), err

@@ -73,24 +73,32 @@ func answer(ctx context.Context, h *Host, s *callBuffers, size int, client *Clie
 	if refusal := h.refuseLongKey(req, client); refusal != nil {
 		return refusal.Append(nil), nil
 	}
+
 	h.setOrigin(req, client)
 	ctx = wire.WithValues(ctx, req.Values)
 	if req.Background != nil {
 		leave, ok := h.background.enter(req, size, max(h.Calls/2, 1))
 		if !ok {
-			full := link.CallReply{Status: link.StatusOverloaded, Detail: "the background work of other silos has its share of Config.Calls, or of the bytes that the silo serves"}
+			full := link.CallReply{
+				Status: link.StatusOverloaded,
+				Detail: "the background work of other silos has its share of Config.Calls, or of the bytes that the silo serves",
+			}
 			return full.Append(nil), nil
 		}
 		defer leave()
+
 		ctx = wire.WithoutDeadline(ctx)
 		if len(req.Series) > 0 {
 			req.Background.Series = &wire.Series{Args: req.Series}
 		}
 	}
+
 	var reply *link.CallReply
 	var refused error
+
 	// The first branch is empty, because reply is the refusal then.
-	if reply = h.refuseForeignID(ctx, req, client); reply != nil {
+	reply = h.refuseForeignID(ctx, req, client)
+	if reply != nil {
 	} else if req.OneWay && req.Block.IsPlain() {
 		reply, refused = h.acceptOneWay(ctx, s)
 	} else {
@@ -99,20 +107,26 @@ func answer(ctx context.Context, h *Host, s *callBuffers, size int, client *Clie
 			defer s.recycle()
 		}
 	}
+
 	if refused != nil {
 		if to, ok := h.forwards(refused, req); ok {
 			if b, ok := h.forward(ctx, to, req); ok {
 				return b, nil
 			}
 		}
+
 		reply = refusal(refused)
 	}
+
 	b := reply.Append(nil)
 	if len(b) > h.Limit {
-		reply.Status, reply.Result, reply.Error = link.StatusResultLost, nil, nil
+		reply.Status = link.StatusResultLost
+		reply.Result = nil
+		reply.Error = nil
 		reply.Detail = fmt.Sprintf("it ran, and its reply of %d bytes is over the limit of %d", len(b), h.Limit)
 		b = reply.Append(nil)
 	}
+
 	return b, nil
 }
 
@@ -122,6 +136,7 @@ func (s *callBuffers) recycle() {
 	if cap(scratch) > maxScratch {
 		scratch = nil
 	}
+
 	*s = callBuffers{call: encodedCall{scratch: scratch[:0]}}
 	callBufferPool.Put(s)
 }
@@ -145,6 +160,7 @@ func (h *Host) forward(ctx context.Context, to view.Member, req *link.CallReques
 	case link.Fate(err) == wire.ErrNotExecuted:
 		return nil, false
 	}
+
 	unknown := link.CallReply{Status: link.StatusUnknown, Detail: "sent on to silo " + to.Addr + ": " + err.Error()}
 	return unknown.Append(nil), true
 }
@@ -159,7 +175,9 @@ func refusal(err error) *link.CallReply {
 		reply.Number = err.View
 		switch err.Reason {
 		case view.Elsewhere:
-			reply.Status, reply.Holder, reply.Detail = link.StatusNotOwner, err.Holder.Addr, ""
+			reply.Status = link.StatusNotOwner
+			reply.Holder = err.Holder.Addr
+			reply.Detail = ""
 		case view.NoLease:
 			reply.Status = link.StatusNoLease
 		case view.Starting, view.Unplaced: // it becomes ready without a newer membership
@@ -167,6 +185,7 @@ func refusal(err error) *link.CallReply {
 			reply.Status = link.StatusMoving
 		}
 	}
+
 	return reply
 }
 
@@ -184,9 +203,11 @@ func (s *encodedCall) Run(ctx context.Context, impl any) (err error) {
 	if cap(s.result) > cap(s.scratch) {
 		s.scratch = s.result
 	}
+
 	if err == nil {
 		return nil
 	}
+
 	s.bad, _ = err.(*wire.BadArguments)
 	return s.fail(err)
 }
@@ -236,10 +257,12 @@ func (h *Host) serve(ctx context.Context, s *callBuffers, admitted func()) (_ *l
 	if h.draining.Load() {
 		return refuse(link.StatusRefused, "the silo is stopping"), nil
 	}
+
 	kind, ok := h.Kinds[req.To.Kind()]
 	if !ok || kind.Grain() == nil {
 		return refuse(link.StatusNoKind, "silo "+h.Addr+" was not given it: add the Grains() of its package to Config.Grains of every silo"), nil
 	}
+
 	method := kind.Grain().Method(req.Method)
 	if reply := h.refuseOtherBuild(req, kind.Grain(), method); reply != nil {
 		if _, refused := h.ownership.grantFor(req.To); refused != nil {
@@ -247,7 +270,9 @@ func (h *Host) serve(ctx context.Context, s *callBuffers, admitted func()) (_ *l
 		}
 		return reply, nil
 	}
+
 	info := method.Info()
+
 	// Some calls are closed to clients whatever the rules say, and a client's arguments must not take too much memory when
 	// they are decoded.
 	if req.Origin == link.OriginClient {
@@ -255,12 +280,14 @@ func (h *Host) serve(ctx context.Context, s *callBuffers, admitted func()) (_ *l
 			return refuse(link.StatusDenied, err.Error()), nil
 		}
 		if req.Values.Origin().Session && wire.NamesOtherKind(req.Args) {
-			return refuse(link.StatusDenied, "a session cannot pass a reference whose grain is of another kind than the declared one. Declare the grain's own interface"), nil
+			return refuse(link.StatusDenied,
+				"a session cannot pass a reference whose grain is of another kind than the declared one. Declare the grain's own interface"), nil
 		}
 		if err := wire.WeighCall(kind, info.Number, req.Args, meter.For(h.Limit)); err != nil {
 			return &link.CallReply{Status: link.StatusError, Error: wire.AppendError(nil, err, nil)}, nil
 		}
 	}
+
 	// Rules are asked about subject. For a call that sets a reminder or stores a durable call, that is the method which
 	// would run later.
 	subject, err := kind.Grain().Subject(method, req.Args)
@@ -273,18 +300,22 @@ func (h *Host) serve(ctx context.Context, s *callBuffers, admitted func()) (_ *l
 	if reply, refused := h.authorizeStored(ctx, req, kind, method); reply != nil || refused != nil {
 		return reply, refused
 	}
+
 	served := &s.call
-	served.method, served.args = method, req.Args
+	served.method = method
+	served.args = req.Args
 	r := request{
 		chain: req.Chain, root: req.Root, retry: req.Retry, method: method, name: info.Name, traits: info.Traits, what: served, by: req.By,
 		size: len(req.Args), admitted: admitted, answered: req.Answered, background: req.Background, ifActive: wire.IsIfActive(req.Method),
 	}
+
 	r.awaited = !req.OneWay && !req.Ordered
 	if !req.Block.IsPlain() {
 		// The branch collects what this call and the calls that it makes do for the attempt. It also gets the attempt's
 		// earlier operations on variables.
 		r.in = link.NewBranch(req.Block, req.Coordinator)
-		r.in.After, r.in.Mode = req.After, req.Mode
+		r.in.After = req.After
+		r.in.Mode = req.Mode
 		h.Router.ReceiveChanges(r.in, req)
 		ctx = r.in.Enter(ctx)
 	} else {
@@ -309,12 +340,14 @@ func (h *Host) serve(ctx context.Context, s *callBuffers, admitted func()) (_ *l
 			return nil, err
 		}
 	}
+
 	reply := &s.reply
 	reply.Status, reply.Result, reply.Anywhere = link.StatusOK, served.result, kind.Grain().Workers > 0
 	var call *wire.CallError
 	if verdict == notRun { // a method's own error may wrap itself
 		call, _ = errors.AsType[*wire.CallError](err)
 	}
+
 	switch {
 	case verdict == outcomeUnknown:
 		reply = refuse(link.StatusUnknown, err.(*wire.CallError).Detail)
@@ -334,17 +367,21 @@ func (h *Host) serve(ctx context.Context, s *callBuffers, admitted func()) (_ *l
 		} else {
 			reply.Error = wire.AppendError(nil, err, method.ErrorTable())
 		}
+
 		reply.Error = wire.ErrorForOrigin(ctx, reply.Error)
 	}
+
 	reply.Effects = r.effects
 	if b := r.background; b != nil && b.Series != nil {
 		reply.Passed = uint32(b.Series.Passed.Load())
 	}
+
 	if r.in != nil {
 		reply.Record, reply.Checks, reply.Refused = r.in.Records(), r.in.Checks(), r.in.Refused()
 		if err := r.in.Err(); err != nil {
 			reply.Doomed = wire.AppendError(nil, err, nil)
 		}
 	}
+
 	return reply, nil
 }

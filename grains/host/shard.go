@@ -50,10 +50,12 @@ func (s *shard) find(hash uint64, id wire.ID) *activation {
 
 // put adds an activation; mu is held.
 func (s *shard) put(hash uint64, a *activation) {
-	a.tag, a.index = tagOf(hash), uint32(len(s.list))
+	a.tag = tagOf(hash)
+	a.index = uint32(len(s.list))
 	if len(s.list) == cap(s.list) { // append grows by a quarter
 		s.list = slices.Grow(s.list, len(s.list))
 	}
+
 	s.list = append(s.list, a)
 	a.next = s.first(a.tag)
 	s.byTag[a.tag] = a.index
@@ -72,11 +74,13 @@ func (s *shard) remove(a *activation) {
 		}
 		first.next = a.next
 	}
+
 	a.next = nil
 	last := len(s.list) - 1
 	if moved := s.list[last]; s.first(moved.tag) == moved {
 		s.byTag[moved.tag] = a.index
 	}
+
 	s.list[a.index] = s.list[last]
 	s.list[a.index].index = a.index
 	s.list[last] = nil

@@ -16,9 +16,14 @@ import (
 // write: that one waits for the chain.
 func TestAReentrantReaderInAChainPassesWhoWaits(t *testing.T) {
 	t.Parallel()
+
 	w := start(t, 2)
-	ctx, a, b, c := within(t, 20*time.Second), w.key(0, 0), w.key(1, 0), w.key(1, 1)
+	ctx := within(t, 20*time.Second)
+	a := w.key(0, 0)
+	b := w.key(1, 0)
+	c := w.key(1, 1)
 	require.NoError(t, w.call(ctx, w.silos[0], a, nothing))
+
 	begun, let := make(chan struct{}), make(chan struct{})
 	var calls sync.WaitGroup
 	calls.Go(func() {
@@ -34,6 +39,7 @@ func TestAReentrantReaderInAChainPassesWhoWaits(t *testing.T) {
 			})
 		}))
 	})
+
 	<-begun
 	calls.Go(func() { assert.NoError(t, w.call(ctx, w.silos[0], a, nothing)) })
 	soon(t, "the writer waits", func() bool { return w.silos[0].host.Waiting() == 1 })
@@ -47,15 +53,18 @@ func TestReadersAfterActivationsThatFail(t *testing.T) {
 	ctx := within(t, 20*time.Second)
 	require.NoError(t, w.call(ctx, w.silos[0], "b", nothing))
 	w.onActivate = func(context.Context, *grain) error { return errors.New("no") }
+
 	for i := range 64 {
 		require.Error(t, w.call(ctx, w.silos[0], fmt.Sprint("x", i), nothing))
 	}
+
 	for range 10 {
 		var calls sync.WaitGroup
 		meet := meeting(2)
 		for range 2 {
 			calls.Go(func() { assert.NoError(t, w.callAs(ctx, w.silos[0], "b", &look, meet)) })
 		}
+
 		calls.Wait()
 	}
 }

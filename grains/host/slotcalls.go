@@ -15,6 +15,7 @@ func newSlotCalls(c Config) slotCalls {
 	if !c.CountSlots {
 		return nil
 	}
+
 	all := slotCalls{}
 	for _, k := range c.Kinds {
 		// Workers and local grains are where their callers are. That load would come back however many slots a silo gave away.
@@ -22,6 +23,7 @@ func newSlotCalls(c Config) slotCalls {
 			all[g] = new([view.Slots]atomic.Uint32)
 		}
 	}
+
 	return all
 }
 
@@ -29,6 +31,7 @@ func (s slotCalls) count(a *activation) {
 	if s == nil { // saves the call of the look-up
 		return
 	}
+
 	if slots := s[a.kind]; slots != nil {
 		slots[a.slot].Add(1)
 	}
@@ -41,6 +44,7 @@ func (h *Host) TakeSlotCalls(f func(kind string, slot int, calls uint64)) {
 		if slots == nil {
 			continue
 		}
+
 		for slot := range slots {
 			if slots[slot].Load() > 0 {
 				f(name, slot, uint64(slots[slot].Swap(0)))

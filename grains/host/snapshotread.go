@@ -48,6 +48,7 @@ func holderOf(in *link.Branch, holding bool) commit.Holder {
 	default:
 		by.Need = commit.AwaitsTurn
 	}
+
 	return by
 }
 
@@ -59,10 +60,13 @@ func (a *activation) readSnapshot(ctx context.Context, t *turn, in *link.Branch,
 		in.Refuse()
 		return a.doom(in, field, errWritesSnapshot)
 	}
-	attempt, p := in.Holder.Attempt, &a.host.attempts
+
+	attempt := in.Holder.Attempt
+	p := &a.host.attempts
 	if err := p.join(attempt, in.Coordinator, a); err != nil {
 		return a.doom(in, field, err)
 	}
+
 	a.gate.lock()
 	c := a.states.find(field.Number())
 	before, idle := c.idleVersion(&a.gate)
@@ -71,25 +75,32 @@ func (a *activation) readSnapshot(ctx context.Context, t *turn, in *link.Branch,
 	if !ok {
 		var newest []commit.Read
 		var err error
-		if v, newest, err = a.host.Blocks.LoadCut(ctx, attempt.ID, c.key); err != nil {
+		v, newest, err = a.host.Blocks.LoadCut(ctx, attempt.ID, c.key)
+		if err != nil {
 			return fmt.Errorf("loading state %s of %s: %w", field.Name(), a.id(), err)
 		}
+
 		p.cache(attempt, c.key, v)
+
 		// The load also shows the ledger's current version, and so whether the cell's copy is out of date.
 		if idle && len(newest) > 0 && newest[0].Version != before {
 			c.forgetOutdated(&a.gate, before)
 		}
 	}
+
 	if err := a.mayContinue(ctx); err != nil {
 		return err
 	}
+
 	stopwatchOf(t).restart()
 	if err := p.read(attempt, a, commit.Read{Key: c.key, Version: v.Version}); err != nil {
 		return a.doom(in, field, err)
 	}
+
 	if !a.host.faults.forgetReads.On() {
 		a.reportOwn(t, in)
 	}
+
 	// The read is recorded, so the next snapshot has the state. The branch is asked too, because a coordinator can make the silo
 	// forget an attempt in the middle of a call.
 	if !p.admit(attempt, c.key, v) || !in.Admit(c.key, v) {
@@ -98,6 +109,7 @@ func (a *activation) readSnapshot(ctx context.Context, t *turn, in *link.Branch,
 	if err := in.Err(); err != nil {
 		return fmt.Errorf("state %s of %s: %w", field.Name(), a.id(), err)
 	}
+
 	return &wire.Given{Value: c.stored(v.Version, v.Bytes)}
 }
 
@@ -132,9 +144,11 @@ func (p *attemptTable) snapshotReadsOf(a commit.Attempt) *snapshotReads {
 	if t == nil {
 		return nil
 	}
+
 	if t.snapshot == nil {
 		t.snapshot = &snapshotReads{cache: map[commit.StateKey]commit.Loaded{}}
 	}
+
 	return t.snapshot
 }
 
@@ -142,9 +156,11 @@ func (p *attemptTable) snapshotReadsOf(a commit.Attempt) *snapshotReads {
 func (p *attemptTable) cached(a commit.Attempt, key commit.StateKey) (v commit.Loaded, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if l := p.snapshotReadsOf(a); l != nil {
 		v, ok = l.cache[key]
 	}
+
 	return v, ok && time.Now().Before(v.Until)
 }
 
@@ -152,14 +168,17 @@ func (p *attemptTable) cached(a commit.Attempt, key commit.StateKey) (v commit.L
 func (p *attemptTable) cache(a commit.Attempt, key commit.StateKey, v commit.Loaded) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	l := p.snapshotReadsOf(a)
 	if l == nil {
 		return
 	}
+
 	more := cachedSize(v)
 	if old, ok := l.cache[key]; ok {
 		more -= cachedSize(old)
 	}
+
 	if p.cachedBytes+more <= cacheBytes {
 		l.cache[key] = v
 		p.cachedBytes += more
@@ -171,6 +190,7 @@ func (p *attemptTable) evict(t *attempt, which func(commit.Loaded) bool) {
 	if t.snapshot == nil {
 		return
 	}
+
 	for key, v := range t.snapshot.cache {
 		if which(v) {
 			delete(t.snapshot.cache, key)

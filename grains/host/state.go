@@ -38,6 +38,7 @@ func (a *activation) branchIn(ctx context.Context, missing error) (*turn, *link.
 	case t != nil && t.activation == a && t.opened.Load() != nil, in != nil:
 		return t, nil, wire.ErrOutsideBlock
 	}
+
 	return t, nil, missing
 }
 
@@ -56,6 +57,7 @@ func (a *activation) Touch(ctx context.Context, field wire.Cell, update bool) (e
 	if err == nil && update && in.Mode&link.ModeReadOnly != 0 {
 		err = link.ErrReadsOnly
 	}
+
 	if err != nil {
 		return fmt.Errorf("state %s of %s: %w", field.Name(), a.id(), err)
 	}
@@ -65,43 +67,54 @@ func (a *activation) Touch(ctx context.Context, field wire.Cell, update bool) (e
 	if in.Mode&link.ModeCut != 0 {
 		return a.readSnapshot(ctx, t, in, field, update)
 	}
+
 	g := &a.gate
-	if err = a.host.attempts.join(in.Holder.Attempt, in.Coordinator, a); err == nil {
+	err = a.host.attempts.join(in.Holder.Attempt, in.Coordinator, a)
+	if err == nil {
 		err = g.lockStates(ctx, t, in)
 	}
+
 	if err != nil {
 		return fmt.Errorf("state %s of %s: %w", field.Name(), a.id(), err)
 	}
+
 	g.lock()
 	c := a.states.find(field.Number())
 	if c == nil { // the field is that of an instance which has been replaced
 		g.unlock()
 		return a.doom(in, field, errOver)
 	}
+
 	if a.host.faults.loadTwice.On() && c.owner == in.Holder.Attempt && !c.dirty {
 		c.versions.Unknown()
 	}
+
 	if err := c.awaitReadable(ctx, g, &a.host.lines, in, update); err != nil {
 		g.unlock()
 		return a.doom(in, field, err)
 	}
+
 	// The secondary activation may have changed the reminders (secondary.go). End it, and load them again.
 	if c.setOwner(in) && g.secondary != nil && c.key.State == wire.ReminderState && !c.versions.Tentative() {
 		g.recallSecondary()
 		c.versions.Unknown()
 	}
+
 	version, known := c.versions.Current()
 	drafted := c.dirty
 	g.unlock()
+
 	if !known && drafted { // loading it again would lose the draft
 		return a.doom(in, field, errTwoVersions)
 	}
+
 	if !known {
 		version, err = c.load(ctx, g, a.host.Blocks)
 		if err != nil {
 			return fmt.Errorf("loading state %s of %s: %w", field.Name(), a.id(), err)
 		}
 	}
+
 	if err := a.mayContinue(ctx); err != nil { // it may have waited for the lock, or the ledger
 		return err
 	}
@@ -111,9 +124,11 @@ func (a *activation) Touch(ctx context.Context, field wire.Cell, update bool) (e
 	if err := a.host.attempts.read(in.Holder.Attempt, a, commit.Read{Key: c.key, Version: version}); err != nil {
 		return a.doom(in, field, err)
 	}
+
 	if !a.host.faults.forgetReads.On() {
 		a.reportOwn(t, in)
 	}
+
 	stopwatchOf(t).restart()
 	return nil
 }
@@ -133,16 +148,19 @@ func (a *activation) Change(ctx context.Context, d wire.Draft) (err error) {
 	if err := a.mayContinue(ctx); err != nil {
 		return err
 	}
+
 	_, deletes := d.(wire.Deletion)
 	if deletes && in.Mode&link.ModeDeletes == 0 {
 		return fmt.Errorf("state %s of %s: %w", d.Name(), a.id(), errNoDeletes)
 	}
+
 	if t.in != nil { // otherwise the transaction has begun in t, and holds it
 		if !t.hold() {
 			return fmt.Errorf("state %s of %s: %w", d.Name(), a.id(), wire.ErrTurnOver)
 		}
 		defer a.leave(t)
 	}
+
 	attempt := in.Holder.Attempt
 	var holds, taken bool
 	a.gate.lock()
@@ -150,6 +168,7 @@ func (a *activation) Change(ctx context.Context, d wire.Draft) (err error) {
 	if c != nil {
 		holds, taken = c.takeDraft(&a.gate, attempt, d, deletes)
 	}
+
 	a.gate.unlock()
 	switch {
 	case !holds:
@@ -157,15 +176,18 @@ func (a *activation) Change(ctx context.Context, d wire.Draft) (err error) {
 	case !taken:
 		return fmt.Errorf("state %s of %s: %w", d.Name(), a.id(), wire.ErrNestedUpdate)
 	}
+
 	write := commit.Write{Key: c.key, Delete: true}
 	if !deletes {
 		stopwatchOf(t).restart() // encoding a large state counts as work of the method
 		write = c.write(&a.gate, in, a.host.Limit)
 		stopwatchOf(t).pause()
 	}
+
 	if err := a.host.attempts.wrote(attempt, a, write); err != nil {
 		return a.doom(in, d, err)
 	}
+
 	a.reportOwn(t, in)
 	stopwatchOf(t).restart()
 	return nil
@@ -193,6 +215,7 @@ func (a *activation) report(in *link.Branch) {
 		in.Doom(fmt.Errorf("%s: %w", a.id(), errOver))
 		return
 	}
+
 	in.Merge(r)
 }
 
@@ -200,10 +223,12 @@ func (a *activation) report(in *link.Branch) {
 func (a *activation) Field(number uint32, made func() wire.Cell) wire.Cell {
 	a.gate.lock()
 	defer a.gate.unlock()
+
 	c := a.states.find(number)
 	if c == nil {
 		c = a.states.add(commit.StateKey{Grain: a.id(), State: number}, made())
 	}
+
 	return c.Cell
 }
 

@@ -32,18 +32,21 @@ type counts struct {
 
 // Stats returns the present figures. It looks at each shard of the table, but at no activation.
 func (h *Host) Stats() Stats {
-	l, c := &h.limits, &h.counts
+	l := &h.limits
+	c := &h.counts
 	s := Stats{
 		Calls: l.calls.Load(), Waiting: c.waiting.Load(), Bytes: l.bytes.Load(),
 		Refused:   Refused{Grain: l.atGrain.Load(), Calls: l.atHost.Load(), Bytes: l.tooBig.Load(), Expired: c.expired.Load()},
 		Collected: Collected{Idle: c.idle.Load(), Memory: c.memory.Load(), Requested: c.requested.Load()},
 	}
+
 	for i := range h.table.shards {
 		s.Calls -= h.table.shards[i].room.Load()
 		h.table.shards[i].mu.Lock()
 		s.Activations += len(h.table.shards[i].list)
 		h.table.shards[i].mu.Unlock()
 	}
+
 	return s
 }
 
@@ -55,6 +58,7 @@ func (h *Host) Len() (n int) {
 		n += len(s.list)
 		s.mu.Unlock()
 	}
+
 	return n
 }
 
@@ -71,6 +75,7 @@ func (h *Host) Counts() map[string]int {
 		n[a.id().Kind()]++
 		return true
 	})
+
 	return n
 }
 

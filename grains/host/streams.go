@@ -31,9 +31,11 @@ func (a *activation) Streams() *wire.Streams {
 func (g *gate) openStreams(create func() *wire.Streams) *wire.Streams {
 	g.lock()
 	defer g.unlock()
+
 	if g.streams == nil {
 		g.streams = create()
 	}
+
 	return g.streams
 }
 
@@ -46,6 +48,7 @@ func (g *gate) endStreams() {
 	streams := g.streams
 	g.streams = nil
 	g.unlock()
+
 	if streams != nil {
 		streams.Close()
 	}
@@ -65,7 +68,9 @@ func (h *Host) EndStreamsOf(principal string) {
 	for _, a := range h.table.all() {
 		a.gate.lock()
 		streams := a.gate.streams
-		if a.gate.unlock(); streams != nil {
+		a.gate.unlock()
+
+		if streams != nil {
 			streams.Revoke(principal)
 		}
 	}
@@ -135,9 +140,11 @@ func (a *activation) Keep(ctx context.Context, lost func(why error)) (release fu
 	t.marks.set(keptByIterator)
 	t.kept.Add(1)
 	t.cancellable().lost.Store(&lost)
+
 	if why := t.isLost(); why != nil {
 		lost(why)
 	}
+
 	return func() {
 		t.finish()
 		a.leave(t)
@@ -151,17 +158,21 @@ func (g *gate) joinsStream(t *turn, r *request) bool {
 	if !ok || r.in != nil {
 		return false
 	}
+
 	g.lock()
 	streams := g.streams
 	serves := g.phase == serving && g.impl != nil
 	g.unlock()
+
 	if streams == nil || !serves || !what.Joins(streams) {
 		return false
 	}
+
 	t.state |= pinned // there is nothing to give up
 	if r.admitted != nil {
 		r.admitted()
 	}
+
 	return true
 }
 
@@ -179,6 +190,7 @@ func (a *activation) Yielded(ctx context.Context) error {
 	if t == nil || t.opened.Load() == nil {
 		return nil
 	}
+
 	err := &wire.CallError{To: a.id(), Method: t.method.Info().Name, Cause: wire.ErrYieldInBlock}
 	t.opened.Load().Doom(err)
 	return err

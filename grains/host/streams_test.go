@@ -87,6 +87,7 @@ func collect(s iter.Seq2[int64, error]) (all []int64, errs []error) {
 			all = append(all, v)
 		}
 	}
+
 	return all, errs
 }
 
@@ -130,6 +131,7 @@ func TestTheMethodOfAStreamRunsInTurns(t *testing.T) {
 		ctx := within(t, 20*time.Second)
 		other := w.key(1, 1)
 		var reads int
+
 		s := w.list(ctx, w.silos[0], key, func(ctx context.Context, g *grain, yield func(int64, error) bool) {
 			for i := range int64(100) {
 				g.turns++
@@ -140,17 +142,20 @@ func TestTheMethodOfAStreamRunsInTurns(t *testing.T) {
 				if cycle := g.call(ctx, g.GrainID().Key(), nothing); !errors.Is(cycle, wire.ErrCycle) {
 					err = fmt.Errorf("a call of itself: %w", cycle)
 				}
+
 				if !yield(i, err) {
 					return
 				}
 			}
 		})
+
 		for v, err := range s {
 			require.NoError(t, err)
 			require.EqualValues(t, reads, v)
 			reads++
 			require.NoError(t, w.call(ctx, w.silos[0], key, nothing))
 		}
+
 		require.Equal(t, 100, reads)
 		require.EqualValues(t, 100, w.value(key))
 	})
@@ -199,6 +204,7 @@ func TestAReaderThatBreaksOff(t *testing.T) {
 				g.turns++
 				ended <- ctx.Err()
 			}()
+
 			for i := int64(0); yield(i, nil); i++ {
 			}
 		}) {
@@ -207,6 +213,7 @@ func TestAReaderThatBreaksOff(t *testing.T) {
 				break
 			}
 		}
+
 		select {
 		case err := <-ended:
 			require.ErrorIs(t, err, context.Canceled)
@@ -222,20 +229,25 @@ func TestAReaderThatIsCancelled(t *testing.T) {
 	eachPlace(t, func(t *testing.T, w *world, key string) {
 		ctx, cancel := context.WithCancel(within(t, 20*time.Second))
 		defer cancel()
+
 		ended := make(chan error, 1)
 		_, errs := collect(w.list(ctx, w.silos[0], key, func(ctx context.Context, _ *grain, yield func(int64, error) bool) {
 			for i := range int64(8) { // the first batch
 				yield(i, nil)
 			}
+
 			within, end := context.WithTimeout(ctx, time.Hour) // made in one turn, and used in another
 			defer end()
+
 			if yield(8, nil) {
 				cancel()
 				<-within.Done()
 			}
+
 			ended <- within.Err()
 		}))
 		require.Len(t, errs, 1)
+
 		select {
 		case err := <-ended:
 			require.ErrorIs(t, err, context.Canceled)
@@ -260,6 +272,7 @@ func TestABlockMustNotYield(t *testing.T) {
 				yield(2, nil)
 				return nil
 			})
+
 			yield(3, nil)
 		}))
 		require.Equal(t, []int64{1}, all)
@@ -285,14 +298,17 @@ func TestAStreamInABlock(t *testing.T) {
 				}
 			}))
 			assert.Equal(t, numbers(30), all)
+
 			return errors.Join(errs...)
 		}))
+
 		require.EqualValues(t, 30, w.value(key))
 	})
 }
 
 func TestStreamsAreBounded(t *testing.T) {
 	t.Parallel()
+
 	w := start(t, 1)
 	ctx := within(t, 20*time.Second)
 	var stops []func()
@@ -305,12 +321,15 @@ func TestStreamsAreBounded(t *testing.T) {
 			stop()
 			break
 		}
+
 		stops = append(stops, stop)
 	}
+
 	require.Len(t, stops, 64)
 	for _, stop := range stops {
 		stop()
 	}
+
 	soon(t, "there is room again", func() bool {
 		_, errs := collect(w.list(ctx, w.silos[0], "a", upTo(1)))
 		return len(errs) == 0
@@ -320,6 +339,7 @@ func TestStreamsAreBounded(t *testing.T) {
 // A grain that moves loses its streams, and ends their methods.
 func TestAStreamWhoseGrainMoves(t *testing.T) {
 	t.Parallel()
+
 	w := start(t, 3)
 	key := w.key(1, 0)
 	ctx := within(t, 20*time.Second)
@@ -331,23 +351,29 @@ func TestAStreamWhoseGrainMoves(t *testing.T) {
 		for i := int64(0); yield(i, nil); i++ {
 		}
 	}) {
-		if lost = err; err != nil {
+		lost = err
+		if err != nil {
 			break
 		}
+
 		require.Equal(t, got, v)
-		if got++; got == 20 {
+		got++
+		if got == 20 {
 			w.up(2, w.silos[0], w.silos[2])
 		}
 	}
+
 	require.ErrorIs(t, lost, wire.ErrStreamLost)
 	require.NotErrorIs(t, lost, wire.ErrNotExecuted)
 	require.GreaterOrEqual(t, got, int64(20))
+
 	<-ended
 }
 
 // Replies that are lost are asked for again: no element is missing, and none comes twice.
 func TestAStreamWhoseRepliesAreLost(t *testing.T) {
 	t.Parallel()
+
 	w := start(t, 2)
 	key := w.key(1, 0)
 	var mu sync.Mutex
@@ -355,18 +381,22 @@ func TestAStreamWhoseRepliesAreLost(t *testing.T) {
 	w.loses = func(_ *node, b []byte) bool {
 		mu.Lock()
 		defer mu.Unlock()
+
 		if len(lost) == 0 {
 			return false
 		}
+
 		is := lost[0]
 		lost = lost[1:]
 		return is
 	}
+
 	rapid.Check(t, func(rt *rapid.T) {
 		n := rapid.Int64Range(0, 400).Draw(rt, "elements")
 		mu.Lock()
 		lost = rapid.SliceOfN(rapid.Bool(), 0, 6).Draw(rt, "lost")
 		mu.Unlock()
+
 		all, errs := collect(w.listAs(within(t, 20*time.Second), w.silos[0], key, &listsAgain, upTo(n)))
 		require.Empty(rt, errs)
 		require.Equal(rt, numbers(n), all)
@@ -376,6 +406,7 @@ func TestAStreamWhoseRepliesAreLost(t *testing.T) {
 // The beginning of a method that does not say that it may run twice is not run again.
 func TestAStreamIsBegunOnce(t *testing.T) {
 	t.Parallel()
+
 	w := start(t, 2)
 	var lost, began atomic.Int32
 	w.loses = func(*node, []byte) bool { return lost.Add(1) == 1 }
@@ -413,6 +444,7 @@ func TestAReaderThatPauses(t *testing.T) {
 				<-ended
 			}
 		}
+
 		require.Equal(t, 1, lost)
 		time.Sleep(time.Minute)
 		synctest.Wait()
@@ -424,7 +456,8 @@ func TestAReaderThatPauses(t *testing.T) {
 func TestASuspendedIteratorEndsAfterAStopThatGaveUp(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		n, w := hermit(t, host.Config{}), &world{t: t}
+		n := hermit(t, host.Config{})
+		w := &world{t: t}
 		var ended atomic.Bool
 		next, stop := iter.Pull2(w.list(t.Context(), n, "a", func(_ context.Context, _ *grain, yield func(int64, error) bool) {
 			defer ended.Store(true)
@@ -432,6 +465,7 @@ func TestASuspendedIteratorEndsAfterAStopThatGaveUp(t *testing.T) {
 			}
 		}))
 		defer stop()
+
 		_, err, _ := next()
 		require.NoError(t, err)
 		let := make(chan struct{})
@@ -441,6 +475,7 @@ func TestASuspendedIteratorEndsAfterAStopThatGaveUp(t *testing.T) {
 		require.ErrorContains(t, n.host.Stop(within(t, time.Second)), "still runs a turn")
 		synctest.Wait()
 		require.False(t, ended.Load())
+
 		close(let)
 		synctest.Wait()
 		require.True(t, ended.Load())
@@ -455,6 +490,7 @@ func TestElementsThatAreLarge(t *testing.T) {
 		const size = 30_000
 		var sum, largest int
 		w.loses = func(*node, []byte) bool { return false }
+
 		m := wire.StreamMethod[string, string]{
 			Number: 20, Name: "List", Args: wire.StringCodec[string](), Element: wire.StringCodec[string](),
 			Do: func(_ context.Context, _ any, _ string) iter.Seq2[string, error] {
@@ -464,19 +500,25 @@ func TestElementsThatAreLarge(t *testing.T) {
 							return
 						}
 					}
+
 					yield(strings.Repeat("x", 2<<20), nil)
 				}
 			},
 		}
+
 		for _, n := range w.silos {
 			n.host.Kinds[kindName].Grain().Methods[20] = &m
 		}
+
 		var last error
 		for s, err := range wire.Stream(within(t, 20*time.Second), wire.NewRef(w.silos[0], kindName, key), &m, "") {
-			if last = err; err == nil {
-				sum, largest = sum+1, max(largest, len(s))
+			last = err
+			if err == nil {
+				sum = sum + 1
+				largest = max(largest, len(s))
 			}
 		}
+
 		if w.key(1, 0) == key {
 			require.ErrorIs(t, last, wire.ErrTooLarge)
 			require.Equal(t, 20, sum)
@@ -491,6 +533,7 @@ func TestElementsThatAreLarge(t *testing.T) {
 // where there was no error, and no method is left standing in its yield.
 func TestStreamsUnderMoves(t *testing.T) {
 	t.Parallel()
+
 	w := start(t, 3)
 	seed := rand.Uint64()
 	t.Cleanup(func() {
@@ -498,12 +541,14 @@ func TestStreamsUnderMoves(t *testing.T) {
 			t.Logf("seed %d", seed)
 		}
 	})
+
 	var began, ended, whole, broken atomic.Int32
 	counts := func(ctx context.Context, g *grain, yield func(int64, error) bool) {
 		began.Add(1)
 		defer ended.Add(1)
 		upTo(150)(ctx, g, yield)
 	}
+
 	var readers sync.WaitGroup
 	for i := range 6 {
 		readers.Go(func() {
@@ -513,20 +558,25 @@ func TestStreamsUnderMoves(t *testing.T) {
 				if r.IntN(2) == 0 {
 					ctx, cancel = context.WithTimeout(t.Context(), 20*time.Second)
 				}
+
 				last := int64(r.IntN(300)) // where the reader breaks off, if it comes that far
 				var next int64
 				var failed error
 				for v, err := range w.list(ctx, w.silos[r.IntN(3)], w.key(r.IntN(3), 0), counts) {
-					if failed = err; err != nil {
+					failed = err
+					if err != nil {
 						break
 					}
 					if !assert.Equal(t, next, v) {
 						break
 					}
-					if next++; v == last {
+
+					next++
+					if v == last {
 						break
 					}
 				}
+
 				switch {
 				case failed != nil:
 					broken.Add(1)
@@ -536,10 +586,12 @@ func TestStreamsUnderMoves(t *testing.T) {
 					whole.Add(1)
 					assert.EqualValues(t, min(last+1, 150), next)
 				}
+
 				cancel()
 			}
 		})
 	}
+
 	over := make(chan struct{})
 	var moves sync.WaitGroup
 	moves.Go(func() {
@@ -552,6 +604,7 @@ func TestStreamsUnderMoves(t *testing.T) {
 					up = append(up, s)
 				}
 			}
+
 			w.up(n, up...)
 			select {
 			case <-over:
@@ -560,13 +613,16 @@ func TestStreamsUnderMoves(t *testing.T) {
 			}
 		}
 	})
+
 	readers.Wait()
 	close(over)
 	moves.Wait()
 	t.Logf("%d whole, %d broken", whole.Load(), broken.Load())
 	require.Positive(t, whole.Load())
+
 	for _, n := range w.silos { // what a reader's close did not reach ends with its grain
 		require.NoError(t, n.host.Stop(within(t, 20*time.Second)))
 	}
+
 	require.Equal(t, began.Load(), ended.Load())
 }

@@ -30,21 +30,26 @@ func (h *Host) Survey(turns int) Survey {
 		s.Kinds[a.id().Kind()]++
 		a.gate.mu.Lock()
 		defer a.gate.mu.Unlock()
+
 		if a.gate.busyState == nil {
 			return true
 		}
+
 		s.Queue = max(s.Queue, a.gate.turnstile.Queued())
 		if len(a.gate.turns) == 0 || turns <= 0 {
 			return true
 		}
+
 		now := h.Now()
 		for _, t := range a.gate.turns {
 			if name := t.method.Info().Name; t.began != 0 && name != "" {
 				s.add(Turn{a.id().Kind(), a.id().Key(), name, t.began.since(now)}, turns)
 			}
 		}
+
 		return true
 	})
+
 	return s
 }
 

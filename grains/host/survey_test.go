@@ -12,10 +12,12 @@ import (
 // Survey keeps the longest turns, the longest first.
 func TestSurveyKeepsTheLongest(t *testing.T) {
 	t.Parallel()
+
 	var s Survey
 	for _, d := range []time.Duration{3, 1, 9, 5, 5, 7, 2} {
 		s.add(Turn{For: d}, 3)
 	}
+
 	require.Equal(t, []Turn{{For: 9}, {For: 7}, {For: 5}}, s.Turns)
 }
 
@@ -29,5 +31,6 @@ func TestStamps(t *testing.T) {
 		}
 		require.Zero(t, stampOf(began+time.Second).since(began), "clocks of two processors may differ")
 	}
+
 	require.LessOrEqual(t, unsafe.Sizeof(turn{}), uintptr(160), "each call allocates one: beyond that it takes the next size")
 }

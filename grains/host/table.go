@@ -51,9 +51,11 @@ func (t *table) remove(a *activation) {
 		t.removeWorker(a)
 		return
 	}
+
 	s, hash := t.locate(a.id())
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.find(hash, a.id()) == a {
 		s.remove(a)
 	}
@@ -64,9 +66,11 @@ func (t *table) removeWorker(a *activation) {
 	s, _ := t.locate(a.id())
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if hash := t.workerHash(a); s.find(hash, a.id()) == a {
 		s.remove(a)
 	}
+
 	c := s.pool(a.id())
 	c.idle = without(c.idle, a)
 	s.dropIfEmpty(a.id(), c)
@@ -86,6 +90,7 @@ func (t *table) all() []*activation {
 		all = append(all, s.list...)
 		s.mu.Unlock()
 	}
+
 	return all
 }
 
@@ -100,9 +105,11 @@ func (t *table) each(f func(*activation) bool) { t.eachPausing(time.Millisecond,
 // eachPausing is each, with the longest pause after a chunk.
 func (t *table) eachPausing(longest time.Duration, f func(*activation) bool) {
 	var some [chunk]*activation
-	looked, since := 0, time.Now()
+	looked := 0
+	since := time.Now()
 	for i := range t.shards {
 		s := &t.shards[i]
+
 		// From the end, because a removal moves the last activation into the gap.
 		for end := math.MaxInt; end > 0; {
 			s.mu.Lock()
@@ -110,17 +117,21 @@ func (t *table) eachPausing(longest time.Duration, f func(*activation) bool) {
 			begin := max(0, end-chunk)
 			n := copy(some[:], s.list[begin:end])
 			s.mu.Unlock()
+
 			end = begin
 			for _, a := range some[:n] {
 				if !f(a) {
 					return
 				}
 			}
-			if looked += n; looked >= chunk {
+
+			looked += n
+			if looked >= chunk {
 				// While some goroutine can always run, Go polls its connections only every ten milliseconds.
 				// So the walk takes half of the time, and calls find a free processor.
 				time.Sleep(min(time.Since(since), longest))
-				looked, since = 0, time.Now()
+				looked = 0
+				since = time.Now()
 			}
 		}
 	}

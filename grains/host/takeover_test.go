@@ -19,12 +19,14 @@ func TestACallThatItsRetryHasOvertakenEnds(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		w := start(t, 2)
-		ctx, key := within(t, 20*time.Second), w.key(1, 0)
+		ctx := within(t, 20*time.Second)
+		key := w.key(1, 0)
 		var first []byte
 		w.loses = func(_ *node, request []byte) bool {
 			first = slices.Clone(request)
 			return true
 		}
+
 		var runs atomic.Int64
 		deposit := func(ctx context.Context, g *grain) error {
 			if runs.Add(1) == 1 { // this run only records the request
@@ -32,6 +34,7 @@ func TestACallThatItsRetryHasOvertakenEnds(t *testing.T) {
 			}
 			return adds(5)(ctx, g)
 		}
+
 		id, unknown := txn.IDOf(w.call(ctx, w.silos[0], key, deposit))
 		require.True(t, unknown)
 		w.loses = nil

@@ -31,14 +31,17 @@ func (c *cell) awaitReadable(ctx context.Context, g *gate, lines *lines, in *lin
 	if c.dirty && c.owner == attempt {
 		return nil
 	}
+
 	if attempt.N > 1 { // the attempt before is aborted, and the notice may still be on its way
 		// The two flags are committed and stale.
 		c.versions.Finished(commit.Attempt{ID: attempt.ID, N: attempt.N - 1}, false, false)
 	}
+
 	waited := update && g.turnstile.Passed(c.reader)
 	if waited { // else this attempt could commit before the reader, which would fail, and all that depend on it too
 		g.waitWhile(ctx, tuning.Get().GiveWayAfter, func() bool { return g.turnstile.Passed(c.reader) })
 	}
+
 	if c.owner != attempt && c.versions.Undecided(c.planned) && !lines.has(commit.Place{Attempt: attempt, Grain: c.key.Grain}) {
 		if !c.outwaitPlanned(ctx, g, in) {
 			return errGivesWay
@@ -46,13 +49,16 @@ func (c *cell) awaitReadable(ctx context.Context, g *gate, lines *lines, in *lin
 	} else if !waited && !c.versions.Unsettled() {
 		return nil
 	}
+
 	if !g.waitWhile(ctx, tuning.Get().OutcomeTime, c.versions.Unsettled) && ctx.Err() == nil {
 		c.versions.Trust()
 	}
+
 	// The gate was unlocked during the waits, so the attempt may have lost the lock.
 	if by, _ := g.turnstile.Held(); by.Attempt != attempt || ctx.Err() != nil {
 		return errOver
 	}
+
 	return nil
 }
 
@@ -66,6 +72,7 @@ func (c *cell) outwaitPlanned(ctx context.Context, g *gate, in *link.Branch) boo
 	if g.waitWhile(ctx, tuning.Get().WoundAfter, undecided) {
 		return true
 	}
+
 	wounds := g.signal(g.turnstile.WoundPassed(in.Holder))
 	g.unlockAndWound(wounds)
 	g.lock()
@@ -73,5 +80,6 @@ func (c *cell) outwaitPlanned(ctx context.Context, g *gate, in *link.Branch) boo
 	if in.Mode&link.ModePlanned == 0 { // else others may wait for the attempt itself
 		limit = backoff.Doubled(limit, int(min(in.Holder.Attempt.N-1, 8)), tuning.Get().OutcomeTime)
 	}
+
 	return g.waitWhile(ctx, limit, undecided)
 }

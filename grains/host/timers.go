@@ -44,6 +44,7 @@ func (s *timers) holdBack(a *activation, n retirement) {
 	s.mu.Lock()
 	_, has := s.all[a]
 	s.mu.Unlock()
+
 	if has {
 		s.retiring.Store(a, n)
 	}
@@ -56,11 +57,14 @@ func (s *timers) retirementOf(a *activation) (_ retirement, ok bool) {
 	if !ok {
 		return retirement{}, false
 	}
-	n, now := v.(retirement), a.host.now()
+
+	n := v.(retirement)
+	now := a.host.now()
 	if !a.gate.isHere() || a.gate.unusedFor(now) < now-n.since {
 		s.retiring.CompareAndDelete(a, n)
 		return retirement{}, false
 	}
+
 	return n, true
 }
 
@@ -78,12 +82,14 @@ func (s *timers) heldBack() iter.Seq2[*activation, retirement] {
 func (s *timers) add(t *timer) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.all == nil {
 		s.all = map[*activation]map[*timer]struct{}{}
 	}
 	if s.all[t.at] == nil {
 		s.all[t.at] = map[*timer]struct{}{}
 	}
+
 	s.all[t.at][t] = struct{}{}
 	s.count.Add(1)
 }
@@ -91,8 +97,10 @@ func (s *timers) add(t *timer) {
 func (s *timers) remove(t *timer) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.count.Add(-1)
-	if delete(s.all[t.at], t); len(s.all[t.at]) == 0 {
+	delete(s.all[t.at], t)
+	if len(s.all[t.at]) == 0 {
 		delete(s.all, t.at)
 	}
 }
@@ -102,9 +110,11 @@ func (s *timers) end(a *activation) {
 	if s.count.Load() == 0 {
 		return
 	}
+
 	s.mu.Lock()
 	all := slices.Collect(maps.Keys(s.all[a]))
 	s.mu.Unlock()
+
 	for _, t := range all {
 		t.stop()
 	}
@@ -115,6 +125,7 @@ func (s *timers) endAll() {
 	s.mu.Lock()
 	all := slices.Collect(maps.Keys(s.all))
 	s.mu.Unlock()
+
 	for _, a := range all {
 		s.end(a)
 	}
@@ -155,10 +166,12 @@ func (t *timer) stop() {
 	next := t.next
 	t.next = nil
 	t.mu.Unlock()
+
 	if next != nil {
 		next.Stop()
 		t.at.host.timers.remove(t)
 		t.at.host.timers.failing.Delete(t)
+
 		if t.Ended != nil {
 			t.Ended()
 		}
@@ -183,14 +196,18 @@ func (t *timer) tick() {
 	if t.isOver() {
 		return
 	}
-	v, err := notRun, error(nil)
+
+	v := notRun
+	var err error
 	if _, leaves := t.at.host.timers.retirementOf(t.at); !leaves {
 		v, err = t.at.run(t.at.host.life, &request{method: t.method, name: t.Name, traits: t.Traits, what: t, internal: true})
 	}
+
 	if err == errEnded || t.at.host.life.Err() != nil {
 		t.stop()
 		return
 	}
+
 	wait := t.Every
 	switch {
 	case v == notRun:
@@ -199,14 +216,17 @@ func (t *timer) tick() {
 	case t.Every == 0:
 		t.stop()
 	}
+
 	if v != notRun {
 		t.note(err)
 	}
 	if v != notRun || err != nil {
 		t.report(err)
 	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	if t.next != nil {
 		t.next = time.AfterFunc(wait, t.tick)
 	}
@@ -239,7 +259,9 @@ func (t *timer) report(err error) {
 		t.fails = 0
 		return
 	}
-	if t.fails++; t.fails&(t.fails-1) == 0 {
+
+	t.fails++
+	if t.fails&(t.fails-1) == 0 {
 		t.at.host.Logger.Warn("a timer's turn failed", slog.String("grain", t.at.id().String()), slog.String("timer", t.Name),
 			slog.Any("error", err), slog.Int("in a row", t.fails))
 	}
@@ -248,15 +270,19 @@ func (t *timer) report(err error) {
 // note takes the result of a tick that has run.
 func (t *timer) note(err error) {
 	all, failed := &t.at.host.timers, t.failure.Err() != nil
-	if t.failure.Note(err); err == nil {
+	t.failure.Note(err)
+	if err == nil {
 		if failed {
 			all.failing.Delete(t)
 		}
 		return
 	}
+
 	count, _ := all.failed.LoadOrStore(t.at.id().Kind(), new(atomic.Int64))
 	count.(*atomic.Int64).Add(1)
-	if all.failing.LoadOrStore(t, time.Now()); t.isOver() {
+	all.failing.LoadOrStore(t, time.Now())
+
+	if t.isOver() {
 		all.failing.Delete(t)
 	}
 }
@@ -270,21 +296,29 @@ func (h *Host) Examine(f *wire.Findings) {
 		since  time.Time
 		count  int
 	}
+
 	kinds := map[string]sum{}
 	for key, value := range h.timers.failing.Range {
-		t, since := key.(*timer), value.(time.Time)
+		t := key.(*timer)
+		since := value.(time.Time)
 		s := kinds[t.at.id().Kind()]
-		if s.count++; s.oldest == nil || since.Before(s.since) {
-			s.oldest, s.since = t, since
+		s.count++
+
+		if s.oldest == nil || since.Before(s.since) {
+			s.oldest = t
+			s.since = since
 		}
+
 		kinds[t.at.id().Kind()] = s
 	}
+
 	for kind, s := range kinds {
 		s.oldest.failure.Report(f, wire.Trouble{
 			Area: wire.AreaTimer, Name: kind, What: "ticks fail", Next: "Fix the timer's function, or what the cause names",
 			Cause: s.oldest.Name + " of " + s.oldest.at.id().String(), Count: s.count,
 		})
 	}
+
 	for kind, count := range h.timers.failed.Range {
 		f.Figure("martinelli_timer_failures_total", "Ticks of timers that have failed here.", float64(count.(*atomic.Int64).Load()), "kind", kind.(string))
 	}

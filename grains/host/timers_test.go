@@ -21,6 +21,7 @@ func ticking(t *testing.T, begin func(g *grain) (*grains.Timer, error)) (*world,
 		_, err := begin(g)
 		return err
 	}
+
 	key := w.key(0, 0)
 	require.NoError(t, w.call(t.Context(), w.silos[0], key, nothing))
 	return w, key
@@ -39,12 +40,18 @@ func TestATimerTicks(t *testing.T) {
 				if len(at) == 2 {
 					panic("a bad tick")
 				}
+
 				return errors.New("another")
 			})
 		})
+
 		time.Sleep(4 * time.Minute)
 		var seen []time.Duration
-		require.NoError(t, w.call(t.Context(), w.silos[0], key, func(context.Context, *grain) error { seen = at; return nil }))
+		require.NoError(t, w.call(t.Context(), w.silos[0], key, func(context.Context, *grain) error {
+			seen = at
+			return nil
+		}))
+
 		require.Equal(t, []time.Duration{time.Minute, 2*time.Minute + 5*time.Second, 3*time.Minute + 10*time.Second}, seen)
 	})
 }
@@ -54,8 +61,12 @@ func TestATimerTicksOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var ticks atomic.Int64
 		ticking(t, func(g *grain) (*grains.Timer, error) {
-			return grains.After(g, time.Minute, func(context.Context) error { ticks.Add(1); return nil })
+			return grains.After(g, time.Minute, func(context.Context) error {
+				ticks.Add(1)
+				return nil
+			})
 		})
+
 		time.Sleep(time.Minute - 1)
 		require.Zero(t, int(ticks.Load()))
 		time.Sleep(time.Hour)
@@ -72,18 +83,26 @@ func TestATickIsATurn(t *testing.T) {
 			if busy {
 				t.Error("two turns run")
 			}
+
 			busy = true
 			time.Sleep(700 * time.Millisecond)
 			busy = false
+
 			return nil
 		}
+
 		var ticks atomic.Int64
 		w, key := ticking(t, func(g *grain) (*grains.Timer, error) {
-			return grains.Every(g, time.Second, func(ctx context.Context) error { ticks.Add(1); return alone(ctx) })
+			return grains.Every(g, time.Second, func(ctx context.Context) error {
+				ticks.Add(1)
+				return alone(ctx)
+			})
 		})
+
 		for range 20 {
 			require.NoError(t, w.call(t.Context(), w.silos[0], key, func(ctx context.Context, _ *grain) error { return alone(ctx) }))
 		}
+
 		require.Greater(t, int(ticks.Load()), 5)
 	})
 }
@@ -95,9 +114,13 @@ func TestATimerEnds(t *testing.T) {
 		var ticks atomic.Int64
 		var timer *grains.Timer
 		w, key := ticking(t, func(g *grain) (_ *grains.Timer, err error) {
-			timer, err = grains.Every(g, time.Second, func(context.Context) error { ticks.Add(1); return nil })
+			timer, err = grains.Every(g, time.Second, func(context.Context) error {
+				ticks.Add(1)
+				return nil
+			})
 			return timer, err
 		})
+
 		time.Sleep(10*time.Second + time.Millisecond)
 		require.Equal(t, 10, int(ticks.Load()))
 		timer.Stop()
@@ -105,14 +128,20 @@ func TestATimerEnds(t *testing.T) {
 		time.Sleep(time.Minute)
 		require.Equal(t, 10, int(ticks.Load()))
 
-		require.NoError(t, w.call(t.Context(), w.silos[0], key, func(_ context.Context, g *grain) error { grains.Deactivate(g); return nil }))
+		require.NoError(t, w.call(t.Context(), w.silos[0], key, func(_ context.Context, g *grain) error {
+			grains.Deactivate(g)
+			return nil
+		}))
+
 		require.NoError(t, w.call(t.Context(), w.silos[0], key, nothing))
 		time.Sleep(10 * time.Second)
 		require.GreaterOrEqual(t, int(ticks.Load()), 19)
+
 		before := int(ticks.Load())
 		time.Sleep(2 * time.Hour) // the idle time is one
 		require.Zero(t, w.silos[0].host.Activations(kindName))
 		require.LessOrEqual(t, int(ticks.Load())-before, 5500)
+
 		before = int(ticks.Load())
 		time.Sleep(time.Hour)
 		require.Equal(t, before, int(ticks.Load()))
@@ -121,9 +150,11 @@ func TestATimerEnds(t *testing.T) {
 
 func TestTimersThatCannotBe(t *testing.T) {
 	t.Parallel()
+
 	_, err := grains.Every(&grain{}, 0, nil)
 	require.EqualError(t, err, "the period of a timer is 0s: it must be positive; time.Minute is accepted")
 	require.ErrorAs(t, err, new(*grains.Invalid))
+
 	_, err = grains.After(&grain{}, -time.Second, nil)
 	require.EqualError(t, err, "the delay of a timer is -1s: it must not be negative; time.Minute is accepted")
 	_, err = grains.Every(&grain{}, time.Second, nil)
@@ -147,8 +178,10 @@ func TestBusyTimersDoNotKeepTheirGrain(t *testing.T) {
 							return nil
 						}, o...)
 					}
+
 					return timer, err
 				})
+
 				time.Sleep(59 * time.Minute) // the idle time is an hour
 				require.Equal(t, 1, w.silos[0].host.Activations(kindName))
 				time.Sleep(32 * time.Minute)
@@ -170,6 +203,7 @@ func TestACallKeepsTheTimersOfAGrainThatWasAboutToLeave(t *testing.T) {
 				return nil
 			})
 		})
+
 		began := time.Now()
 		time.Sleep(6 * time.Minute) // the call comes just before the end of the first tick
 		require.NoError(t, w.call(t.Context(), w.silos[0], key, nothing))
@@ -177,6 +211,7 @@ func TestACallKeepsTheTimersOfAGrainThatWasAboutToLeave(t *testing.T) {
 		require.EqualValues(t, 13, ticks.Load(), "none has begun after 75 minutes")
 		require.Equal(t, 1, w.silos[0].host.Activations(kindName))
 		require.NoError(t, w.call(t.Context(), w.silos[0], key, nothing))
+
 		time.Sleep(19 * time.Minute)
 		require.EqualValues(t, 16, ticks.Load())
 		time.Sleep(2 * time.Hour)
@@ -191,18 +226,24 @@ func TestAGrainIsLostDuringATick(t *testing.T) {
 		t.Run(period.String(), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				lasting := func(d time.Duration) func(context.Context) error {
-					return func(context.Context) error { time.Sleep(d); return nil }
+					return func(context.Context) error {
+						time.Sleep(d)
+						return nil
+					}
 				}
+
 				w, _ := ticking(t, func(g *grain) (*grains.Timer, error) {
 					if _, err := grains.After(g, 0, lasting(2*time.Second), grains.ReadOnly); err != nil {
 						return nil, err
 					}
 					return grains.Every(g, period, lasting(300*time.Millisecond), grains.ReadOnly)
 				})
+
 				h := w.silos[0].host
 				time.Sleep(time.Second)
 				h.LoseAll()
 				require.Equal(t, 1, h.Retiring())
+
 				time.Sleep(20 * time.Minute) // idle grains are looked for every 15
 				require.Zero(t, h.Activations(kindName))
 				require.Zero(t, h.Retiring(), "the activation stays in memory")

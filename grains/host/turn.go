@@ -124,15 +124,18 @@ func (t *turn) cancellable() *cancellable {
 	if own := t.ownContext.Load(); own != nil {
 		return own
 	}
+
 	own := &cancellable{}
 	own.Context, own.cancel = context.WithCancelCause(t.Context)
 	if !t.ownContext.CompareAndSwap(nil, own) {
 		own.cancel(nil)
 		return t.ownContext.Load()
 	}
+
 	if t.marks.has(isOver) {
 		own.cancel(errTurnOver)
 	}
+
 	return own
 }
 
@@ -147,6 +150,7 @@ func (t *turn) Err() error {
 	if t.marks.has(isOver) {
 		return context.Canceled
 	}
+
 	return t.Context.Err()
 }
 
@@ -165,6 +169,7 @@ func (t *turn) Below(ctx context.Context) (context.Context, context.CancelCauseF
 	if own, _ := ctx.(*turn); own != t || t.ownContext.Load() != nil {
 		return context.WithCancelCause(ctx)
 	}
+
 	var above context.Context = uncancelled{t}
 	w := t.transactions().newWatched()
 	w.uncancelled = uncancelled{t}
@@ -172,14 +177,17 @@ func (t *turn) Below(ctx context.Context) (context.Context, context.CancelCauseF
 	if w.Watcher != nil {
 		above = w
 	}
+
 	inside, stop := context.WithCancelCause(above)
 	w.stop = stop
 	t.transactions().stop.Store(&w.stop)
+
 	if err := t.isLost(); err != nil {
 		stop(err)
 	} else if t.marks.has(isOver) {
 		stop(errTurnOver)
 	}
+
 	return inside, stop
 }
 
@@ -188,6 +196,7 @@ func (t *turn) stopAttempt(why error) {
 	if txns == nil {
 		return
 	}
+
 	if stop := txns.stop.Load(); stop != nil {
 		(*stop)(why)
 	}
@@ -247,9 +256,11 @@ func (t *turn) block() (id commit.ID, ok bool) {
 	if b == nil {
 		b = t.in
 	}
+
 	if b == nil {
 		return commit.ID{}, false
 	}
+
 	return b.Holder.Attempt.ID, true
 }
 
@@ -258,6 +269,7 @@ func (t *turn) links(in *link.Branch) []link.Link {
 	if t == nil {
 		return nil
 	}
+
 	var links []link.Link
 	switch {
 	case !t.isAwaited(in):
@@ -271,6 +283,7 @@ func (t *turn) links(in *link.Branch) []link.Link {
 			}
 		}
 	}
+
 	return append(links, t.link(in))
 }
 
@@ -298,18 +311,22 @@ func (t *turn) Open(b *link.Branch) {
 	if t.isLost() != nil { // it was lost while the block began
 		b.Doom(t.isLost())
 	}
+
 	late := mutations.Compiled && a.host.faults.expectLate != nil
 	if !late { // before it holds the turn: from then on it may be wounded, by a call on another goroutine
 		a.host.attempts.expect(b.Holder.Attempt, b.Coordinator)
 	}
+
 	var wounds []commit.Attempt
 	if t.mayYield() { // otherwise a wound would not make it give up its turn
 		wounds = a.gate.openBlock(t.call, b)
 	}
+
 	if late {
 		a.host.faults.expectLate()
 		a.host.attempts.expect(b.Holder.Attempt, b.Coordinator)
 	}
+
 	a.gate.wound(wounds)
 }
 
@@ -339,6 +356,7 @@ func (t *turn) Yield(next commit.Holder) error {
 	if err := t.pinAgain(); err != nil {
 		return err
 	}
+
 	return t.activation.mayContinue(t)
 }
 
@@ -367,6 +385,7 @@ func (t *turn) pinAgain() error {
 	if err := t.activation.gate.takeBackWithin(t.Context, t); err != nil {
 		return err
 	}
+
 	return t.activation.pin(t, t)
 }
 

@@ -100,6 +100,7 @@ func (t *turn) partRoot() Root {
 		r.ID = wire.BlockID(call.ID)
 		r.After = call.N
 	}
+
 	return r
 }
 
@@ -153,6 +154,7 @@ func (t *turn) effects() wire.Effects {
 	case t.marks.has(hasChanged):
 		return wire.Changed
 	}
+
 	return 0
 }
 

@@ -59,6 +59,7 @@ func (t *turn) value(key any, above context.Context) any {
 	if t.activation.kind.Of.HidesValue(key) {
 		return nil
 	}
+
 	return above.Value(key)
 }
 

@@ -53,6 +53,7 @@ func (s *txnStates) add(key commit.StateKey, field wire.Cell) *cell {
 	for *last != nil {
 		last = &(*last).next
 	}
+
 	*last = &cell{Cell: field, key: key}
 	return *last
 }
@@ -73,6 +74,7 @@ func (s *txnStates) any(match func(*cell) bool) bool {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -101,6 +103,7 @@ func (s *txnStates) applyNotice(g *gate, n link.Notice, reads []commit.Read) (fo
 			if drafted { // the notice of submission was lost
 				c.versions.Unknown()
 			}
+
 			// The flags of Finished are committed and stale. The cell forgets its version if that builds on an attempt that
 			// has not committed, or if it is stale.
 			c.versions.Finished(n.Attempt, true, false)
@@ -114,6 +117,7 @@ func (s *txnStates) applyNotice(g *gate, n link.Notice, reads []commit.Read) (fo
 			c.versions.Finished(n.Attempt, false, true)
 		}
 	}
+
 	forgo, wounds := g.endAttempt(n)
 	g.unlockAndWound(wounds)
 	return forgo
@@ -124,6 +128,7 @@ func (s *txnStates) applyNotice(g *gate, n link.Notice, reads []commit.Read) (fo
 func (s *txnStates) unloadReminders(g *gate) {
 	g.lock()
 	defer g.unlock()
+
 	_, locked := g.turnstile.Held()
 	if c := s.find(wire.ReminderState); c != nil && !locked && !c.versions.Tentative() {
 		c.versions.Unknown()
@@ -136,6 +141,7 @@ func (c *cell) setOwner(in *link.Branch) (changed bool) {
 	if c.owner == in.Holder.Attempt {
 		return false
 	}
+
 	c.Discard()
 	c.owner, c.dirty, c.draft, c.inPlan = in.Holder.Attempt, false, nil, in.Mode&link.ModePlanned != 0
 	return true
@@ -144,17 +150,22 @@ func (c *cell) setOwner(in *link.Branch) (changed bool) {
 // load reads the state from the ledger. The caller's block has the lock of the state, so nobody else loads it.
 func (c *cell) load(ctx context.Context, g *gate, blocks Coordinator) (version commit.Attempt, err error) {
 	var value []byte
+
 	// A block may assume that the state does not exist, to save the load. The ledger validates that like any read.
 	if !wire.ExpectsAbsent(ctx) {
-		if version, value, err = blocks.Load(ctx, c.key); err != nil {
+		version, value, err = blocks.Load(ctx, c.key)
+		if err != nil {
 			return version, err
 		}
 	}
+
 	if err := c.Load(c.stored(version, value)); err != nil {
 		return version, fmt.Errorf("the stored state is not what this silo's version of the type can decode: %w", &wire.DecodeFailure{Err: err})
 	}
+
 	g.lock()
 	defer g.unlock()
+
 	c.versions.Loaded(version)
 	c.base = patchBase(value)
 	return version, nil
@@ -183,9 +194,13 @@ func patchBase(value []byte) []byte {
 func (c *cell) takeDraft(g *gate, attempt commit.Attempt, d wire.Draft, deletes bool) (holds, taken bool) {
 	by, _ := g.turnstile.Held()
 	holds = by.Attempt == attempt && c.owner == attempt
-	if taken = holds && d.Take(); taken {
-		c.dirty, c.deletes, c.draft = true, deletes, nil
+	taken = holds && d.Take()
+	if taken {
+		c.dirty = true
+		c.deletes = deletes
+		c.draft = nil
 	}
+
 	return holds, taken
 }
 
@@ -194,17 +209,22 @@ func (c *cell) write(g *gate, in *link.Branch, limit int) commit.Write {
 	w := commit.Write{Key: c.key, Value: c.AppendDraft(make([]byte, 0, 64))}
 	g.lock()
 	base := c.base
+
 	if c.owner == in.Holder.Attempt {
 		c.draft = patchBase(w.Value)
 	}
+
 	g.unlock()
+
 	// ModeChecks says that all silos know patches. A value must fit one message, or no other silo could load it. So a larger
 	// one must not get into the ledger as a patch.
 	if base != nil && in.Mode&link.ModeChecks != 0 && len(w.Value) <= limit-patchSlack {
 		if patch, ok := commit.Diff(base, w.Value); ok {
-			w.Value, w.Patch = patch, true
+			w.Value = patch
+			w.Patch = true
 		}
 	}
+
 	return w
 }
 
@@ -214,15 +234,19 @@ const patchSlack = 1 << 10
 // install makes the draft the current version, which is tentative. The gate is locked.
 func (c *cell) install() {
 	c.dirty = false
+
 	// Submitted is false if the attempt has read a version that has turned out to be stale. It will fail, so its value is
 	// not kept.
 	if c.versions.Submitted(c.owner) {
 		c.Install()
-		c.base, c.draft = c.draft, nil
+		c.base = c.draft
+		c.draft = nil
+
 		if c.deletes {
 			c.versions.Deleted()
 		}
 	}
+
 	if c.inPlan {
 		c.planned = c.owner
 	}

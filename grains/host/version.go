@@ -19,16 +19,19 @@ func (h *Host) refuseOtherBuild(req *link.CallRequest, kind *wire.GrainKind, met
 	if kind.Of != nil {
 		own = *kind.Of
 	}
+
 	switch {
 	case !own.Related(req.Of) && !h.faults.mixLineages.On():
 		return &link.CallReply{Status: link.StatusIncompatible, Detail: fmt.Sprintf(
-			"%s, and numbers of methods and fields mean other things in the two (lineage %016x there, %016x here): build both from one history of the file grain_gen.lock",
+			"%s, and numbers of methods and fields mean other things in the two (lineage %016x there, %016x here): "+
+				"build both from one history of the file grain_gen.lock",
 			h.versions(req, own), req.Of.Lineage, own.Lineage)}
 	case method == nil:
 		return &link.CallReply{Status: link.StatusNoMethod, Detail: fmt.Sprintf(
 			"%s, which has no method number %d: finish the upgrade of the silos, if the caller is newer, or build the caller anew, if the method was removed",
 			h.versions(req, own), req.Method)}
 	}
+
 	return nil
 }
 

@@ -34,7 +34,10 @@ func build(n *node, methods ...wire.Handler) {
 
 func TestBuildsTalk(t *testing.T) {
 	t.Parallel()
-	number, text := wire.IntCodec[int64](), wire.StringCodec[string]()
+
+	number := wire.IntCodec[int64]()
+	text := wire.StringCodec[string]()
+
 	for name, test := range map[string]struct {
 		silo, caller *wire.Interface
 		method       uint32
@@ -47,6 +50,7 @@ func TestBuildsTalk(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			w := start(t, 2)
 			build(w.silos[1], echo(1, test.silo, number))
 			at := wire.NewRef(w.silos[0], kindName, w.key(1, 0))
@@ -55,6 +59,7 @@ func TestBuildsTalk(t *testing.T) {
 			require.EqualValues(t, 7, got)
 		})
 	}
+
 	for name, test := range map[string]struct {
 		silo, caller *wire.Interface
 		call         func(context.Context, wire.Ref) error
@@ -84,6 +89,7 @@ func TestBuildsTalk(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			w := start(t, 2)
 			build(w.silos[1], echo(1, test.silo, number))
 			if test.call == nil {
@@ -92,10 +98,12 @@ func TestBuildsTalk(t *testing.T) {
 					return err
 				}
 			}
+
 			err := test.call(within(t, 10e9), wire.NewRef(w.silos[0], kindName, w.key(1, 0)))
 			require.ErrorIs(t, err, test.is)
 			require.NotErrorIs(t, err, grains.ErrUnknown)
 			require.Equal(t, test.is == grains.ErrNoSuchMethod, errors.Is(err, grains.ErrNotExecuted))
+
 			for _, part := range append(test.says, "silo silo-1 ", "called from silo-0", kindName) {
 				require.ErrorContains(t, err, part)
 			}
@@ -125,6 +133,7 @@ func TestLineagesAreKeptApart(t *testing.T) {
 			require.ErrorIs(t, err, grains.ErrIncompatible)
 			continue
 		}
+
 		require.NoError(t, err, "without the check the wrong method has run")
 		require.EqualValues(t, 14, got)
 	}
@@ -133,6 +142,7 @@ func TestLineagesAreKeptApart(t *testing.T) {
 // A silo of an old build that has given a grain to one of the new does not refuse the new one's methods.
 func TestAnOldSiloSendsOnWhatItDoesNotKnow(t *testing.T) {
 	t.Parallel()
+
 	w := unseen(t, 2)
 	number := wire.IntCodec[int64]()
 	build(w.silos[0], echo(1, &older, number))

@@ -44,10 +44,12 @@ func (h *Host) tryWorker(ctx context.Context, to wire.ID, kind *wire.GrainKind, 
 	if crowded := h.limits.checkRoom(&h.table, to, r); crowded != nil {
 		return nil, notRun, crowded
 	}
+
 	for {
 		if over, v, err := h.prepareCall(ctx, to, kind, r); over {
 			return nil, v, err
 		}
+
 		a, err = h.acquireWorker(ctx, to, kind, r)
 		if failure, ok := err.(*activationFailure); ok {
 			return nil, ran, failure.result(r)
@@ -55,12 +57,15 @@ func (h *Host) tryWorker(ctx context.Context, to wire.ID, kind *wire.GrainKind, 
 		if err != nil {
 			return nil, notRun, err
 		}
+
 		func() {
 			defer func() { h.releaseWorkerAfter(a, err) }()
-			if v, err = notRun, h.refuseIfStopping(to, r); err == nil { // it may have waited
+			v, err = notRun, h.refuseIfStopping(to, r)
+			if err == nil { // it may have waited
 				v, err = a.run(ctx, r)
 			}
 		}()
+
 		if v != notRun || err != errEnded {
 			return a, v, err
 		}
@@ -75,6 +80,7 @@ func (h *Host) acquireWorker(ctx context.Context, to wire.ID, kind *wire.GrainKi
 	s, _ := h.table.locate(to)
 	s.mu.Lock()
 	c := s.pool(to)
+
 	// isAwaitedBy locks gates, which must not happen under the shard's lock. The pool may be another one afterwards.
 	if len(c.busy) >= kind.Workers && r.comesBack(to) {
 		busy := slices.Clone(c.busy)
@@ -83,40 +89,49 @@ func (h *Host) acquireWorker(ctx context.Context, to wire.ID, kind *wire.GrainKi
 			return nil, &wire.CallError{To: to, Method: r.name, Cause: wire.ErrCycle,
 				Detail: fmt.Sprintf("its %d activations on this silo are in use, and one of them waits for this call", kind.Workers)}
 		}
+
 		s.mu.Lock()
 		c = s.pool(to)
 	}
+
 	if len(c.busy) < kind.Workers {
 		defer s.mu.Unlock()
 		return h.assignWorker(s, c, to, kind), nil
 	}
+
 	if len(c.queue) >= h.Queue && !h.faults.unbounded.On() {
 		s.mu.Unlock()
 		return nil, h.limits.refuseAtGrain(to, r)
 	}
+
 	e := &workerWait{ready: make(chan struct{})}
 	c.queue = append(c.queue, e)
 	s.mu.Unlock()
+
 	err := h.limits.admit(s, to, r) // a call that waits counts like one that runs
 	if err == nil {
 		err = h.awaitWorker(ctx, to, r, e)
 		h.limits.release(s, r)
 	}
+
 	if err == nil && e.failure != nil {
 		return nil, e.failure
 	}
 	if err == nil {
 		return e.at, nil
 	}
+
 	s.mu.Lock()
 	i := slices.Index(c.queue, e)
 	if i >= 0 {
 		c.queue = slices.Delete(c.queue, i, i+1)
 	}
 	s.mu.Unlock()
+
 	if i < 0 && e.at != nil { // it has got one meanwhile
 		h.releaseWorker(e.at)
 	}
+
 	return nil, err
 }
 
@@ -124,16 +139,19 @@ func (h *Host) acquireWorker(ctx context.Context, to wire.ID, kind *wire.GrainKi
 func (h *Host) awaitWorker(ctx context.Context, to wire.ID, r *request, e *workerWait) error {
 	h.counts.waiting.Add(1)
 	defer h.counts.waiting.Add(-1)
+
 	if r.admitted != nil {
 		r.admitted()
 		r.admitted = nil
 	}
+
 	var late <-chan time.Time
 	if _, bounded := ctx.Deadline(); !bounded {
 		t := time.NewTimer(maxWait)
 		defer t.Stop()
 		late = t.C
 	}
+
 	why := errTooLong
 	select {
 	case <-e.ready:
@@ -142,6 +160,7 @@ func (h *Host) awaitWorker(ctx context.Context, to wire.ID, r *request, e *worke
 		why = ctx.Err()
 	case <-late:
 	}
+
 	h.counts.expired.Add(1)
 	return &wire.CallError{To: to, Method: r.name, Cause: wire.ErrNotExecuted, Detail: wire.NoTurn + why.Error(), Ended: wire.EndOf(ctx)}
 }
@@ -156,6 +175,7 @@ func (s *shard) pool(of wire.ID) *workerPool {
 		c = &workerPool{}
 		s.pools[of] = c
 	}
+
 	return c
 }
 
@@ -171,6 +191,7 @@ func (h *Host) assignWorker(s *shard, c *workerPool, of wire.ID, kind *wire.Grai
 		a = newActivation(h, shardOf(hash), of, kind, view.Grant{})
 		s.put(h.table.workerHash(a), a)
 	}
+
 	c.busy = append(c.busy, a)
 	return a
 }
@@ -225,11 +246,13 @@ func (h *Host) releaseWorker(a *activation) {
 	s, _ := h.table.locate(a.id())
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	c := s.pool(a.id())
 	c.busy = without(c.busy, a)
 	if int(a.index) < len(s.list) && s.list[a.index] == a { // it was not removed meanwhile
 		c.idle = append(c.idle, a)
 	}
+
 	if len(c.queue) > 0 {
 		e := c.queue[0]
 		c.queue[0] = nil
@@ -237,6 +260,7 @@ func (h *Host) releaseWorker(a *activation) {
 		e.at = h.assignWorker(s, c, a.id(), a.kind)
 		close(e.ready)
 	}
+
 	s.dropIfEmpty(a.id(), c)
 }
 
@@ -264,6 +288,7 @@ func (r *request) isAwaitedBy(all []*activation) bool {
 			}
 		}
 	}
+
 	return false
 }
 
@@ -273,6 +298,7 @@ func (r *request) awaiting(of wire.ID) func(yield func(commit.CallID) bool) {
 		if r.from == nil && len(r.chain) == 0 {
 			return
 		}
+
 		t := turn{from: r.from, chain: r.chain, in: r.in}
 		for l := range t.waiters(r.in) {
 			if l.Grain == of && !yield(l.Call) {

@@ -149,11 +149,13 @@ func scripted(number uint32, name string, traits wire.Traits) wire.Method[int64,
 			if !traits.ReadOnly && !traits.Reentrant {
 				g.turns++
 			}
+
 			w := g.world
 			w.mu.Lock()
 			s := w.scripts[n]
 			w.runs[g.at.addr]++
 			w.mu.Unlock()
+
 			return n, s(ctx, g)
 		},
 	}
@@ -182,9 +184,11 @@ func (w *world) with(silos int, faults ...host.Fault) *world {
 		n := &node{id: view.SiloID(fmt.Sprint("store-", i)), addr: fmt.Sprint("silo-", i), views: &view.Holder{}}
 		w.silos = append(w.silos, n)
 	}
+
 	for _, n := range w.silos {
 		w.host(n, faults)
 	}
+
 	return w
 }
 
@@ -194,20 +198,26 @@ func (w *world) host(n *node, faults []host.Fault) {
 	n.node, err = actor.Start(actor.Config{Network: w.network, Addr: n.addr, Silo: true, Logger: logger})
 	require.NoError(w.t, err)
 	n.see(w.view(0))
+
 	kind := wire.NewKind(kindName, wire.KindOptions{Group: w.group}, func(at *wire.Grain) *grain {
 		g := &grain{world: w, at: n}
 		wire.Bind(at, 1, "state", &g.state, wire.IntCodec[int64]())
 		wire.Bind(at, 2, "other", &g.other, wire.IntCodec[int64]())
+
 		if w.saves {
 			wire.Keep(at, 3, "saved", &g.saved, &g.saved.Value, wire.IntCodec[int64]())
 		}
+
 		return g
 	}, append([]wire.Handler{&run, &look, &weave, &glide}, moreMethods...)...)
+
 	peers := link.Peers{Node: n.node, Views: n.views}
 	askAfter, silence := 20*time.Millisecond, silence
 	if w.patient {
-		askAfter, silence = 0, 0
+		askAfter = 0
+		silence = 0
 	}
+
 	n.host = host.New(host.Config{
 		Self: n.id, Addr: n.addr, Views: n.views, Standing: n.stands.Load, Now: n.now, Kinds: map[string]wire.Kind{kindName: kind}, Limit: 1 << 20,
 		Router: &link.Router{
@@ -217,21 +227,27 @@ func (w *world) host(n *node, faults []host.Fault) {
 		HandOver: peers.With(link.ServiceHandover).Request, HandoverRoom: 1 << 10,
 		AskAfter: askAfter, Silence: silence, IdleAfter: time.Hour, Logger: logger, Format: func() int { return w.format },
 	})
+
 	for _, f := range faults {
 		n.host.Break(w.t, f)
 	}
+
 	told := func(from string, notice link.Notice) {
 		if notice.Kind == link.NoticeWound {
 			n.blocks.Wounded(from, notice.Attempt)
 			return
 		}
+
 		if notice.Kind == link.NoticeAborted {
 			n.host.Over(from, notice.Attempt)
 		}
+
 		n.host.Tell(notice)
 	}
+
 	n.blocks = blocks.New(blocks.Config{
-		Addr: n.addr, Views: n.views, Silo: w.order != nil, Forgoes: func() bool { return w.order != nil }, Logger: logger, Format: func() int { return max(w.format, 1) },
+		Addr: n.addr, Views: n.views, Silo: w.order != nil, Forgoes: func() bool { return w.order != nil },
+		Logger: logger, Format: func() int { return max(w.format, 1) },
 		Tell: func(addr string, notice link.Notice) {
 			if addr == n.addr {
 				told(addr, notice)
@@ -248,9 +264,11 @@ func (w *world) host(n *node, faults []host.Fault) {
 		},
 		Leader: &link.Leader{Self: n.id, Local: w.lead, Hint: func() (link.LeaderAt, bool) { return link.LeaderAt{ID: n.id}, true }},
 	})
+
 	n.host.Blocks = lossy{n.blocks, w}
 	n.host.States = &blocks.States{Blocks: n.blocks, Ledger: w.ledger, Applied: func(ctx context.Context, _ uint64) error { return ctx.Err() }}
 	n.AtCaller = wire.NewCaller(&engine.Engine{Route: n.host.Call, Blocks: n.blocks})
+
 	n.node.Handle(link.ServiceCalls, func(ctx context.Context, _ actor.Peer, b []byte) ([]byte, error) {
 		if w.modeless.Load() {
 			if r, err := link.DecodeCallRequest(b); err == nil {
@@ -258,30 +276,37 @@ func (w *world) host(n *node, faults []host.Fault) {
 				b = r.Append(nil)
 			}
 		}
+
 		reply, err := n.host.Serve(ctx, b)
 		if w.loses != nil && w.loses(n, b) {
 			return (&link.CallReply{Status: link.StatusUnknown, Detail: "lost"}).Append(nil), nil
 		}
+
 		return reply, err
 	})
+
 	n.node.Handle(link.ServiceHandover, func(ctx context.Context, _ actor.Peer, b []byte) ([]byte, error) {
 		return n.host.ServeHandover(ctx, b)
 	})
+
 	n.node.Handle(link.ServicePlans, func(_ context.Context, from actor.Peer, b []byte) ([]byte, error) {
 		if w.planless.Load() {
 			return nil, errors.New("no such service")
 		}
 		return n.host.ServePlan(from.Addr, b)
 	})
+
 	n.node.HandleNotify(link.ServiceBlocks, func(from actor.Peer, b []byte) {
 		if notice, err := link.DecodeNotice(b); err == nil {
 			told(from.Addr, notice)
 		}
 	})
+
 	n.node.Handle(link.ServiceStatus, func(_ context.Context, _ actor.Peer, b []byte) ([]byte, error) {
 		notice, err := link.DecodeNotice(b)
 		return n.blocks.Status(notice.Attempt).Append(nil), err
 	})
+
 	w.t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 		defer cancel()
@@ -312,6 +337,7 @@ func (l lossy) Ask(ctx context.Context, coordinator string, a commit.Attempt) (l
 			return link.Notice{}, err
 		}
 	}
+
 	return l.Coordinator.Ask(ctx, coordinator, a)
 }
 
@@ -332,10 +358,12 @@ func (w *world) lead(_ context.Context, r *link.LeaderRequest) *link.LeaderReply
 		if err == nil && w.before != nil {
 			w.before(cmds[0])
 		}
+
 		if w.order == nil {
 			reply.Result = w.apply(r.Entry)
 			break
 		}
+
 		result := make(chan []byte, 1) // one: the only send never waits
 		w.order.Submit(w, w.ledger, []link.Proposed{{Entry: r.Entry, Locked: r.Locked}}, []func(){func() { result <- w.apply(r.Entry) }})
 		reply.Result = <-result
@@ -352,6 +380,7 @@ func (w *world) lead(_ context.Context, r *link.LeaderRequest) *link.LeaderReply
 		}
 		reply.Stale = w.ledger.Validate(r.Reads)
 	}
+
 	return reply
 }
 
@@ -379,6 +408,7 @@ func (w *world) view(number uint64, up ...*node) *view.Table {
 		}
 		all = append(all, s)
 	}
+
 	return view.Frozen(number, []string{kindName}, all...)
 }
 
@@ -424,6 +454,7 @@ func (w *world) callAs(ctx context.Context, from grains.Caller, key string, m *w
 	n := len(w.scripts)
 	w.scripts = append(w.scripts, s)
 	w.mu.Unlock()
+
 	_, err := wire.Call(ctx, wire.NewRef(from, kindName, key), m, int64(n))
 	return err
 }
@@ -448,6 +479,7 @@ func (w *world) value(key string) int64 {
 	if b == nil {
 		return 0
 	}
+
 	v, err := wire.IntCodec[int64]().Decode(b)
 	require.NoError(w.t, err)
 	return v
@@ -455,7 +487,10 @@ func (w *world) value(key string) int64 {
 
 // add adds to the grain's state in ctx's block.
 func (g *grain) add(ctx context.Context, n int64) error {
-	return g.state.Update(ctx, func(v *int64) error { *v += n; return nil })
+	return g.state.Update(ctx, func(v *int64) error {
+		*v += n
+		return nil
+	})
 }
 
 // adds is a block of its own that adds.

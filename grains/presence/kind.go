@@ -86,6 +86,7 @@ func kindOf[V any](name string, codec wire.Codec[V]) wire.Kind {
 	if runtime.GOOS == "js" { // No silo runs there.
 		return wire.NewPresenceKind(name, nil, codec)
 	}
+
 	shared := &rooms{recode: func(b []byte) ([]byte, error) {
 		v, err := codec.Decode(b)
 		if err != nil {
@@ -93,6 +94,7 @@ func kindOf[V any](name string, codec wire.Codec[V]) wire.Kind {
 		}
 		return codec.Append([]byte{}, v), nil
 	}}
+
 	k := wire.NewKind(name, wire.KindOptions{Sealed: true, IdleAfter: 2 * valueLifetime}, shared.open, &show, &hide, &watch)
 	return wire.NewPresenceKind(name, k.Grain(), codec)
 }

@@ -57,11 +57,21 @@ func enter[V any](ctx context.Context, p variable.Place, name, key string) (*Mem
 	k, _ := wire.Of(p).Hosted(name)
 	codec, ok := k.Presence().(wire.Codec[V])
 	if !ok {
-		return nil, fmt.Errorf("this node does not know the room %s. Run go generate, and add the Shared() of its package to Config.Grains: %w", name, wire.ErrNoSuchKind)
+		return nil, fmt.Errorf("this node does not know the room %s. Run go generate, and add the Shared() of its package to Config.Grains: %w",
+			name, wire.ErrNoSuchKind)
 	}
+
 	id := make([]byte, 16)
 	wire.ReadRandom(id)
-	m := &Member[V]{room: wire.NewRef(wire.NewCaller(wire.Of(p)), name, key), id: hex.EncodeToString(id), codec: codec, due: make(chan struct{}, 1), left: make(chan struct{})}
+
+	m := &Member[V]{
+		room:  wire.NewRef(wire.NewCaller(wire.Of(p)), name, key),
+		id:    hex.EncodeToString(id),
+		codec: codec,
+		due:   make(chan struct{}, 1),
+		left:  make(chan struct{}),
+	}
+
 	m.life, m.end = context.WithCancel(wire.WithBlock(ctx, nil))
 	go m.run()
 	return m, nil
@@ -73,11 +83,13 @@ func (m *Member[V]) Set(v V) error {
 	if m.life.Err() != nil {
 		return ErrLeft
 	}
+
 	value := m.codec.Append([]byte{}, v)
 	err := checkSize(value)
 	if err == nil {
 		m.replace(value)
 	}
+
 	return err
 }
 
@@ -114,33 +126,43 @@ func (m *Member[V]) wake() {
 // run sends and renews the value until the member leaves.
 func (m *Member[V]) run() {
 	defer close(m.left)
+
 	s, mayBeShown := showing{Member: m.id}, false // mayBeShown: the room may have a value, so a Hide is needed
 	send := func(ctx context.Context, limit time.Duration) (err error) {
 		method := &show
 		if s.Value == nil {
-			if method = &hide; !mayBeShown {
+			method = &hide
+			if !mayBeShown {
 				return nil
 			}
 		}
+
 		ctx, cancel := context.WithTimeout(ctx, limit)
 		defer cancel()
+
 		s.Number++
 		_, err = wire.Call(ctx, m.room, method, s)
 		mayBeShown = s.Value != nil || isTransient(err)
+
 		return err
 	}
+
 	for pause := renewEvery; m.await(pause); backoff.Sleep(m.life, minInterval) {
 		m.mu.Lock()
 		s.Value = m.value
 		m.mu.Unlock()
+
 		err := send(m.life, renewEvery)
 		m.mu.Lock()
 		m.err = err
 		m.mu.Unlock()
-		if pause = renewEvery; isTransient(err) {
+
+		pause = renewEvery
+		if isTransient(err) {
 			pause = retryPause
 		}
 	}
+
 	s.Value = nil
 	_ = send(context.WithoutCancel(m.life), leaveTime) // Otherwise the value expires.
 }
@@ -152,6 +174,7 @@ func (m *Member[V]) await(longest time.Duration) bool {
 	case <-time.After(longest):
 	case <-m.life.Done():
 	}
+
 	return m.life.Err() == nil
 }
 
@@ -171,7 +194,9 @@ func (m *Member[V]) Others(ctx context.Context) iter.Seq2[[]Peer[V], error] {
 		ctx, cancel := context.WithCancel(wire.WithBlock(ctx, nil))
 		defer cancel()
 		defer context.AfterFunc(m.life, cancel)()
-		peers, after := map[string]Peer[V]{}, uint64(0)
+
+		peers := map[string]Peer[V]{}
+		after := uint64(0)
 		for first := true; ; first = false {
 			n, err := m.fetch(ctx, after)
 			pause := minInterval
@@ -179,17 +204,20 @@ func (m *Member[V]) Others(ctx context.Context) iter.Seq2[[]Peer[V], error] {
 			case ctx.Err() != nil || m.life.Err() != nil:
 				return
 			case isTransient(err), errors.As(err, new(*wire.RemoteError)): // The only error of the method is errWatchers.
-				n, pause = news{Whole: true}, retryPause
+				n = news{Whole: true}
+				pause = retryPause
 			case err != nil:
 				yield(nil, err)
 				return
 			case n.Whole: // The room may be a new activation.
 				m.wake()
 			}
+
 			after = n.Version
 			if changed := m.apply(peers, n); (changed || first) && !yield(ordered(peers), nil) {
 				return
 			}
+
 			backoff.Sleep(ctx, pause)
 		}
 	}
@@ -206,9 +234,11 @@ func (m *Member[V]) apply(peers map[string]Peer[V], n news) (changed bool) {
 	if n.Whole {
 		clear(peers)
 	}
+
 	for _, id := range n.Gone {
 		delete(peers, id)
 	}
+
 	for _, p := range n.Peers {
 		if v, err := m.codec.Decode(p.Value); err == nil {
 			peers[p.ID] = Peer[V]{p.ID, p.Principal, v}
@@ -216,6 +246,7 @@ func (m *Member[V]) apply(peers map[string]Peer[V], n news) (changed bool) {
 			delete(peers, p.ID)
 		}
 	}
+
 	return len(n.Peers) > 0 || len(peers) != had
 }
 

@@ -57,8 +57,10 @@ func (t *tally) add(principal string, n int) {
 	if t.of == nil {
 		t.of = map[string]int{}
 	}
+
 	t.all += n
-	if t.of[principal] += n; t.of[principal] == 0 {
+	t.of[principal] += n
+	if t.of[principal] == 0 {
 		delete(t.of, principal)
 	}
 }
@@ -88,9 +90,11 @@ func (all *rooms) open(*wire.Grain) *room {
 func (all *rooms) take(who wire.Origin) bool {
 	all.mu.Lock()
 	defer all.mu.Unlock()
+
 	if who.Session && all.held.of[who.Principal] >= maxHeld {
 		return false
 	}
+
 	all.held.add(who.Principal, 1)
 	return true
 }
@@ -129,15 +133,21 @@ func idOf(who wire.Origin, member string) string {
 }
 
 func (r *room) show(ctx context.Context, s showing) (err error) {
-	if err = checkSize(s.Value); err != nil {
+	err = checkSize(s.Value)
+	if err != nil {
 		return err
 	}
-	if s.Value, err = r.all.recode(s.Value); err != nil {
+
+	s.Value, err = r.all.recode(s.Value)
+	if err != nil {
 		return err
 	}
-	if err = checkSize(s.Value); err != nil { // Arrays that were absent are written now.
+
+	err = checkSize(s.Value)
+	if err != nil { // Arrays that were absent are written now.
 		return err
 	}
+
 	return r.put(wire.OriginOf(ctx), s)
 }
 
@@ -151,6 +161,7 @@ func (r *room) put(who wire.Origin, s showing) error {
 	id := idOf(who, s.Member)
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	at := r.entries[id]
 	switch {
 	case at != nil:
@@ -164,10 +175,12 @@ func (r *room) put(who wire.Origin, s showing) error {
 		r.entryCount.add(who.Principal, 1)
 		r.expireIn(valueLifetime, at)
 	}
+
 	if s.Number >= at.number {
 		at.number = s.Number
 		r.set(at, s.Value)
 	}
+
 	return nil
 }
 
@@ -177,6 +190,7 @@ func (r *room) set(at *memberEntry, value []byte) {
 	if (value == nil) == (at.Value == nil) && bytes.Equal(value, at.Value) {
 		return
 	}
+
 	r.version++
 	at.Value, at.version = value, r.version
 	close(r.changed)
@@ -189,6 +203,7 @@ func (r *room) expireIn(d time.Duration, at *memberEntry) {
 	time.AfterFunc(d, func() {
 		r.mu.Lock()
 		defer r.mu.Unlock()
+
 		switch left := time.Until(at.until); {
 		case left > 0:
 			r.expireIn(left, at)
@@ -206,20 +221,26 @@ func (r *room) expireIn(d time.Duration, at *memberEntry) {
 
 // watch answers when there is news, or after renewEvery. The room keeps nothing for a reader between two calls.
 func (r *room) watch(ctx context.Context, w watching) (news, error) {
-	who, wait := wire.OriginOf(ctx), renewEvery
+	who := wire.OriginOf(ctx)
+	wait := renewEvery
 	if end, ok := ctx.Deadline(); ok {
 		wait = min(wait, time.Until(end)/2)
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
+
 	own := idOf(who, w.Member)
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if !r.watchers.admits(who, maxWatchers) {
 		return news{}, errWatchers
 	}
+
 	r.watchers.add(who.Principal, 1)
 	defer r.watchers.add(who.Principal, -1)
+
 	for {
 		n := r.since(w.After, own)
 		if n.Whole || len(n.Peers)+len(n.Gone) > 0 || !r.await(ctx) {
@@ -250,5 +271,6 @@ func (r *room) since(version uint64, own string) news {
 			n.Gone = append(n.Gone, id)
 		}
 	}
+
 	return n
 }

@@ -59,9 +59,11 @@ func TestWatchersAreBoundedAndFreed(t *testing.T) {
 			_, err := r.watch(as(principal), watching{After: after})
 			return err
 		}
+
 		for range maxWatchers / 2 {
 			go try("greedy", r.version)
 		}
+
 		synctest.Wait()
 		require.ErrorIs(t, try("greedy", 0), errWatchers)
 		require.NoError(t, try("modest", 0))

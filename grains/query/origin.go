@@ -41,6 +41,7 @@ func (o origin) compile(kind wire.Kind, json string) (*eval.Query, error) {
 	if described == nil || kind.Table().Package == "" {
 		return nil, o.named(errNoSchema)
 	}
+
 	table := transcode.New(&wire.Schema{Package: kind.Table().Package, Kinds: []wire.KindSchema{*described}, Types: types})
 	q, err := eval.CompileHosted(table.Kind(kind.Name()), kind, o.grouped, []byte(json))
 	switch {
@@ -49,6 +50,7 @@ func (o origin) compile(kind wire.Kind, json string) (*eval.Query, error) {
 	case err != nil:
 		return nil, o.named(fmt.Errorf("%w: %v", ErrInvalid, err))
 	}
+
 	return q, nil
 }
 
@@ -67,6 +69,7 @@ func (o origin) variablePage(ctx context.Context, q *eval.Query) (eval.Page, err
 			_, err = live.Update(ctx, r)
 			r.Close()
 		}
+
 		if err == nil {
 			return live.Page(), nil
 		}
@@ -74,18 +77,22 @@ func (o origin) variablePage(ctx context.Context, q *eval.Query) (eval.Page, err
 			return eval.Page{}, err
 		}
 	}
+
 	var state []byte
 	if err := o.engine.Read(ctx, o.id, func(object wire.Object) { state = object.State() }); err != nil {
 		return eval.Page{}, err
 	}
+
 	form, release, err := o.copyFor(q).Decode(state)
 	if err != nil {
 		return eval.Page{}, err
 	}
 	defer release()
+
 	if err := live.Scan(ctx, form); err != nil {
 		return eval.Page{}, err
 	}
+
 	return live.Page(), nil
 }
 
@@ -98,14 +105,19 @@ func (o origin) watchVariable(ctx context.Context, q *eval.Query, w *watcher, sh
 		return
 	}
 	defer r.Close()
+
 	for live := q.NewLive(false); err == nil; {
 		var concerns bool
-		if concerns, err = live.Update(ctx, r); err != nil {
+		concerns, err = live.Update(ctx, r)
+		if err != nil {
 			break
 		}
-		if w.result = live.Result; w.result != nil && !show(w.turn(concerns), nil) {
+
+		w.result = live.Result
+		if w.result != nil && !show(w.turn(concerns), nil) {
 			return
 		}
+
 		wire.AwaitNext(ctx, func(leaving <-chan struct{}) (left bool) {
 			select {
 			case <-r.Woken():
@@ -113,11 +125,14 @@ func (o origin) watchVariable(ctx context.Context, q *eval.Query, w *watcher, sh
 			case <-ctx.Done():
 				err = ctx.Err()
 			case <-leaving:
-				err, left = wire.ErrStreamLost, true
+				err = wire.ErrStreamLost
+				left = true
 			}
+
 			return left
 		})
 	}
+
 	show(false, err)
 }
 
@@ -127,11 +142,13 @@ func (o origin) follow(ctx context.Context, q *eval.Query) (*copies.Reader, erro
 	if wire.BlockOf(ctx) != nil {
 		return nil, fmt.Errorf("waiting in an atomic block: %w: wait before the block", wire.ErrUnsupported)
 	}
+
 	if shared := copies.Of(ctx, o.engine); shared != nil && ctx.Value(wire.StreamKey{}) == nil {
 		if r, _, err := shared.Open(ctx, o.copyFor(q)); !copies.IsTransient(err) || errors.Is(err, wire.ErrOverloaded) {
 			return r, err
 		}
 	}
+
 	return copies.Private(context.WithValue(ctx, wire.StreamKey{}, nil), o.engine.Read).Follow(o.copyFor(q)), nil
 }
 
@@ -159,8 +176,11 @@ func (w *watcher) turn(concerns bool) (changed bool) {
 	if w.begun && !concerns {
 		return false
 	}
+
 	page := w.result.Page()
 	changed = !w.begun || !page.Equal(w.shown)
-	w.shown, w.begun = page, true
+	w.shown = page
+	w.begun = true
+
 	return changed
 }

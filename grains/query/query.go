@@ -64,6 +64,7 @@ func with(query, name, json string) string {
 	if err != nil && query != "" && query != "null" {
 		return query
 	}
+
 	return object(append(members, member(name, json))...)
 }
 

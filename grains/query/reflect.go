@@ -22,6 +22,7 @@ func pathOf(row reflect.Value, pick func() reflect.Value) string {
 	if !found {
 		panic(fmt.Sprintf("query.FieldOf: the function must return the address of a field of its %s, such as &row.Title", row.Type()))
 	}
+
 	return quoted(strings.Join(names, "."))
 }
 
@@ -58,6 +59,7 @@ func find(v, address reflect.Value) (names []string, found bool) {
 			}
 		}
 	}
+
 	return nil, false
 }
 
@@ -100,6 +102,7 @@ func literal(v reflect.Value) string {
 	case kind == reflect.Struct:
 		return structLiteral(v)
 	}
+
 	return "null"
 }
 
@@ -131,5 +134,6 @@ func structLiteral(v reflect.Value) string {
 			members = append(members, member(nameOf(f), literal(fieldOf(v, i))))
 		}
 	}
+
 	return object(members...)
 }

@@ -81,6 +81,7 @@ func codecUnder[K, E any](key K) func(wire.Kind) (wire.Codec[E], bool) {
 		if !ok {
 			return wire.Codec[E]{}, false
 		}
+
 		encodedKey := wire.KeyOfEntry(entries.Append(nil, flow.Entry[K, E]{Key: key}))
 		return wire.Codec[E]{
 			Append: func(b []byte, row E) []byte {
@@ -119,15 +120,18 @@ func (s *Source[E]) Page(ctx context.Context, q Query[E]) (Page[E], error) {
 	if err != nil {
 		return Page[E]{}, err
 	}
+
 	var page eval.Page
 	if s.all == nil {
 		page, err = s.variablePage(ctx, compiled)
 	} else {
 		page, err = s.viewPage(ctx, compiled, codec)
 	}
+
 	if err != nil {
 		return Page[E]{}, s.named(err)
 	}
+
 	return s.decodePage(codec, page)
 }
 
@@ -141,22 +145,27 @@ func (s *Source[E]) Watch(ctx context.Context, q Query[E]) iter.Seq2[Page[E], er
 			yield(Page[E]{}, err)
 			return
 		}
+
 		var w watcher
 		show := func(changed bool, err error) bool {
 			var page Page[E]
 			if changed {
 				page, err = s.decodePage(codec, w.shown)
 			}
+
 			if err != nil {
 				yield(Page[E]{}, s.named(err))
 				return false
 			}
+
 			return !changed || yield(page, nil)
 		}
+
 		if s.all == nil {
 			s.watchVariable(ctx, compiled, &w, show)
 			return
 		}
+
 		w.result = compiled.NewResult()
 		s.watch(ctx, func(added, removed []E, err error) bool {
 			if err != nil {
@@ -176,6 +185,7 @@ func (s *Source[E]) open(q Query[E]) (*eval.Query, wire.Codec[E], error) {
 	if s.all != nil && kind.Variable() != nil { // flow.From or flow.Each, whose elements need not be the rows of the schema
 		return nil, codec, s.named(errNoView)
 	}
+
 	compiled, err := s.compile(kind, string(q))
 	return compiled, codec, err
 }
@@ -185,10 +195,12 @@ func (s *Source[E]) viewPage(ctx context.Context, q *eval.Query, codec wire.Code
 	if err != nil {
 		return eval.Page{}, err
 	}
+
 	var rows []eval.Row
 	for e := range all {
 		rows = append(rows, eval.Row{Elem: string(codec.Append(nil, e)), Weight: 1})
 	}
+
 	result := q.NewResult()
 	_, err = result.Apply(rows, nil)
 	return result.Page(), err
@@ -204,9 +216,11 @@ func appendRows[E any](rows []eval.Row, codec wire.Codec[E], elements []E, weigh
 func (s *Source[E]) decodePage(codec wire.Codec[E], encoded eval.Page) (page Page[E], err error) {
 	page = Page[E]{Items: make([]E, len(encoded.Rows)), Total: encoded.Total, Next: encoded.Next, Local: s.local}
 	for i, row := range encoded.Rows {
-		if page.Items[i], err = codec.Decode([]byte(row)); err != nil {
+		page.Items[i], err = codec.Decode([]byte(row))
+		if err != nil {
 			return Page[E]{}, err
 		}
 	}
+
 	return page, nil
 }

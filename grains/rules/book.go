@@ -34,19 +34,23 @@ func NewBook(all []Rule, kinds map[string]wire.Kind) (*Book, error) {
 		if r.actions == nil {
 			return nil, fmt.Errorf("has a zero Rule at index %d. Remove it", i)
 		}
+
 		k, hosted := kinds[r.kind]
 		if !hosted && r.kind != "" {
 			return nil, fmt.Errorf("has a rule %s about %s, which is not in Config.Grains. Add the Grains() of its package", r.name, r.kind)
 		}
+
 		actions, err := r.actions(k)
 		if err != nil {
 			return nil, fmt.Errorf("has a wrong rule %s at index %d, about %q: %w", r.name, i, r.kind, err)
 		}
+
 		b.ruled[r.kind] = true
 		for _, a := range actions {
 			b.about[subject{r.kind, a}] = append(b.about[subject{r.kind, a}], &r)
 		}
 	}
+
 	return b, nil
 }
 
@@ -57,7 +61,8 @@ func (b *Book) Leaves(kind string) bool {
 
 var (
 	errNoRule  = errors.New("no rule allows it")
-	errInBlock = errors.New("no rule allows it inside the caller's own atomic block. Call it outside, or add rules.InBlock, or rules.InBlockOf for a saga or a stream")
+	errInBlock = errors.New("no rule allows it inside the caller's own atomic block. Call it outside, or add rules.InBlock, " +
+		"or rules.InBlockOf for a saga or a stream")
 )
 
 // verdict is the decision about one request, on the grain, variable or view id. It collects why rules have not allowed it.
@@ -85,17 +90,21 @@ func Undecided(err error) bool {
 func (v *verdict) allowsWhole(kind string, a action) bool {
 	for _, r := range v.about[subject{kind, a}] {
 		allows, err := r.admit(v.ctx, v.id.Key())
-		if v.note(err); allows == nil {
+		v.note(err)
+		if allows == nil {
 			continue
 		}
 		if r.parts == nil || wire.AskedOf(v.ctx).Early {
 			return true
 		}
+
 		given, _, err := r.parts(v.ctx)
-		if v.note(err); err == nil && v.allowsEach(given, allows) {
+		v.note(err)
+		if err == nil && v.allowsEach(given, allows) {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -112,10 +121,12 @@ func (v *verdict) allowsEach(parts []any, some ...allows) bool {
 			allowed, err = some[i](part)
 			v.note(err)
 		}
+
 		if !allowed {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -128,6 +139,7 @@ func (v *verdict) allowsByParts() bool {
 	if one == nil || wire.AskedOf(v.ctx).Early {
 		return one != nil
 	}
+
 	given, taken, err := one.parts(v.ctx)
 	v.note(err)
 	return err == nil && v.allowsEach(given, givers...) && v.allowsEach(taken, takers...)
@@ -139,14 +151,17 @@ func (v *verdict) allowsUpdate() bool {
 	if one == nil || wire.AskedOf(v.ctx).Early {
 		return one != nil
 	}
+
 	fields, _, err := one.parts(v.ctx)
 	v.note(err)
+
 	for _, f := range fields {
 		if !v.allowsEach([]any{f}, some...) {
 			v.note(fmt.Errorf("no rule allows this update of the field %s", f.(changedField).name))
 			return false
 		}
 	}
+
 	return err == nil && len(fields) > 0
 }
 
@@ -155,10 +170,13 @@ func (v *verdict) allowsUpdate() bool {
 func (v *verdict) admitted(a action) (some []allows, last *Rule) {
 	for _, r := range v.about[subject{v.id.Kind(), a}] {
 		allows, err := r.admit(v.ctx, v.id.Key())
-		if v.note(err); allows != nil {
-			some, last = append(some, allows), r
+		v.note(err)
+		if allows != nil {
+			some = append(some, allows)
+			last = r
 		}
 	}
+
 	return some, last
 }
 
@@ -171,6 +189,7 @@ func (v *verdict) end(allowed bool) error {
 	if v.why != nil {
 		return v.why
 	}
+
 	return errNoRule
 }
 
@@ -180,16 +199,20 @@ func (b *Book) MayAccess(ctx context.Context, a wire.Access) error {
 		v := verdict{Book: b, ctx: ctx, id: a.Variable}
 		return v.end(v.allowsWhole(a.Variable.Kind(), writes) || v.allowsUpdate() || v.allowsByParts())
 	}
+
 	v := verdict{Book: b, ctx: ctx, id: a.Grain}
 	if a.Method == "" {
 		return v.end(v.allowsWhole(a.Grain.Kind(), commits))
 	}
+
 	allowed := v.allowsWhole(a.Grain.Kind(), action(a.Method))
 	if allowed && wire.AskedOf(ctx).InBlock {
-		if allowed = v.allowsWhole(a.Grain.Kind(), locks); !allowed {
+		allowed = v.allowsWhole(a.Grain.Kind(), locks)
+		if !allowed {
 			v.note(errInBlock)
 		}
 	}
+
 	return v.end(allowed)
 }
 
@@ -207,5 +230,6 @@ func (b *Book) MayRead(ctx context.Context, r wire.Reading) error {
 		v.id = wire.NewID(r.Variable.Kind(), "")
 		return v.end(v.allowsWhole(r.Variable.Kind(), lists))
 	}
+
 	return v.end(v.allowsWhole(r.Variable.Kind(), reads))
 }

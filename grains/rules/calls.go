@@ -33,6 +33,7 @@ func methods(k wire.Kind) (all []action, _ error) {
 			all = append(all, action(m.Info().Name))
 		}
 	}
+
 	return all, nil
 }
 
@@ -54,17 +55,21 @@ func CallWith[K comparable, G Grain, M, A any](get func(grains.Caller, K) G, met
 	r := keyed("CallWith", kindOf(get), func(k wire.Kind) ([]action, error) {
 		name, err := methodOf[G](k, method)
 		if err == nil && !accepts(reflect.TypeOf((*M)(nil)).Elem(), reflect.TypeOf((*A)(nil)).Elem()) {
-			err = fmt.Errorf("the arguments of %s are no %v. Take its one argument, or a struct with an exported field for each", name[0], reflect.TypeOf((*A)(nil)).Elem())
+			err = fmt.Errorf("the arguments of %s are no %v. Take its one argument, or a struct with an exported field for each",
+				name[0], reflect.TypeOf((*A)(nil)).Elem())
 		}
+
 		return name, err
 	}, who, which...)
+
 	r.parts = arguments[A]
 	return r
 }
 
 // methodOf returns the name in an expression such as Account.Balance.
 func methodOf[G Grain](k wire.Kind, method any) ([]action, error) {
-	f, grain := reflect.ValueOf(method), reflect.TypeOf((*G)(nil)).Elem()
+	f := reflect.ValueOf(method)
+	grain := reflect.TypeOf((*G)(nil)).Elem()
 	if f.Kind() == reflect.Func && !f.IsNil() && f.Type().NumIn() >= 2 && f.Type().In(0) == grain {
 		full := runtime.FuncForPC(f.Pointer()).Name()
 		name := action(full[strings.LastIndexByte(full, '.')+1:])
@@ -72,6 +77,7 @@ func methodOf[G Grain](k wire.Kind, method any) ([]action, error) {
 			return []action{name}, nil
 		}
 	}
+
 	return nil, fmt.Errorf("%T is no method of %v. Write it as %s.Name", method, grain, grain.Name())
 }
 
@@ -163,6 +169,7 @@ func Signal[T, V any](saga txn.SagaOf[T], signal txn.SignalOf[V], who Who[string
 	if who == nil {
 		return carrying("Signal", kind, always("Signal"), who, which) // it says what is wrong
 	}
+
 	return carrying("Signal", kind, always("Signal"), func(ctx context.Context, r Request[string]) (bool, error) {
 		if !wire.AskedOf(ctx).Early && !signal.IsAsked(ctx) {
 			return false, nil

@@ -24,6 +24,7 @@ func Example() {
 		rules.Add(Bookmarks, rules.Owner, secure),
 		rules.Remove(Bookmarks, rules.Owner),
 	}
+
 	_ = all // give them to every silo, as silo.Config.Rules
 }
 
@@ -36,6 +37,7 @@ func ExamplePrefix() {
 		}
 		return Members.At(r, board).Contains(ctx, r.Principal)
 	}
+
 	all := []rules.Rule{rules.Prefix(Notes, member), rules.Read(Notes, member), rules.Write(Notes, member)}
 	_ = all // give them to every silo, as silo.Config.Rules
 }

@@ -26,10 +26,12 @@ func newCallSite() (s callSite) {
 func (s callSite) String() string {
 	for frames, more := runtime.CallersFrames(s[:]), true; more; {
 		var f runtime.Frame
-		if f, more = frames.Next(); f.File != "" && !strings.Contains(f.Function, "/grains/rules.") {
+		f, more = frames.Next()
+		if f.File != "" && !strings.Contains(f.Function, "/grains/rules.") {
 			return fmt.Sprintf("%s/%s:%d", path.Base(path.Dir(f.File)), path.Base(f.File), f.Line)
 		}
 	}
+
 	return "an unknown line"
 }
 
@@ -64,17 +66,21 @@ func (b *Book) explain(doing, kind string, actions ...action) string {
 	for _, a := range actions {
 		own = append(own, b.about[subject{kind, a}]...)
 	}
+
 	general := b.about[subject{"", everything}]
 	if !b.ruled[kind] {
 		general = slices.Concat(general, b.about[subject{"", unruled}])
 	}
+
 	if len(own) > 0 {
 		return "Refused by " + describe(append(own, general...)) + "."
 	}
+
 	none := fmt.Sprintf("No rule exists for %s %s.", doing, kind)
 	if len(general) > 0 {
 		none += " It was also refused by " + describe(general) + "."
 	}
+
 	return none
 }
 
@@ -85,5 +91,6 @@ func describe(all []*Rule) string {
 			texts = append(texts, text)
 		}
 	}
+
 	return strings.Join(texts, ", ")
 }

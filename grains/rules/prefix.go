@@ -25,6 +25,7 @@ func Under[K, F comparable, H any](f variable.Family[K, H], who Who[F]) Rule {
 	if k := reflect.TypeOf((*K)(nil)).Elem(); k.Kind() != reflect.Struct || k.NumField() < 2 || k.Field(0).Type != reflect.TypeOf((*F)(nil)).Elem() {
 		err = fmt.Errorf("its keys are no structs that have a %v and further fields. Use Prefix", reflect.TypeOf((*F)(nil)).Elem())
 	}
+
 	actions := func(wire.Kind) ([]action, error) { return []action{ranges}, err }
 	return newRule[F, any]("Under", f.Name, actions, who, nil, func(_ context.Context, prefix string) (F, bool) {
 		key, err := firsts.Parse(strings.TrimSuffix(prefix, ","))

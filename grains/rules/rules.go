@@ -83,6 +83,7 @@ func Kinds(all []Rule) (names []string) {
 			names = append(names, r.kind)
 		}
 	}
+
 	return names
 }
 
@@ -129,6 +130,7 @@ func keyed[K comparable, E any](name, kind string, actions func(wire.Kind) ([]ac
 	if err != nil && !single {
 		return Rule{name: name, kind: kind, actions: func(wire.Kind) ([]action, error) { return nil, err }}
 	}
+
 	return newRule(name, kind, actions, who, which, func(_ context.Context, text string) (K, bool) {
 		if single {
 			return none, text == ""
@@ -139,21 +141,25 @@ func keyed[K comparable, E any](name, kind string, actions func(wire.Kind) ([]ac
 }
 
 //go:noinline
-func newRule[K comparable, E any](name, kind string, actions func(wire.Kind) ([]action, error), who Who[K], which []Which[K, E], keyOf func(context.Context, string) (K, bool)) Rule {
+func newRule[K comparable, E any](name, kind string, actions func(wire.Kind) ([]action, error),
+	who Who[K], which []Which[K, E], keyOf func(context.Context, string) (K, bool)) Rule {
 	lacks := who == nil
 	for _, f := range which {
 		lacks = lacks || f == nil
 	}
+
 	if lacks {
 		actions = func(wire.Kind) ([]action, error) {
 			return nil, errors.New("it has a nil function. To allow all, pass rules.Anybody")
 		}
 	}
+
 	return Rule{name: name, kind: kind, site: newCallSite(), actions: actions, admit: func(ctx context.Context, text string) (allows, error) {
 		key, ok := keyOf(ctx, text)
 		if !ok {
 			return nil, nil
 		}
+
 		r := request(ctx, key)
 		if ok, err := who(ctx, r); !ok || err != nil {
 			return nil, err
@@ -161,6 +167,7 @@ func newRule[K comparable, E any](name, kind string, actions func(wire.Kind) ([]
 		if len(which) == 0 {
 			return allowsAll, nil
 		}
+
 		return func(part any) (bool, error) {
 			e, _ := part.(E) // a nil reference is no E
 			for _, f := range which {
@@ -168,6 +175,7 @@ func newRule[K comparable, E any](name, kind string, actions func(wire.Kind) ([]
 					return false, err
 				}
 			}
+
 			return true, nil
 		}, nil
 	}}

@@ -34,6 +34,7 @@ func Update[K, M comparable, V any](v Declared[K, *variable.MapHandle[M, V]], wh
 		}
 		return changed, nil, err
 	}
+
 	return r.onlyFields(fields)
 }
 
@@ -58,17 +59,20 @@ func updatesOf(fields []string) func(wire.Kind) ([]action, error) {
 				known = l.RecordFields()
 			}
 		}
+
 		if len(known) == 0 {
 			return nil, errors.New("that is no map with variable.MergeFields. Use Put")
 		}
 		if len(fields) == 0 {
 			return nil, fmt.Errorf("it lists no field. Choose from %q", known)
 		}
+
 		for _, name := range fields {
 			if !slices.Contains(known, name) {
 				return nil, fmt.Errorf("the records have no field %q. Choose from %q", name, known)
 			}
 		}
+
 		return []action{updates}, nil
 	}
 }
@@ -81,6 +85,7 @@ func (r Rule) onlyFields(names []string) Rule {
 		if allowsPatch == nil {
 			return nil, err
 		}
+
 		return func(part any) (bool, error) {
 			if f := part.(changedField); slices.Contains(names, f.name) {
 				return allowsPatch(f.patch)
@@ -88,5 +93,6 @@ func (r Rule) onlyFields(names []string) Rule {
 			return false, nil
 		}, err
 	}
+
 	return r
 }

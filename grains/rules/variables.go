@@ -33,6 +33,7 @@ func readsOf(k wire.Kind) ([]action, error) {
 	case k.Variable() != nil && !k.Variable().Family: // as the source of a view it shows the same
 		return []action{reads, follows}, nil
 	}
+
 	return []action{reads}, nil
 }
 
@@ -57,13 +58,15 @@ func writesOf(k wire.Kind) ([]action, error) {
 // partial returns a rule about what writes give or take.
 //
 //go:noinline
-func partial[K comparable, H, E, G, T any](name string, v Declared[K, H], a action, who Who[K], which []Which[K, E], parts func(context.Context) ([]G, []T, error)) Rule {
+func partial[K comparable, H, E, G, T any](name string, v Declared[K, H], a action,
+	who Who[K], which []Which[K, E], parts func(context.Context) ([]G, []T, error)) Rule {
 	kind, _, _ := v.Declaration()
 	r := keyed(name, kind, always(a), who, which...)
 	r.parts = func(ctx context.Context) (given, taken []any, err error) {
 		g, t, err := parts(ctx)
 		return boxed(g), boxed(t), err
 	}
+
 	return r
 }
 
@@ -161,14 +164,18 @@ func edits[E any](ctx context.Context) (given, taken []any, err error) {
 	if wire.AskedOf(ctx).InBlock {
 		return nil, nil, errors.New("an edit in an atomic block requires rules.Write. Use a group, or a grain's method")
 	}
+
 	e, err := variable.Edited[E](ctx)
-	given, taken = boxed(append(e.Inserted, e.Moved...)), boxed(append(e.Removed, e.Moved...))
+	given = boxed(append(e.Inserted, e.Moved...))
+	taken = boxed(append(e.Removed, e.Moved...))
+
 	if e.Inserts {
 		given = append(given, blank{})
 	}
 	if e.Cuts {
 		taken = append(taken, blank{})
 	}
+
 	return given, taken, err
 }
 

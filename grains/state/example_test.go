@@ -38,5 +38,6 @@ func ExampleMove() {
 		"shop.Cart": state.Move(state.Ledger, carts),
 		"":          state.Ledger,
 	})
+
 	_ = states // the silo.Config.States of each silo, until siloctl migrations says that the move is done
 }

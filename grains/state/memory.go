@@ -23,18 +23,23 @@ type Memory struct {
 func (m *Memory) Load(_ context.Context, by Owner, fields []Field) ([]Record, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	if by.Token < m.owners[by.Grain] {
 		return nil, ErrFenced
 	}
+
 	if m.owners == nil {
-		m.owners, m.records = map[grains.ID]uint64{}, map[Entry]Record{}
+		m.owners = map[grains.ID]uint64{}
+		m.records = map[Entry]Record{}
 	}
+
 	m.owners[by.Grain] = by.Token
 	all := make([]Record, len(fields))
 	for i, f := range fields {
 		all[i] = m.records[Entry{by.Grain, f.Number}]
 		all[i].Value = slices.Clone(all[i].Value)
 	}
+
 	return all, nil
 }
 
@@ -42,6 +47,7 @@ func (m *Memory) Load(_ context.Context, by Owner, fields []Field) ([]Record, er
 func (m *Memory) Save(_ context.Context, by Owner, f Field, r Record) (string, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	at := Entry{by.Grain, f.Number}
 	switch {
 	case by.Token < m.owners[by.Grain]:
@@ -52,12 +58,16 @@ func (m *Memory) Save(_ context.Context, by Owner, f Field, r Record) (string, e
 		delete(m.records, at)
 		return "", nil
 	}
+
 	if m.records == nil {
-		m.owners, m.records = map[grains.ID]uint64{}, map[Entry]Record{}
+		m.owners = map[grains.ID]uint64{}
+		m.records = map[Entry]Record{}
 	}
+
 	m.versions++
 	version := strconv.FormatUint(m.versions, 10)
 	m.records[at] = Record{Version: version, Value: append([]byte{}, r.Value...)}
+
 	return version, nil
 }
 
@@ -72,6 +82,7 @@ func (m *Memory) List(_ context.Context, kind string) iter.Seq2[Entry, error] {
 			}
 		}
 		m.mu.Unlock()
+
 		for _, e := range all {
 			if !yield(e, nil) {
 				return

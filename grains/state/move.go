@@ -40,7 +40,8 @@ func (m move) MoveEnds() (from, to Provider) { return m.from, m.to }
 // itself. If one is wrapped so that the silo cannot see it, these methods fail.
 type silos struct{}
 
-var errWrapped = errors.New("state.Ledger and state.Move work only as Config.States, or in a state.ByKind there, and a Move takes no Move. Wrap the providers that you give to them")
+var errWrapped = errors.New("state.Ledger and state.Move work only as Config.States, or in a state.ByKind there, and a Move takes no Move. " +
+	"Wrap the providers that you give to them")
 
 func (silos) Load(context.Context, Owner, []Field) ([]Record, error) { return nil, errWrapped }
 

@@ -17,6 +17,7 @@ func TestMemory(t *testing.T) {
 
 func TestByKind(t *testing.T) {
 	t.Parallel()
+
 	statetest.Run(t, func(*testing.T) state.Provider {
 		return state.ByKind(map[string]state.Provider{"test.Grain": &state.Memory{}, "": &state.Memory{}})
 	})

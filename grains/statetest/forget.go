@@ -42,10 +42,12 @@ func testForgotten(t *testing.T, before state.Fencer) {
 	old := save(t, p, owner("cleared", 2), name, "", "Ada")
 	_, err := p.Save(t.Context(), owner("cleared", 3), name, state.Record{Version: load(t, p, owner("cleared", 3), name)[0].Version})
 	require.NoError(t, err)
+
 	for _, version := range []string{"", old} {
 		_, err = p.Save(t.Context(), owner("cleared", 2), name, state.Record{Version: version, Value: []byte("late")})
 		require.ErrorIs(t, err, state.ErrFenced)
 	}
+
 	require.Empty(t, listed(t, p, "test.Grain"))
 	_, err = before.Save(t.Context(), owner("loaded", 1), name, state.Record{Value: []byte("late")})
 	require.ErrorIs(t, err, state.ErrFenced, "an owner without Forget is fenced too")
@@ -58,6 +60,7 @@ func testFence(t *testing.T, p state.Fencer) {
 	require.NoError(t, p.Fence(t.Context(), "test.Grain", map[int]uint64{old.Slot: 1}))
 	_, err := p.Save(t.Context(), old, name, state.Record{Value: []byte("late")})
 	require.ErrorIs(t, err, state.ErrFenced)
+
 	save(t, p, owner("a", 2), name, "", "Ada")
 }
 
@@ -69,7 +72,9 @@ func testFirstRace(t *testing.T, p state.Fencer) {
 		var saving sync.WaitGroup
 		saving.Go(func() { _, err = p.Save(t.Context(), owner(key, token), name, state.Record{Value: []byte("Ada")}) })
 		loaded := load(t, p, owner(key, token+1), name)[0]
-		if saving.Wait(); loaded.Value == nil {
+		saving.Wait()
+
+		if loaded.Value == nil {
 			require.ErrorIs(t, err, state.ErrFenced)
 		} else {
 			require.NoError(t, err)

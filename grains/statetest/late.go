@@ -24,9 +24,12 @@ type Delay struct {
 func (d *Delay) Holds(deliver func()) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.passes--; d.timeOut == nil || d.passes >= 0 {
+
+	d.passes--
+	if d.timeOut == nil || d.passes >= 0 {
 		return false
 	}
+
 	d.held = append(d.held, deliver)
 	d.timeOut()
 	return true
@@ -36,7 +39,12 @@ func (d *Delay) Holds(deliver func()) bool {
 func (d *Delay) set(passes int, timeOut func()) (held []func()) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	held, d.held, d.passes, d.timeOut = d.held, nil, passes, timeOut
+
+	held = d.held
+	d.held = nil
+	d.passes = passes
+	d.timeOut = timeOut
+
 	return held
 }
 
@@ -77,8 +85,10 @@ func (c lateCase) run(t *testing.T, p state.Provider, d *Delay, passes int) bool
 	if c.stored {
 		now.Version = save(t, p, by, name, "", "Ada")
 	}
+
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
+
 	d.set(passes, cancel)
 	_, err := p.Save(ctx, by, name, state.Record{Version: now.Version, Value: c.late})
 	held := d.set(0, nil)
@@ -86,14 +96,17 @@ func (c lateCase) run(t *testing.T, p state.Provider, d *Delay, passes int) bool
 		require.NoError(t, err)
 		return false
 	}
+
 	now = load(t, p, by, name)[0]
 	for _, now.Value = range c.then {
 		now.Version, err = p.Save(t.Context(), by, name, now)
 		require.NoError(t, err)
 	}
+
 	for _, deliver := range held {
 		deliver()
 	}
+
 	require.Equal(t, now.Value, load(t, p, by, name)[0].Value, "request %d of the save has arrived late, and has changed the value", passes+1)
 	return true
 }

@@ -28,6 +28,7 @@ func listed(t *testing.T, l state.Lister, kind string) map[state.Entry]bool {
 		require.NoError(t, err)
 		all[e] = true
 	}
+
 	return all
 }
 
@@ -40,13 +41,16 @@ func testList(t *testing.T, p state.Provider) {
 		for i, key := range keys {
 			by := state.Owner{Grain: wire.NewID(kind, key), Slot: i, Token: 1}
 			load(t, p, by, fields...)
+
 			for _, f := range fields {
-				if save(t, p, by, f, "", ""); kind == "test.Grain" {
+				save(t, p, by, f, "", "")
+				if kind == "test.Grain" {
 					want[state.Entry{Grain: by.Grain, Field: f.Number}] = true
 				}
 			}
 		}
 	}
+
 	require.Equal(t, want, listed(t, l, "test.Grain"))
 	for range l.List(t.Context(), "test.Grain") {
 		break // it panics if the list goes on
@@ -62,20 +66,24 @@ func testListBeside(t *testing.T, p state.Provider) {
 	var running, saved sync.WaitGroup
 	defer running.Wait()
 	defer stop()
+
 	saved.Add(writers)
 	for w := range writers {
 		running.Go(func() {
 			once := sync.OnceFunc(saved.Done)
 			defer once()
+
 			for i := w; ctx.Err() == nil; i += writers {
 				if i >= grains {
 					once()
 				}
+
 				by := owner(fmt.Sprint(i%grains), 1)
 				all, err := p.Load(context.Background(), by, []state.Field{name})
 				if err == nil {
 					_, err = p.Save(context.Background(), by, name, state.Record{Version: all[0].Version, Value: []byte("Ada")})
 				}
+
 				if err != nil {
 					t.Errorf("beside a list: %v", err)
 					return
@@ -83,6 +91,7 @@ func testListBeside(t *testing.T, p state.Provider) {
 			}
 		})
 	}
+
 	saved.Wait()
 	for range lists {
 		require.Equal(t, grains, len(listed(t, l, "test.Grain")), "fields in the list")

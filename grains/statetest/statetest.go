@@ -54,9 +54,11 @@ func load(t require.TestingT, p state.Provider, by state.Owner, fields ...state.
 	all, err := p.Load(context.Background(), by, fields)
 	require.NoError(t, err)
 	require.Len(t, all, len(fields))
+
 	for _, r := range all {
 		require.Equal(t, r.Version == "", r.Value == nil, "a record has a version if, and only if, it has a value: %+v", r)
 	}
+
 	return all
 }
 
@@ -76,7 +78,8 @@ func testEmpty(t *testing.T, p state.Provider) {
 }
 
 func testSaved(t *testing.T, p state.Provider) {
-	by, age := owner("a", 1), state.Field{Number: 2, Name: "age"}
+	by := owner("a", 1)
+	age := state.Field{Number: 2, Name: "age"}
 	load(t, p, by, name, age)
 	first := save(t, p, by, name, "", "Ada")
 	save(t, p, by, age, "", "36")
@@ -104,9 +107,11 @@ func testCleared(t *testing.T, p state.Provider) {
 	require.NoError(t, err)
 	require.Empty(t, cleared)
 	require.Zero(t, load(t, p, by, name)[0])
+
 	cleared, err = p.Save(t.Context(), by, name, state.Record{})
 	require.NoError(t, err, "clearing what is empty")
 	require.Empty(t, cleared)
+
 	again := save(t, p, by, name, "", "Grace")
 	require.NotEqual(t, version, again, "a version names one value among all that the field ever had")
 	require.Equal(t, "Grace", string(load(t, p, by, name)[0].Value))
@@ -133,6 +138,7 @@ func testNames(t *testing.T, p state.Provider) {
 			save(t, p, by, name, "", kind+key)
 		}
 	}
+
 	for _, kind := range []string{"test.Grain", "test.Grain2"} {
 		for i, key := range keys {
 			by := state.Owner{Grain: wire.NewID(kind, key), Slot: i, Token: 1}
@@ -155,10 +161,12 @@ func testChanged(t *testing.T, p state.Provider) {
 	load(t, p, by, name)
 	first := save(t, p, by, name, "", "Ada")
 	save(t, p, by, name, first, "Grace")
+
 	for _, r := range []state.Record{{Value: []byte("X")}, {Version: first, Value: []byte("X")}, {Version: first}, {}} {
 		_, err := p.Save(t.Context(), by, name, r)
 		require.ErrorIs(t, err, state.ErrChanged, "%+v", r)
 	}
+
 	require.Equal(t, "Grace", string(load(t, p, by, name)[0].Value))
 }
 
@@ -197,14 +205,18 @@ func testRace(t *testing.T, p state.Provider) {
 			for n := 0; last == nil; n++ {
 				value := fmt.Sprintf("%d by %d", n, token)
 				var next string
-				if next, last = p.Save(context.Background(), old, name, state.Record{Version: version, Value: []byte(value)}); last == nil {
-					version, saved = next, value
+				next, last = p.Save(context.Background(), old, name, state.Record{Version: version, Value: []byte(value)})
+				if last == nil {
+					version = next
+					saved = value
 				}
+
 				if n == 0 {
 					close(began)
 				}
 			}
 		})
+
 		<-began
 		loaded := load(t, p, owner("a", token+1), name)[0]
 		saves.Wait()
@@ -219,11 +231,13 @@ func testModel(t *testing.T, p state.Provider) {
 	rapid.Check(t, func(t *rapid.T) {
 		run++
 		type fieldKey struct{ grain, field int }
-		stored, tokens := map[fieldKey]state.Record{}, map[int]uint64{}
+		stored := map[fieldKey]state.Record{}
+		tokens := map[int]uint64{}
 		drawField := func() (fieldKey, state.Owner, state.Field) {
 			at := fieldKey{rapid.IntRange(0, 1).Draw(t, "grain"), rapid.IntRange(1, 2).Draw(t, "field")}
 			return at, state.Owner{Grain: ID(fmt.Sprintf("%d-%d", run, at.grain)), Slot: 2*run + at.grain}, state.Field{Number: uint32(at.field), Name: "f"}
 		}
+
 		t.Repeat(map[string]func(*rapid.T){
 			"load": func(t *rapid.T) {
 				at, by, _ := drawField()
@@ -233,12 +247,14 @@ func testModel(t *testing.T, p state.Provider) {
 					require.ErrorIs(t, err, state.ErrFenced)
 					return
 				}
+
 				require.NoError(t, err)
 				for i, r := range all {
 					at.field = i + 1
 					require.Equal(t, stored[at].Value, r.Value)
 					stored[at] = r
 				}
+
 				tokens[at.grain] = by.Token
 			},
 			"save": func(t *rapid.T) {
@@ -246,16 +262,19 @@ func testModel(t *testing.T, p state.Provider) {
 				if tokens[at.grain] == 0 {
 					t.Skip("nobody saves before there was a load")
 				}
+
 				by.Token = rapid.Uint64Range(1, tokens[at.grain]).Draw(t, "token")
 				r := state.Record{Version: stored[at].Version, Value: rapid.SliceOfN(rapid.Byte(), 0, 4).Draw(t, "value")}
 				if rapid.IntRange(0, 3).Draw(t, "clear") == 0 {
 					r.Value = nil
 				}
+
 				version, err := p.Save(context.Background(), by, f, r)
 				if by.Token < tokens[at.grain] {
 					require.ErrorIs(t, err, state.ErrFenced)
 					return
 				}
+
 				require.NoError(t, err)
 				if r.Value == nil {
 					delete(stored, at)

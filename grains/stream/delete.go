@@ -51,6 +51,7 @@ func (t Topic[E]) Delete(ctx context.Context) error {
 	if _, err := t.codec(); err != nil {
 		return err
 	}
+
 	silo, ok := wire.EventsOf(t.engine).(deleting)
 	switch {
 	case !ok:
@@ -58,12 +59,15 @@ func (t Topic[E]) Delete(ctx context.Context) error {
 	case wire.BlockOf(ctx) != nil:
 		return fmt.Errorf("stream %s: an atomic block cannot delete events. Have it call a durable method that does it: %w", t, wire.ErrUnsupported)
 	}
+
 	ctx, cancel := bounded(ctx)
 	defer cancel()
+
 	id := t.ref.GrainID()
 	if _, err := silo.Delete(ctx, id.Kind(), id.Key()); err != nil {
 		return fmt.Errorf("delete the events of %s: %w", t, err)
 	}
+
 	return nil
 }
 
@@ -98,12 +102,14 @@ func WithoutDeleted(note wire.ID, value []byte, topic wire.ID, upTo uint64) []by
 	if !strings.HasSuffix(note.Key(), fmt.Sprintf("/%s/%d%s", topic.Kind(), Part(topic.Key()), behindSuffix)) || takeProgressRecord(value, &r) != nil {
 		return value
 	}
+
 	// second is the position of the key's last undelivered event. The key stays if it has a later one than the deletion has
 	// taken.
 	at := slices.IndexFunc(r.behind, func(r row) bool { return string(r.key) == topic.Key() && r.second <= upTo })
 	if at < 0 {
 		return value
 	}
+
 	r.behind = slices.Delete(r.behind, at, at+1)
 	return putProgressRecord(nil, &r)
 }

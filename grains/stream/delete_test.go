@@ -13,6 +13,7 @@ import (
 
 func TestProgressLosesOnlyAKeyWhoseEventsAreDeleted(t *testing.T) {
 	t.Parallel()
+
 	_, both := progress{upTo: 9, behind: map[string]span{"ada": {1, 5}, "bob": {2, 4}}}.encode()
 	_, rest := progress{upTo: 9, behind: map[string]span{"bob": {2, 4}}}.encode()
 	note := wire.NewID("Report", fmt.Sprintf("OnSale/sales/%d/behind", Part("ada")))

@@ -50,18 +50,23 @@ func deliveryMethod(handlers []Handler) *wire.Method[brought, bool] {
 			if e.Again {
 				ctx = asRetry(ctx)
 			}
+
 			for _, h := range handlers {
 				if h.method != e.Method {
 					continue
 				}
+
 				if g := impl.(wire.Implementation); e.Large {
 					var err error
-					if e.Data, err = fetch(ctx, wire.EventServiceOf(g), wire.NewID(h.stream, g.GrainID().Key()), e.At); err != nil {
+					e.Data, err = fetch(ctx, wire.EventServiceOf(g), wire.NewID(h.stream, g.GrainID().Key()), e.At)
+					if err != nil {
 						return true, err
 					}
 				}
+
 				return true, h.do(ctx, impl, e.Data, Position(e.At))
 			}
+
 			return false, nil
 		},
 	}
@@ -71,12 +76,14 @@ func deliveryMethod(handlers []Handler) *wire.Method[brought, bool] {
 func fetch(ctx context.Context, log wire.EventLog, topic wire.ID, at uint64) ([]byte, error) {
 	ctx, cancel := bounded(ctx)
 	defer cancel()
+
 	for e, err := range log.Read(ctx, wire.EventQuery{Stream: topic.Kind(), Key: topic.Key(), After: at - 1, Marks: true}) {
 		if err == nil && (e.Mark != 0 || e.Position != at) {
 			err = fmt.Errorf("event %d of %s has expired, and was too large for a copy", at, topic)
 		}
 		return e.Data, err
 	}
+
 	return nil, fmt.Errorf("read event %d of %s: %w", at, topic, ctx.Err())
 }
 
@@ -119,37 +126,45 @@ func deliver(h wire.EventHost, kind string, m *wire.Method[brought, bool], handl
 	for _, h := range handlers {
 		d.receivers = append(d.receivers, &receiver{Handler: h})
 	}
+
 	life, end := context.WithCancel(context.Background())
 	d.life = life
 	reading, leave := context.WithCancel(life)
+
 	unwatch := h.Watch(func() {
 		select {
 		case d.moved <- struct{}{}:
 		default:
 		}
 	})
+
 	if h.Examine != nil {
 		h.Examine(d.examine)
 	}
+
 	var running sync.WaitGroup
 	running.Go(func() {
 		for ; reading.Err() == nil; d.await(reading) {
 			d.assign(reading, &running)
 		}
 	})
+
 	return func(ctx context.Context) {
 		unwatch()
 		leave()
+
 		// leave has ended the reading. The calls under way run under life, which ends only when ctx does, or when all have
 		// returned.
 		cut := context.AfterFunc(ctx, end)
 		if !wire.RunOrAbandon(ctx, running.Wait) {
 			d.Logger.Warn("the silo stops while a subscribed method ignores the end of its context", slog.String("kind", d.kind))
 		}
+
 		cut()
 		end()
 		d.mu.Lock()
 		defer d.mu.Unlock()
+
 		clear(d.working)
 	}
 }
@@ -187,6 +202,7 @@ func (d *deliverer) assign(reading context.Context, running *sync.WaitGroup) {
 				delete(d.working, p)
 				works = false
 			}
+
 			if held && !works {
 				ctx, leave := context.WithCancel(reading)
 				f := &partDelivery{deliverer: d, part: p, token: token}

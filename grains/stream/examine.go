@@ -29,13 +29,19 @@ type trouble struct {
 
 // The sorts of troubles.
 var (
-	methodFails = &wire.Trouble{What: "the method fails, and the events of those keys wait", Next: "Fix the cause. An event that fails too often becomes a dead letter"}
-	notTaken    = &wire.Trouble{What: "no grain takes the events of some keys", Next: "Finish the upgrade, or find what keeps the grains busy"}
-	notKept     = &wire.Trouble{What: "an event cannot become a dead letter, and holds up its key", Next: "Retry or drop dead letters with siloctl dead-letters"}
-	notRead     = &wire.Trouble{What: "the events cannot be read", Next: "Check Config.Streams, and the servers that it names"}
-	notNoted    = &wire.Trouble{What: "the ledger cannot be told which events were delivered", Next: "Restore the majority of the silos"}
-	tooMany     = &wire.Trouble{What: "so many keys fail or are slow that others wait too", Next: "Fix the method, or what it depends on"}
-	hasExpired  = &wire.Trouble{What: "events have expired before they were delivered", Next: "Repair what depends on them, and raise MaxAge or MaxBytes"}
+	methodFails = &wire.Trouble{
+		What: "the method fails, and the events of those keys wait",
+		Next: "Fix the cause. An event that fails too often becomes a dead letter",
+	}
+	notTaken = &wire.Trouble{What: "no grain takes the events of some keys", Next: "Finish the upgrade, or find what keeps the grains busy"}
+	notKept  = &wire.Trouble{
+		What: "an event cannot become a dead letter, and holds up its key",
+		Next: "Retry or drop dead letters with siloctl dead-letters",
+	}
+	notRead    = &wire.Trouble{What: "the events cannot be read", Next: "Check Config.Streams, and the servers that it names"}
+	notNoted   = &wire.Trouble{What: "the ledger cannot be told which events were delivered", Next: "Restore the majority of the silos"}
+	tooMany    = &wire.Trouble{What: "so many keys fail or are slow that others wait too", Next: "Fix the method, or what it depends on"}
+	hasExpired = &wire.Trouble{What: "events have expired before they were delivered", Next: "Repair what depends on them, and raise MaxAge or MaxBytes"}
 )
 
 const (
@@ -57,6 +63,7 @@ func (f *partDelivery) expired(of string, mark wire.Event) {
 	if mark.OrDeleted {
 		of += " (" + orDeleted + ")"
 	}
+
 	f.expiries.Add(1)
 	f.lastExpiry.Store(&trouble{hasExpired, fmt.Errorf("%s: up to position %d", of, upTo), time.Now()})
 	f.Logger.Error("events have expired before they were delivered: raise MaxAge or MaxBytes", slog.String("stream", f.stream),
@@ -72,19 +79,25 @@ func (d *deliverer) examine(found *wire.Findings) {
 		}
 		report := func(t *trouble, cause string, count int) {
 			one := named(t.sort)
-			one.Cause, one.Count, one.Since = cause+fmt.Sprint(t.err), count, t.since
+			one.Cause = cause + fmt.Sprint(t.err)
+			one.Count = count
+			one.Since = t.since
 			found.Trouble(one)
 		}
-		waiting, lag := 0, time.Duration(0)
+
+		waiting := 0
+		lag := time.Duration(0)
 		for _, f := range d.partsOf(r) {
 			f.reading.Report(found, named(notRead))
 			f.rereading.Report(found, named(notRead))
 			f.noting.Report(found, named(notNoted))
 			f.jammed.Report(found, named(tooMany))
+
 			f.eachQueue(func(q *keyQueue) {
 				// q.waiting may be too low for a queue that an earlier silo has left behind. Each queue has at least one
 				// event.
-				if waiting += max(q.waiting, len(q.loaded), 1); len(q.loaded) > 0 {
+				waiting += max(q.waiting, len(q.loaded), 1)
+				if len(q.loaded) > 0 {
 					lag = max(lag, time.Since(q.loaded[0].Time))
 				}
 				if q.trouble != nil {
@@ -92,9 +105,11 @@ func (d *deliverer) examine(found *wire.Findings) {
 				}
 			})
 		}
+
 		if t := r.lastExpiry.Load(); t != nil && time.Since(t.since) < showExpiry {
 			report(t, "", 0)
 		}
+
 		labels := []string{"stream", r.stream, "method", method}
 		found.Figure("martinelli_stream_delivered_total", "Events that a subscribed method has taken.", float64(r.delivered.Load()), labels...)
 		found.Figure("martinelli_stream_failures_total", "Tries of a subscribed method that have failed.", float64(r.failed.Load()), labels...)
@@ -108,11 +123,13 @@ func (d *deliverer) examine(found *wire.Findings) {
 func (d *deliverer) partsOf(r *receiver) (all []*partDelivery) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	for p, w := range d.working {
 		if p.receiver == r {
 			all = append(all, w.partDelivery)
 		}
 	}
+
 	return all
 }
 
@@ -120,6 +137,7 @@ func (d *deliverer) partsOf(r *receiver) (all []*partDelivery) {
 func (f *partDelivery) eachQueue(do func(*keyQueue)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	if f.tracker != nil {
 		for _, q := range f.tracker.queues {
 			do(q)

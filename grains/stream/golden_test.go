@@ -12,13 +12,22 @@ import (
 
 func TestGoldenBytes(t *testing.T) {
 	t.Parallel()
+
 	decodetest.Golden(t, "Brought", broughtCodec.Append, broughtCodec.Decode)
 	decodetest.Golden(t, "Event", eventCodec.Append, eventCodec.Decode)
 	decodetest.Golden(t, "Query", queryCodec.Append, queryCodec.Decode)
 	decodetest.Golden(t, "StoredEvent", storedCodec.Append, storedCodec.Decode)
 	decode := func(b []byte) (progress, error) { return decodeProgress(nil, b) }
-	decodetest.Golden(t, "ProgressRecord/plain", func(p progress) []byte { b, _ := p.encode(); return b }, decode)
-	decodetest.Golden(t, "ProgressRecord/full", func(p progress) []byte { _, b := p.encode(); return b }, decode)
+	decodetest.Golden(t, "ProgressRecord/plain", func(p progress) []byte {
+		b, _ := p.encode()
+		return b
+	}, decode)
+
+	decodetest.Golden(t, "ProgressRecord/full", func(p progress) []byte {
+		_, b := p.encode()
+		return b
+	}, decode)
+
 	decodetest.Golden(t, "TriesRecord", func(failed map[uint64]failures) []byte {
 		r := tries{failed: failed, note: note{replace: func(context.Context, []byte) error { return nil }}}
 		_ = r.write(t.Context())

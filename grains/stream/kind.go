@@ -40,10 +40,12 @@ func renamed(method uint32, args []byte, rename func(string) string) []byte {
 	if method != publish.Number && method != publishLater.Number {
 		return args
 	}
+
 	e, err := eventCodec.Decode(args)
 	if err != nil || e.ID == "" || checkID(e.ID) != nil {
 		return args
 	}
+
 	e.ID = rename(e.ID)
 	return eventCodec.Append(nil, e)
 }
@@ -96,10 +98,12 @@ var publish = wire.Method[event, uint64]{
 			storing, cancel = context.WithDeadline(ctx, end.Add(-replyTime))
 			defer cancel()
 		}
+
 		at, err := impl.(*publisher).publish(storing, e)
 		if err != nil && storing.Err() != nil && !errors.Is(err, wire.ErrUnknown) { // an earlier copy of this call may have stored it
 			err = fmt.Errorf("%s: %w", wire.WithoutFate(err.Error()), errLate{})
 		}
+
 		return at, err
 	},
 }
@@ -122,20 +126,25 @@ var publishLater = wire.Method[event, struct{}]{
 		if err := cmp.Or(checkKey(to.Key()), checkID(e.ID)); err != nil {
 			return err
 		}
+
 		if log, ok := wire.EventsOf(at).(wire.EventChecker); ok {
 			stored := wire.Event{Key: to.Key(), ID: cmp.Or(e.ID, longestCallKey), Data: e.Data, Origin: e.Values.Origin(), Values: e.Values.ForEvent()}
 			if err := log.Check(to.Kind(), stored); err != nil {
 				return fmt.Errorf("publish to %s: %w", to, err)
 			}
 		}
+
 		return nil
 	},
 	Do: func(ctx context.Context, impl any, e event) (struct{}, error) {
 		ctx, cancel := bounded(ctx) // then its failure shows, and it is tried again
 		defer cancel()
+
 		if e.ID == "" {
-			e.ID, e.Unique = grains.CallKey(ctx), true
+			e.ID = grains.CallKey(ctx)
+			e.Unique = true
 		}
+
 		_, err := impl.(*publisher).publish(ctx, e)
 		return struct{}{}, err
 	},
@@ -161,14 +170,17 @@ func (p *publisher) log() (wire.EventService, error) {
 	if log, ok := wire.EventsOf(wire.Of(p)).(wire.EventService); ok {
 		return log, nil
 	}
+
 	return nil, fmt.Errorf("the silo has no Config.Streams: %w", wire.ErrUnsupported)
 }
 
 func (p *publisher) publish(ctx context.Context, e event) (uint64, error) {
 	log, err := p.log()
-	if err = cmp.Or(err, checkID(e.ID)); err != nil {
+	err = cmp.Or(err, checkID(e.ID))
+	if err != nil {
 		return 0, err
 	}
+
 	return appendTo(ctx, log, p.GrainID(), e)
 }
 
@@ -189,33 +201,42 @@ func (p *publisher) read(ctx context.Context, after uint64, marks bool) iter.Seq
 			yield(wire.Event{}, err)
 			return
 		}
+
 		type item struct {
 			wire.Event
 			err error
 		}
+
 		items := make(chan item, 64) // what one batch may hold
 		var bytes atomic.Int64       // of items
 		taken := make(chan struct{}, 1)
 		id := p.GrainID()
 		reading, cancel := context.WithCancel(ctx)
 		defer cancel()
+
 		go func() {
 			defer close(items)
+
 			// A read from now on needs its first MarkPassed, which tells the client its position.
 			now := after == wire.NoEvent
 			for e, err := range log.Read(reading, wire.EventQuery{Stream: id.Kind(), Key: id.Key(), After: after, Marks: marks}) {
 				if e.Mark == wire.MarkPassed && !now { // the events of other keys cause no traffic
 					continue
 				}
-				if now = false; marks && len(e.Data) > log.MaxMessage() {
-					e.Data, e.Mark = nil, wire.MarkTooLarge
+
+				now = false
+				if marks && len(e.Data) > log.MaxMessage() {
+					e.Data = nil
+					e.Mark = wire.MarkTooLarge
 				}
+
 				bytes.Add(int64(len(e.Data)))
 				select {
 				case items <- item{e, err}:
 				case <-reading.Done():
 					return
 				}
+
 				for bytes.Load() > readAhead {
 					select {
 					case <-taken:
@@ -225,13 +246,16 @@ func (p *publisher) read(ctx context.Context, after uint64, marks bool) iter.Seq
 				}
 			}
 		}()
+
 		for {
 			i, ok := grains.Receive(ctx, items)
 			bytes.Add(-int64(len(i.Data)))
+
 			select {
 			case taken <- struct{}{}:
 			default:
 			}
+
 			if !ok || !yield(i.Event, i.err) || i.err != nil {
 				return
 			}

@@ -90,11 +90,13 @@ func (m *memory) Check(_ string, e wire.Event) error { return m.kept.Fits(len(e.
 func (m *memory) of(stream string) *events {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	s := m.streams[stream]
 	if s == nil {
 		s = &events{Retention: m.kept, names: map[named]stamp{}, deleted: map[[sha256.Size]byte]stamp{}, more: make(chan struct{})}
 		m.streams[stream] = s
 	}
+
 	return s
 }
 
@@ -114,27 +116,36 @@ func (m *memory) Append(_ context.Context, stream string, e wire.Event) (uint64,
 	if err := m.Check(stream, e); err != nil {
 		return 0, err
 	}
+
 	s := m.of(stream)
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	name := named{e.Key, e.ID}
 	if at, had := s.names[name]; had && time.Since(at.time) <= nameWindow+e.Age.Abs() {
 		return at.position, nil
 	}
+
 	if len(s.deleted) > 0 {
 		if at, had := s.deleted[name.hash()]; had && time.Since(at.time) <= nameWindow {
 			return at.position, nil
 		}
 	}
+
 	s.last++
-	e.Position, e.Time, e.Age = s.last, time.Now(), 0
+	e.Position = s.last
+	e.Time = time.Now()
+	e.Age = 0
 	s.all, s.bytes = append(s.all, kept{e, Part(e.Key)}), s.bytes+int64(cost(e))
+
 	if e.ID != "" {
 		s.names[name] = stamp{e.Position, e.Time}
 	}
+
 	s.expire()
 	close(s.more)
 	s.more = make(chan struct{})
+
 	return e.Position, nil
 }
 
@@ -143,6 +154,7 @@ func (m *memory) Delete(_ context.Context, stream, key string) (Deleted, error) 
 	s := m.of(stream)
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.expire()
 	all := s.all
 	s.all = nil
@@ -151,12 +163,14 @@ func (m *memory) Delete(_ context.Context, stream, key string) (Deleted, error) 
 			s.all = append(s.all, e)
 			continue
 		}
+
 		s.bytes -= int64(cost(e.Event))
 		if name := (named{key, e.ID}); e.ID != "" {
 			delete(s.names, name)
 			s.deleted[name.hash()] = stamp{e.Position, e.Time}
 		}
 	}
+
 	maps.DeleteFunc(s.deleted, func(_ [sha256.Size]byte, at stamp) bool { return time.Since(at.time) > nameWindow })
 	return Deleted{UpTo: s.last, Events: len(all) - len(s.all)}, nil
 }
@@ -164,16 +178,22 @@ func (m *memory) Delete(_ context.Context, stream, key string) (Deleted, error) 
 // Read implements wire.EventLog.
 func (m *memory) Read(ctx context.Context, q wire.EventQuery) iter.Seq2[wire.Event, error] {
 	return func(yield func(wire.Event, error) bool) {
-		s, after := m.of(q.Stream), q.After
+		s := m.of(q.Stream)
+		after := q.After
 		mark := func(m wire.EventMark, upTo uint64) bool {
 			after = upTo
 			return !q.Marks || yield(wire.Event{Position: upTo, Mark: m}, nil)
 		}
+
 		for first := true; ctx.Err() == nil; first = false {
 			s.mu.Lock()
 			s.expire()
-			all, last, expired, more := s.all, s.last, s.expired, s.more
+			all := s.all
+			last := s.last
+			expired := s.expired
+			more := s.more
 			s.mu.Unlock()
+
 			goesOn := true
 			switch {
 			case after == wire.NoEvent:
@@ -186,24 +206,29 @@ func (m *memory) Read(ctx context.Context, q wire.EventQuery) iter.Seq2[wire.Eve
 			case after < expired:
 				goesOn = mark(wire.MarkExpired, expired)
 			}
+
 			if !goesOn {
 				return
 			}
+
 			bytes := 0
 			all = all[sort.Search(len(all), func(i int) bool { return all[i].Position > after }):]
 			for ; len(all) > 0 && bytes < readAhead; all = all[1:] {
 				if e := &all[0]; q.Part != 0 && e.part == q.Part || q.Part == 0 && e.Key == q.Key {
-					if after, bytes = e.Position, bytes+cost(e.Event); !yield(e.Event, nil) {
+					after, bytes = e.Position, bytes+cost(e.Event)
+					if !yield(e.Event, nil) {
 						return
 					}
 				}
 			}
+
 			if len(all) > 0 {
 				continue
 			}
 			if after < last && !mark(wire.MarkPassed, last) {
 				return
 			}
+
 			select {
 			case <-more:
 			case <-ctx.Done():

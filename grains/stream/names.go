@@ -36,9 +36,11 @@ func checkName(name string) error {
 			}
 		}
 	}
+
 	if reason == "" {
 		return nil
 	}
+
 	return &grains.Invalid{What: "the name of a stream", Value: strconv.Quote(name), Reason: reason, Example: `"sales"`}
 }
 
@@ -46,14 +48,26 @@ func checkKey(key string) error {
 	if len(key) <= maxToken/3 || len(KeyToken(key)) <= maxToken {
 		return nil
 	}
-	return &grains.Invalid{What: "the key of an event", Value: strconv.Quote(key[:20] + "…"), Reason: fmt.Sprintf("it has more than %d bytes in a subject", maxToken), Example: `"ghent"`}
+
+	return &grains.Invalid{
+		What:    "the key of an event",
+		Value:   strconv.Quote(key[:20] + "…"),
+		Reason:  fmt.Sprintf("it has more than %d bytes in a subject", maxToken),
+		Example: `"ghent"`,
+	}
 }
 
 func checkID(id string) error {
 	if len(id) <= maxID {
 		return nil
 	}
-	return &grains.Invalid{What: "the name of an event", Value: strconv.Quote(id[:20] + "…"), Reason: fmt.Sprintf("it has more than %d bytes", maxID), Example: `"order-17"`}
+
+	return &grains.Invalid{
+		What:    "the name of an event",
+		Value:   strconv.Quote(id[:20] + "…"),
+		Reason:  fmt.Sprintf("it has more than %d bytes", maxID),
+		Example: `"order-17"`,
+	}
 }
 
 // KeyToken is the text of a key as a part of a subject of NATS: every byte but letters, digits, hyphens and underscores
@@ -62,6 +76,7 @@ func KeyToken(key string) string {
 	if key == "" {
 		return "%"
 	}
+
 	var b strings.Builder
 	for i := range len(key) {
 		if isPlain(key[i]) {
@@ -70,6 +85,7 @@ func KeyToken(key string) string {
 			fmt.Fprintf(&b, "%%%02X", key[i])
 		}
 	}
+
 	return b.String()
 }
 
@@ -78,20 +94,30 @@ func ParseKeyToken(token string) (string, error) {
 	if token == "%" {
 		return "", nil
 	}
+
 	b := make([]byte, 0, len(token))
 	for i := 0; i < len(token); i++ {
 		c := token[i]
 		if c == '%' && i+2 < len(token) {
 			n, err := strconv.ParseUint(token[i+1:i+3], 16, 8)
 			if err == nil {
-				c, i = byte(n), i+2
+				c = byte(n)
+				i = i + 2
 			}
 		}
+
 		b = append(b, c)
 	}
+
 	if KeyToken(string(b)) != token {
-		return "", &grains.Invalid{What: "the key in a subject", Value: strconv.Quote(token), Reason: "it is not encoded as keys are", Example: strconv.Quote(KeyToken("St. Bavo"))}
+		return "", &grains.Invalid{
+			What:    "the key in a subject",
+			Value:   strconv.Quote(token),
+			Reason:  "it is not encoded as keys are",
+			Example: strconv.Quote(KeyToken("St. Bavo")),
+		}
 	}
+
 	return string(b), nil
 }
 

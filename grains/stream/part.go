@@ -50,33 +50,40 @@ type partDelivery struct {
 
 // run delivers the part until ctx ends. It then waits for the calls under way, and writes the progress once more.
 func (f *partDelivery) run(ctx context.Context) {
-	f.room, f.refills = make(chan struct{}, 1), make(chan struct{}, mostRefills)
+	f.room = make(chan struct{}, 1)
+	f.refills = make(chan struct{}, mostRefills)
 	id := f.name(f.part)
 	notes := [...]note{{id: id}, {id: wire.NewID(id.Kind(), id.Key()+behindSuffix)}}
 	var p progress
 	opened := f.retry(ctx, &f.noting, func() (err error) {
 		for i := range notes {
-			if notes[i].value, notes[i].replace, err = f.Notes.Open(ctx, notes[i].id); err != nil {
+			notes[i].value, notes[i].replace, err = f.Notes.Open(ctx, notes[i].id)
+			if err != nil {
 				return err
 			}
 		}
+
 		p, err = decodeProgress(notes[0].value, notes[1].value)
 		return err
 	})
 	if !opened {
 		return
 	}
+
 	t := newTracker(p)
 	defer f.events.(deleting).WatchDeletions(wire.EventQuery{Stream: f.stream, Part: f.number}, func(key string, upTo uint64) {
 		f.change(func() { t.delete(key, upTo) })
 	})()
+
 	f.mu.Lock()
 	f.tracker = t
+
 	// These are the keys that the stored progress names as behind.
 	for _, q := range f.tracker.queues {
 		f.calls.Go(func() { f.deliverKey(ctx, q) })
 	}
 	f.mu.Unlock()
+
 	flushing, end := context.WithCancel(f.life)
 	var flusher sync.WaitGroup
 	flusher.Go(func() { f.flush(flushing, notes[:], p.upTo) })
@@ -95,20 +102,27 @@ func (f *partDelivery) retry(ctx context.Context, failing *wire.Failing, try fun
 			failing.Note(nil)
 			return true
 		}
+
 		if ctx.Err() != nil {
 			break
 		}
+
 		ran := time.Since(began)
 		if ran > longestPause {
 			n = 0
 		}
+
 		failing.NoteRun(err, ran, pauseAfter(n))
+
 		// Log after 2, 4, 8, … failures.
 		if n&(n+1) == 0 && n > 0 {
-			f.Logger.Warn("the events of a stream cannot be read, which is tried again", slog.String("stream", f.stream), slog.Int("part", f.number), slog.Any("error", err))
+			f.Logger.Warn("the events of a stream cannot be read, which is tried again",
+				slog.String("stream", f.stream), slog.Int("part", f.number), slog.Any("error", err))
 		}
+
 		backoff.Sleep(ctx, pauseAfter(n))
 	}
+
 	return false
 }
 
@@ -121,21 +135,32 @@ var (
 func (f *partDelivery) read(ctx context.Context) error {
 	timer := time.NewTimer(windowWait)
 	defer timer.Stop()
+
 	t := f.tracker // only this goroutine changes its readUpTo and its newest
-	for e, err := range f.Log.Read(ctx, wire.EventQuery{Stream: f.stream, Part: f.number, After: t.readUpTo, Marks: true, Newest: t.newest.at, NewestTime: t.newest.time}) {
+	for e, err := range f.Log.Read(ctx, wire.EventQuery{
+		Stream:     f.stream,
+		Part:       f.number,
+		After:      t.readUpTo,
+		Marks:      true,
+		Newest:     t.newest.at,
+		NewestTime: t.newest.time,
+	}) {
 		if err != nil {
 			return err
 		}
+
 		if e.Mark == 0 {
 			if !f.begin(ctx, e, timer) {
 				break
 			}
 			continue
 		}
+
 		f.mu.Lock()
 		f.tracker.readUpTo = e.Position
 		f.changed = f.changed || e.Mark != wire.MarkPassed
 		f.mu.Unlock()
+
 		switch e.Mark {
 		case wire.MarkExpired:
 			f.expired(fmt.Sprint("part ", f.number), e)
@@ -144,6 +169,7 @@ func (f *partDelivery) read(ctx context.Context) error {
 				slog.String("method", f.kind+"."+f.Handler.method), slog.Int("part", f.number), slog.Uint64("up to", e.Position))
 		}
 	}
+
 	return errReadEnded
 }
 
@@ -157,24 +183,31 @@ func (f *partDelivery) begin(ctx context.Context, e wire.Event, timer *time.Time
 		if wait == 0 {
 			q := f.tracker.begin(e, now)
 			f.mu.Unlock()
-			if f.jammed.Note(nil); q != nil {
+			f.jammed.Note(nil)
+
+			if q != nil {
 				f.calls.Go(func() { f.deliverKey(ctx, q) })
 			}
+
 			return true
 		}
 		f.mu.Unlock()
+
 		// A negative wait says that too many keys are behind. Then only a change of the tracker can make room.
-		if timer.Stop(); wait > 0 {
+		timer.Stop()
+		if wait > 0 {
 			timer.Reset(wait)
 		} else {
 			f.jammed.Note(errJammed)
 		}
+
 		select {
 		case <-f.room:
 		case <-timer.C:
 		case <-ctx.Done():
 		}
 	}
+
 	return false
 }
 
@@ -184,6 +217,7 @@ func (f *partDelivery) change(do func()) {
 	do()
 	f.changed = true
 	f.mu.Unlock()
+
 	select {
 	case f.room <- struct{}{}:
 	default:
@@ -197,8 +231,12 @@ func (f *partDelivery) deliverKey(ctx context.Context, q *keyQueue) {
 		f.mu.Lock()
 		e, ok := f.tracker.first(q)
 		f.mu.Unlock()
+
 		if !ok {
-			f.retry(ctx, &f.rereading, func() (err error) { more, err = f.refill(ctx, q); return err })
+			f.retry(ctx, &f.rereading, func() (err error) {
+				more, err = f.refill(ctx, q)
+				return err
+			})
 		} else if f.tryUntilDone(ctx, q, e) {
 			f.change(func() { more = f.tracker.end(q) })
 		}
@@ -214,37 +252,49 @@ func (f *partDelivery) refill(ctx context.Context, q *keyQueue) (more bool, _ er
 	case <-ctx.Done():
 		return true, ctx.Err()
 	}
+
 	f.mu.Lock()
 	upTo, last := max(q.from, q.deleted), q.last
 	f.mu.Unlock()
+
 	// Nothing is left to read, for example because the rest was deleted.
 	if upTo >= last {
 		f.change(func() { more = f.tracker.refill(q, nil, last) })
 		return more, nil
 	}
+
 	faults.Pause("streams/queue-refilled")
 	var events []wire.Event
-	size, full := 0, false
+	size := 0
+	full := false
 	for e, err := range f.Log.Read(ctx, wire.EventQuery{Stream: f.stream, Key: q.key, After: upTo, Marks: true}) {
 		if err != nil {
 			return true, err
 		}
+
 		if e.Mark == 0 && e.Position <= last { // the part's reader brings later ones
-			if size += cost(e); size > queueBytes && len(events) > 0 {
-				upTo, full = e.Position-1, true
+			size += cost(e)
+			if size > queueBytes && len(events) > 0 {
+				upTo = e.Position - 1
+				full = true
 				break
 			}
+
 			events = append(events, e)
 		} else if e.Mark != 0 && e.Mark != wire.MarkPassed {
 			f.expired(wire.NewID(f.kind, q.key).String(), e)
 		}
-		if upTo = min(e.Position, last); upTo == last {
+
+		upTo = min(e.Position, last)
+		if upTo == last {
 			break
 		}
 	}
+
 	if !full && upTo < last {
 		return true, errReadEnded
 	}
+
 	f.change(func() { more = f.tracker.refill(q, events, upTo) })
 	return more, nil
 }
@@ -253,12 +303,14 @@ func (f *partDelivery) refill(ctx context.Context, q *keyQueue) (more bool, _ er
 // deleted. A series may make a later event the first. A call that no grain has taken is repeated without counting as a try.
 // So is one that fails because a grain that it called lost its silo, for wire.OutageTime. It returns false if ctx ends before.
 func (f *partDelivery) tryUntilDone(ctx context.Context, q *keyQueue, e wire.Event) (done bool) {
-	to, most := wire.NewID(f.kind, e.Key), f.mostTries()
+	to := wire.NewID(f.kind, e.Key)
+	most := f.mostTries()
 	var outage time.Time // when the event first failed because a silo was lost
 	for untaken, interrupted := 0, 0; ctx.Err() == nil; {
 		if f.skips(q, e) {
 			return true
 		}
+
 		lostSilo := f.events.(watchingSilos).WatchSilos(f.life)
 		last, known, err := f.try(to, q, e)
 		e = last
@@ -281,15 +333,21 @@ func (f *partDelivery) tryUntilDone(ctx context.Context, q *keyQueue, e wire.Eve
 			if err == nil {
 				err = errors.New("the build of its silo lacks the method")
 			}
+
 			f.fail(q, tries, notTaken, err)
-			if untaken++; untaken == 8 && f.mayWarn() {
-				f.Logger.Warn("an event waits for a silo that takes it", slog.String("grain", to.String()), slog.String("method", f.Handler.method), slog.Any("error", err))
+			untaken++
+			if untaken == 8 && f.mayWarn() {
+				f.Logger.Warn("an event waits for a silo that takes it", slog.String("grain", to.String()),
+					slog.String("method", f.Handler.method), slog.Any("error", err))
 			}
+
 			f.pause(ctx, q, e, pauseAfter(untaken-1))
 		case (interrupted == 0 || time.Since(outage) < wire.OutageTime) && wire.Interrupted(err, lostSilo):
-			if interrupted++; interrupted == 1 {
+			interrupted++
+			if interrupted == 1 {
 				outage = time.Now()
 			}
+
 			f.failed.Add(1)
 			f.fail(q, tries, methodFails, err)
 			faults.Probe("streams/delivery-interrupted")
@@ -298,15 +356,20 @@ func (f *partDelivery) tryUntilDone(ctx context.Context, q *keyQueue, e wire.Eve
 			tries++
 			f.failed.Add(1)
 			f.fail(q, tries, methodFails, err)
+
 			if tries >= most {
 				return f.giveUp(ctx, q, e, tries, err)
 			}
+
 			if tries == 1 {
-				f.Logger.Warn("a method that receives events has failed, and is called again", slog.String("grain", to.String()), slog.String("method", f.Handler.method), slog.Any("error", err))
+				f.Logger.Warn("a method that receives events has failed, and is called again",
+					slog.String("grain", to.String()), slog.String("method", f.Handler.method), slog.Any("error", err))
 			}
+
 			f.pause(ctx, q, e, pauseAfter(tries-1))
 		}
 	}
+
 	return false
 }
 
@@ -314,9 +377,11 @@ func (f *partDelivery) tryUntilDone(ctx context.Context, q *keyQueue, e wire.Eve
 func (f *partDelivery) skips(q *keyQueue, e wire.Event) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	if e.Position > q.deleted {
 		return false
 	}
+
 	q.trouble = nil
 	return true
 }
@@ -327,6 +392,7 @@ func (f *partDelivery) pause(ctx context.Context, q *keyQueue, e wire.Event, d t
 	f.mu.Lock()
 	q.wake = wake
 	f.mu.Unlock()
+
 	if !f.skips(q, e) {
 		sleep(ctx, d, wake)
 	}
@@ -354,7 +420,9 @@ func (f *partDelivery) fail(q *keyQueue, tries int, sort *wire.Trouble, err erro
 		if q.trouble != nil {
 			next.since = q.trouble.since
 		}
-		q.tries, q.trouble = tries, next
+
+		q.tries = tries
+		q.trouble = next
 	})
 }
 
@@ -366,6 +434,7 @@ func (f *partDelivery) giveUp(ctx context.Context, q *keyQueue, e wire.Event, tr
 		Grain: wire.NewID(f.kind, e.Key), Method: f.Handler.method, Number: wire.DeliverNumber, Timeout: f.limits.Timeout,
 		Args: broughtCodec.Append(nil, args),
 	}
+
 	return storeDeadLetter(ctx, f.events, letter, f.stream, e, tries, cause, func() bool { return f.skips(q, e) }, func(err error) {
 		f.fail(q, tries, notKept, fmt.Errorf("%w; the event has failed with: %w", err, cause))
 	})
@@ -373,17 +442,26 @@ func (f *partDelivery) giveUp(ctx context.Context, q *keyQueue, e wire.Event, tr
 
 // storeDeadLetter stores the dead letter of an event, and calls failed whenever that fails. It returns false if ctx ends
 // before. The silo calls deleted to learn whether the event was deleted meanwhile, so that no letter outlasts a deletion.
-func storeDeadLetter(ctx context.Context, events wire.EventService, letter wire.Letter, stream string, e wire.Event, tries int, cause error, deleted func() bool, failed func(error)) bool {
-	letter.Source, letter.Name = wire.FromStream, fmt.Sprintf("%s/%d/%d", stream, e.Position, e.Time.UnixNano())
-	letter.Stream, letter.Position, letter.Due, letter.Tries, letter.Error = stream, e.Position, e.Time, tries, fmt.Sprint(cause)
+func storeDeadLetter(ctx context.Context, events wire.EventService, letter wire.Letter, stream string,
+	e wire.Event, tries int, cause error, deleted func() bool, failed func(error)) bool {
+	letter.Source = wire.FromStream
+	letter.Name = fmt.Sprintf("%s/%d/%d", stream, e.Position, e.Time.UnixNano())
+	letter.Stream = stream
+	letter.Position = e.Position
+	letter.Due = e.Time
+	letter.Tries = tries
+	letter.Error = fmt.Sprint(cause)
 	letter.Values = e.Values
 
 	for n := 0; ; n++ {
 		storing, cancel := context.WithTimeout(ctx, publishTimeout)
 		err := events.GiveUp(storing, letter, deleted)
-		if cancel(); err == nil || ctx.Err() != nil {
+		cancel()
+
+		if err == nil || ctx.Err() != nil {
 			return err == nil
 		}
+
 		failed(err)
 		backoff.Sleep(ctx, pauseAfter(n))
 	}
@@ -401,6 +479,7 @@ type note struct {
 func (f *partDelivery) flush(ctx context.Context, notes []note, upTo uint64) {
 	ticks := time.NewTicker(flushEvery)
 	defer ticks.Stop()
+
 	var wrote time.Time
 	var err error
 	for over := false; !over; {
@@ -408,11 +487,13 @@ func (f *partDelivery) flush(ctx context.Context, notes []note, upTo uint64) {
 		if f.Idle != nil {
 			f.Idle(ctx.Done())
 		}
+
 		select {
 		case <-ticks.C:
 		case <-ctx.Done():
 			over = true
 		}
+
 		f.mu.Lock()
 		passed := f.tracker.readUpTo != upTo && (over || time.Since(wrote) > passEvery)
 		if !f.changed && !passed && err == nil {
@@ -420,16 +501,22 @@ func (f *partDelivery) flush(ctx context.Context, notes []note, upTo uint64) {
 			continue
 		}
 		p := f.tracker.progress()
-		f.changed, upTo, wrote = false, f.tracker.readUpTo, time.Now()
+		f.changed = false
+		upTo = f.tracker.readUpTo
+		wrote = time.Now()
 		f.mu.Unlock()
+
 		plain, full := p.encode()
 		faults.Pause("streams/progress-before-write")
-		if err = f.write(&notes[0], plain); err == nil { // first, because the next write may remove the full one
+		err = f.write(&notes[0], plain)
+		if err == nil { // first, because the next write may remove the full one
 			err = f.write(&notes[1], full)
 		}
+
 		if err == errSuccessor {
 			return
 		}
+
 		f.noting.Note(err)
 	}
 }
@@ -448,26 +535,35 @@ var errSuccessor = errors.New("another silo delivers the part")
 func (f *partDelivery) write(n *note, value []byte) (err error) {
 	ctx, cancel := context.WithTimeout(f.life, 4*flushEvery)
 	defer cancel()
+
 	for range 2 {
 		if n.replace == nil {
 			now, replace, err := f.Notes.Open(ctx, n.id)
 			if err != nil {
 				return err
 			}
+
 			if !f.holds() && !bytes.Equal(now, n.value) {
 				faults.Probe("streams/progress-meets-successor")
 				return errSuccessor
 			}
-			n.value, n.replace = now, replace
+
+			n.value = now
+			n.replace = replace
 		}
+
 		if bytes.Equal(value, n.value) {
 			return nil
 		}
-		if err = n.replace(ctx, value); err == nil {
+
+		err = n.replace(ctx, value)
+		if err == nil {
 			n.value = value
 			return nil
 		}
+
 		n.replace = nil
 	}
+
 	return err
 }

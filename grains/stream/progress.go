@@ -57,24 +57,33 @@ func (p progress) record(upTo uint64) progressRecord {
 
 // encode returns the two records.
 func (p progress) encode() (plain, full []byte) {
-	r, least := p.record(p.upTo), p.upTo
+	r := p.record(p.upTo)
+	least := p.upTo
+
 	for _, at := range slices.Sorted(maps.Keys(p.had)) {
 		r.had = append(r.had, at-p.upTo)
 	}
-	if plain = putProgressRecord(nil, &r); len(p.behind)+len(p.tries) == 0 {
+
+	plain = putProgressRecord(nil, &r)
+	if len(p.behind)+len(p.tries) == 0 {
 		return plain, nil
 	}
+
 	for _, key := range slices.Sorted(maps.Keys(p.behind)) {
 		s := p.behind[key]
-		least, r.behind = min(least, s.after), append(r.behind, row{[]byte(key), s.after, s.last})
+		least = min(least, s.after)
+		r.behind = append(r.behind, row{[]byte(key), s.after, s.last})
 	}
+
 	for _, at := range slices.Sorted(maps.Keys(p.tries)) {
 		r.tries = append(r.tries, row{nil, at, uint64(p.tries[at])})
 	}
+
 	// The plain record names no keys, so it must go back to before the oldest event of those that are behind.
 	if least < p.upTo {
 		plain = putProgressRecord(nil, new(p.record(least)))
 	}
+
 	return plain, putProgressRecord(nil, &r)
 }
 
@@ -85,15 +94,19 @@ func decodeProgress(plain, full []byte) (progress, error) {
 	if err != nil {
 		return p, err
 	}
+
 	most, err := p.add(full)
 	p.upTo = max(all, most)
+
 	// All events up to the plain record's position were delivered, whatever their key. That may shorten or end a span.
 	for key, s := range p.behind {
 		s.after = max(s.after, all)
-		if p.behind[key] = s; s.after >= s.last {
+		p.behind[key] = s
+		if s.after >= s.last {
 			delete(p.behind, key)
 		}
 	}
+
 	return p, err
 }
 
@@ -104,15 +117,19 @@ func (p *progress) add(record []byte) (upTo uint64, _ error) {
 	if at := r.newestAt &^ highBit; at > p.newest.at {
 		p.newest = newest{at, time.Unix(0, int64(r.newestTime&^highBit))}
 	}
+
 	for _, n := range r.had {
 		p.had[r.upTo+n] = true
 	}
+
 	for _, row := range r.behind {
 		p.behind[string(row.key)] = span{row.first, row.second}
 	}
+
 	for _, row := range r.tries {
 		p.tries[row.first] = int(row.second)
 	}
+
 	return r.upTo, err
 }
 

@@ -25,17 +25,24 @@ const leastAge, leastBytes = 100 * time.Millisecond, 64 << 10
 func (r Retention) Check() error {
 	switch {
 	case r.MaxAge > 0 && r.MaxAge < leastAge:
-		return &grains.Invalid{What: "the MaxAge of streams", Value: r.MaxAge.String(), Reason: "it is less than " + leastAge.String(), Example: "24 * time.Hour"}
+		return &grains.Invalid{
+			What:    "the MaxAge of streams",
+			Value:   r.MaxAge.String(),
+			Reason:  "it is less than " + leastAge.String(),
+			Example: "24 * time.Hour",
+		}
 	case r.MaxBytes > 0 && r.MaxBytes < leastBytes:
 		return &grains.Invalid{What: "the MaxBytes of streams", Value: strconv.FormatInt(r.MaxBytes, 10), Reason: "it is less than 64 KiB", Example: "1 << 30"}
 	}
+
 	return nil
 }
 
 // Fits is for providers. It returns a grains.ErrTooLarge if an event of that many bytes would expire at once, or nearly.
 func (r Retention) Fits(bytes int) error {
 	if r.MaxBytes > 0 && int64(bytes) > r.MaxBytes/2 {
-		return fmt.Errorf("the event has %d bytes, which is over half of the stream's %d. Publish less at a time, or raise MaxBytes: %w", bytes, r.MaxBytes, wire.ErrTooLarge)
+		return fmt.Errorf("the event has %d bytes, which is over half of the stream's %d. Publish less at a time, or raise MaxBytes: %w",
+			bytes, r.MaxBytes, wire.ErrTooLarge)
 	}
 	return nil
 }

@@ -22,6 +22,7 @@ const (
 // the queue, and its outcome. known is false if the build of the grain's silo lacks the method.
 func (f *partDelivery) try(to wire.ID, q *keyQueue, e wire.Event) (_ wire.Event, known bool, err error) {
 	series, last := f.seriesOf(q)
+
 	// A call that waits for its grain to move must not wait on: that move may wait for this part.
 	engine := wire.InBackground(wire.Of(f.Caller), wire.Background{Timeout: f.limits.Timeout, Series: series}, func() error {
 		if !f.holds() {
@@ -41,9 +42,11 @@ func (f *partDelivery) try(to wire.ID, q *keyQueue, e wire.Event) (_ wire.Event,
 	f.trying.Add(1)
 	known, err = wire.Call(ctx, wire.NewRef(wire.NewCaller(engine), to.Kind(), to.Key()), f.deliverer.method, args)
 	f.trying.Add(-1)
+
 	if series == nil {
 		return e, known, err
 	}
+
 	passed := int(series.Passed.Load())
 	// Adapt the length if the grain has stopped early, or has taken a series of the full length. A shorter one that was
 	// taken whole says nothing. series.Args lacks the first event, and passed lacks the last that ran, so they are equal if
@@ -54,6 +57,7 @@ func (f *partDelivery) try(to wire.ID, q *keyQueue, e wire.Event) (_ wire.Event,
 	if err != nil || !known { // without an answer, any of them may be the cause
 		q.aloneUpTo = last
 	}
+
 	if passed > 0 {
 		f.delivered.Add(int64(passed))
 		f.change(func() {
@@ -63,6 +67,7 @@ func (f *partDelivery) try(to wire.ID, q *keyQueue, e wire.Event) (_ wire.Event,
 			}
 		})
 	}
+
 	return e, known, err
 }
 
@@ -71,32 +76,40 @@ func (f *partDelivery) try(to wire.ID, q *keyQueue, e wire.Event) (_ wire.Event,
 func (f *partDelivery) seriesOf(q *keyQueue) (_ *wire.Series, last uint64) {
 	f.mu.Lock()
 	loaded := q.loaded // only this goroutine changes these elements
+
 	// After a failure, events travel alone, so that each try counts for the right one.
 	alone := len(loaded) == 1 || q.tries > 0 || q.trouble != nil || loaded[0].Position <= q.aloneUpTo
 	f.mu.Unlock()
 	if alone || f.mostTries() == 1 || tuning.Get().SeriesTime == 0 {
 		return nil, 0
 	}
+
 	if q.series == 0 {
 		q.series = usualSeries
 	}
+
 	loaded = loaded[:min(len(loaded), 1+q.series)]
 	args := make([][]byte, 0, len(loaded))
 	all := make([]byte, 0, 48*len(loaded)) // enough for small events
 	room := min(seriesBytes, f.events.MaxMessage()/2)
 	for i, e := range loaded {
-		if room -= cost(e) + len(f.Handler.method); room < 0 {
+		room -= cost(e) + len(f.Handler.method)
+		if room < 0 {
 			break
 		}
+
 		if from := len(all); i > 0 {
 			next := f.argsOf(e)
 			next.Values = e.Values
 			all = broughtCodec.Append(all, next)
-			args, last = append(args, all[from:]), e.Position
+			args = append(args, all[from:])
+			last = e.Position
 		}
 	}
+
 	if len(args) == 0 {
 		return nil, 0
 	}
+
 	return &wire.Series{Args: args}, last
 }

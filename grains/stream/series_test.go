@@ -21,6 +21,7 @@ func backlogOf(size int) (*partDelivery, *keyQueue) {
 	for i := range uint64(10) {
 		f.tracker.push(q, wire.Event{Position: i + 1, Data: make([]byte, size)})
 	}
+
 	return f, q
 }
 
@@ -34,6 +35,7 @@ func TestWhichEventsTravelAlone(t *testing.T) {
 		f, q := backlogOf(1)
 		series, _ := f.seriesOf(q)
 		require.NotNil(t, series)
+
 		change(f, q)
 		series, _ = f.seriesOf(q)
 		require.Nil(t, series, why)

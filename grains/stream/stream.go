@@ -70,6 +70,7 @@ func topicOf[E any](c grains.Caller, name, key string, problem error) Topic[E] {
 	if problem == nil {
 		problem = checkKey(key)
 	}
+
 	return Topic[E]{ref: wire.NewRef(c, name, key), engine: wire.Of(c), problem: problem}
 }
 
@@ -108,24 +109,31 @@ func (t Topic[E]) PublishOnce(ctx context.Context, id string, e E) error {
 	if err := checkID(id); err != nil {
 		return err
 	}
+
 	codec, err := t.codec()
 	if err != nil {
 		return err
 	}
+
 	made := event{ID: id, Data: codec.Append(nil, e)}
 	if wire.BlockOf(ctx) != nil {
 		return wire.Post(ctx, t.ref, &publishLater, made)
 	}
+
 	if made.ID == "" {
-		made.ID, made.Unique = newID(), true
+		made.ID = newID()
+		made.Unique = true
 	}
+
 	ctx, cancel := bounded(ctx)
 	defer cancel()
+
 	wire.RecordChange(ctx)
 	if log := wire.EventsOf(t.engine); log != nil {
 		_, err = appendTo(ctx, log, t.ref.GrainID(), made)
 		return err
 	}
+
 	return t.send(ctx, made)
 }
 
@@ -137,12 +145,15 @@ func (t Topic[E]) send(ctx context.Context, e event) error {
 		try, cancel := context.WithTimeout(ctx, publishTimeout)
 		_, err := wire.Call(try, t.ref, &publish, e)
 		cancel()
+
 		if errors.Is(err, wire.ErrUnknown) {
 			unknown = err
 		}
+
 		if err == nil {
 			return nil
 		}
+
 		// Go on only if this call has run out of its own time, and ctx has enough left for another. Once any call may have
 		// stored the event, the error must say ErrUnknown, whatever the last call says.
 		if end, _ := ctx.Deadline(); ctx.Err() != nil || !errors.Is(err, context.DeadlineExceeded) || time.Until(end) < 2*replyTime {
@@ -151,6 +162,7 @@ func (t Topic[E]) send(ctx context.Context, e event) error {
 			}
 			return err
 		}
+
 		backoff.Sleep(ctx, firstPause)
 	}
 }
@@ -193,6 +205,7 @@ func (t Topic[E]) Events(ctx context.Context, after Position) iter.Seq2[Event[E]
 			yield(Event[E]{}, err)
 			return
 		}
+
 		var now Position // what Now has turned out to be, until the first event
 		fromNow := after == Now
 		fail := func(at Position, err error) { yield(Event[E]{At: at}, fmt.Errorf("stream %s: %w", t, err)) }
@@ -204,7 +217,8 @@ func (t Topic[E]) Events(ctx context.Context, after Position) iter.Seq2[Event[E]
 				at = now
 			case e.Mark == 0 || e.Mark == wire.MarkTooLarge:
 				now = 0
-				if value, err = decode(codec, e); err == nil && !yield(Event[E]{value, at, e.Time}, nil) {
+				value, err = decode(codec, e)
+				if err == nil && !yield(Event[E]{value, at, e.Time}, nil) {
 					return
 				}
 			case e.Mark == wire.MarkPassed:
@@ -213,17 +227,21 @@ func (t Topic[E]) Events(ctx context.Context, after Position) iter.Seq2[Event[E]
 				}
 			// The remaining marks say that events have expired.
 			case t.expired != nil:
-				err, at = (*t.expired)(ctx, at), now
+				err = (*t.expired)(ctx, at)
+				at = now
 			case t.reportsExpiry(e.Mark) && e.OrDeleted:
 				err = fmt.Errorf("%w (%s)", ErrExpired, orDeleted)
 			case t.reportsExpiry(e.Mark):
 				err = ErrExpired
 			}
-			if fromNow = false; err != nil {
+
+			fromNow = false
+			if err != nil {
 				fail(at, err)
 				return
 			}
 		}
+
 		if err := ctx.Err(); err != nil {
 			fail(now, err)
 		}
@@ -244,6 +262,7 @@ func (t Topic[E]) read(ctx context.Context, after Position) iter.Seq2[wire.Event
 	if log := wire.EventsOf(t.engine); log != nil {
 		return log.Read(ctx, q)
 	}
+
 	return wire.Stream(ctx, t.ref, &read, q)
 }
 
@@ -253,8 +272,10 @@ func (t Topic[E]) Last(ctx context.Context) (Position, error) {
 	if _, err := t.codec(); err != nil {
 		return 0, err
 	}
+
 	ctx, cancel := bounded(ctx)
 	defer cancel()
+
 	var cause error
 	for try := 0; ctx.Err() == nil; try++ {
 		for e, err := range t.read(ctx, Now) {
@@ -269,11 +290,14 @@ func (t Topic[E]) Last(ctx context.Context) (Position, error) {
 				cause = err
 			}
 		}
+
 		backoff.Sleep(ctx, min(pauseAfter(try), time.Second))
 	}
+
 	if cause != nil {
 		return 0, fmt.Errorf("stream %s: its last position is not known: %w: %w", t, cause, ctx.Err())
 	}
+
 	return 0, fmt.Errorf("stream %s: its last position is not known, because Config.Streams has not answered: %w", t, ctx.Err())
 }
 
@@ -298,10 +322,13 @@ func codecAt[E any](e wire.Engine, name string) (none wire.Codec[E], err error) 
 	if !ok || k.Events() == nil {
 		return none, fmt.Errorf("stream %s: %w: add the Shared() of its package to this node's Config.Grains", name, wire.ErrNoSuchKind)
 	}
+
 	codec, ok := k.Events().Codec.(wire.Codec[E])
 	if !ok {
 		var v E
-		return none, fmt.Errorf("stream %s: %w: it is used with events of type %T, and this node was given it with another: two declarations share the name", name, wire.ErrNoSuchKind, v)
+		return none, fmt.Errorf("stream %s: %w: it is used with events of type %T, and this node was given it with another: two declarations share the name",
+			name, wire.ErrNoSuchKind, v)
 	}
+
 	return codec, nil
 }

@@ -58,20 +58,25 @@ func Subscribe[E any](g grains.Implementation, t Topic[E], after Position, on fu
 	if err != nil {
 		return nil, err
 	}
+
 	life, end := context.WithCancel(context.Background())
+
 	// The timer never ticks: it ends with the activation.
 	watch, err := wire.BeginTimer(g, wire.Ticking{Name: "Events", After: time.Duration(1<<63 - 1), Do: func(context.Context) error { return nil }, Ended: end})
 	if err != nil {
 		end()
 		return nil, err
 	}
+
 	context.AfterFunc(life, watch.Stop)
 	if after == Now {
-		if after, err = t.Last(life); err != nil {
+		after, err = t.Last(life)
+		if err != nil {
 			end()
 			return nil, err
 		}
 	}
+
 	s := &subscriber[E]{Topic: t, grain: g, life: life, codec: codec, on: on, function: nameOf(on), silo: wire.EventServiceOf(g)}
 	if s.silo != nil {
 		// Register the subscription, so that the retry of a dead letter finds it. Add and WatchDeletions return what undoes
@@ -82,11 +87,13 @@ func Subscribe[E any](g grains.Implementation, t Topic[E], after Position, on fu
 		context.AfterFunc(life, s.silo.(deleting).WatchDeletions(wire.EventQuery{Stream: id.Kind(), Key: id.Key()}, s.skip))
 		s.tries = triesOf(s.silo, g.GrainID(), id, s.function)
 	}
+
 	go func() {
 		defer s.tries.save()
 		defer end()
 		s.run(after)
 	}()
+
 	return &Subscription{end}, nil
 }
 
@@ -97,6 +104,7 @@ func nameOf(f any) string {
 	if _, method, ok := strings.Cut(name, ")."); ok {
 		return method
 	}
+
 	return name[strings.IndexByte(name, '.')+1:]
 }
 
@@ -142,11 +150,15 @@ func (s *subscriber[E]) run(after Position) {
 				s.report(err)
 				break
 			}
+
 			if !s.take(e) {
 				return
 			}
-			after, tries = Position(e.Position), 0
+
+			after = Position(e.Position)
+			tries = 0
 		}
+
 		backoff.Sleep(s.life, pauseAfter(tries))
 	}
 }
@@ -160,6 +172,7 @@ func (s *subscriber[E]) take(e wire.Event) bool {
 		if err != nil {
 			return s.giveUp(e, 0, err)
 		}
+
 		return s.tryUntilDone(e, func(ctx context.Context) error {
 			if e.Position <= s.deleted.Load() { // the turn before may have deleted it
 				return nil
@@ -175,11 +188,13 @@ func (s *subscriber[E]) take(e wire.Event) bool {
 			}
 			backoff.Sleep(s.life, pauseAfter(try))
 		}
+
 		return false
 	case s.reportsExpiry(e.Mark) && s.silo != nil:
 		s.silo.Logger().Error("events have expired before a subscription got them: raise MaxAge or MaxBytes, or use OnExpired",
 			slog.String("topic", s.String()), slog.String("function", s.function), slog.Uint64("up to", e.Position))
 	}
+
 	return true
 }
 
@@ -192,9 +207,11 @@ func (s *subscriber[E]) tryUntilDone(e wire.Event, f func(context.Context) error
 		if rest := before.rest(); rest > 0 && before.count < mostTries {
 			sleep(s.life, rest, s.wake)
 		}
+
 		if s.life.Err() != nil {
 			return false
 		}
+
 		counts, err := s.inTurn(f)
 		switch count := before.count + 1; {
 		case err == nil:
@@ -212,6 +229,7 @@ func (s *subscriber[E]) tryUntilDone(e wire.Event, f func(context.Context) error
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -221,13 +239,18 @@ func (s *subscriber[E]) giveUp(e wire.Event, tries int, cause error) bool {
 		s.report(cause)
 		return true
 	}
+
 	again := wire.Redelivery{Topic: s.String(), Function: s.function, Data: e.Data, At: e.Position, Origin: e.Origin}
 	if len(e.Data) > s.silo.MaxMessage() {
-		again.Data, again.Large = nil, true
+		again.Data = nil
+		again.Large = true
 	}
-	letter, name := again.Letter(s.grain), s.ref.GrainID().Kind()
+
+	letter := again.Letter(s.grain)
+	name := s.ref.GrainID().Kind()
 	once, cancel := context.WithTimeout(s.silo.Life(), noteWithin) // the first try outlasts the activation, which the failure may have ended
 	defer cancel()
+
 	deleted := func() bool { return e.Position <= s.deleted.Load() }
 	return storeDeadLetter(once, s.silo, letter, name, e, tries, cause, deleted, func(error) { cancel() }) ||
 		storeDeadLetter(s.life, s.silo, letter, name, e, tries, cause, deleted, s.report)
@@ -236,14 +259,17 @@ func (s *subscriber[E]) giveUp(e wire.Event, tries int, cause error) bool {
 // again is the retry of a dead letter.
 func (s *subscriber[E]) again(ctx context.Context, r wire.Redelivery) (err error) {
 	if r.Large {
-		if r.Data, err = fetch(ctx, s.silo, s.ref.GrainID(), r.At); err != nil {
+		r.Data, err = fetch(ctx, s.silo, s.ref.GrainID(), r.At)
+		if err != nil {
 			return err
 		}
 	}
+
 	value, err := s.codec.Decode(r.Data)
 	if err != nil {
 		return err
 	}
+
 	return s.on(asRetry(wire.WithOrigin(ctx, r.Origin)), value, Position(r.At))
 }
 
@@ -267,30 +293,38 @@ func (s *subscriber[E]) inTurn(f func(context.Context) error) (counts bool, _ er
 		if taken.Swap(true) {
 			return nil
 		}
+
 		err = errPanicked
 		defer func() {
 			counts = turn.Err() == nil
 			done <- err
 		}()
+
 		ctx, cancel := context.WithCancelCause(wire.WithCause(turn, 0))
 		defer cancel(nil)
 		defer time.AfterFunc(wire.DefaultTimeout, func() { cancel(errTimedOut) }).Stop()
-		if err = f(ctx); err != nil && context.Cause(ctx) == errTimedOut {
+
+		err = f(ctx)
+		if err != nil && context.Cause(ctx) == errTimedOut {
 			err = fmt.Errorf("%w: %w", errTimedOut, err)
 		}
+
 		return err
 	}})
 	if err != nil {
 		return false, err
 	}
+
 	select {
 	case err = <-done:
 	case <-s.life.Done():
-		if t.Stop(); !taken.Swap(true) {
+		t.Stop()
+		if !taken.Swap(true) {
 			return false, s.life.Err()
 		}
 		err = <-done
 	}
+
 	return counts, err
 }
 
@@ -347,10 +381,12 @@ func handle[G grain, E any](stream, method string, do func(G, context.Context, E
 		if err != nil {
 			return err
 		}
+
 		e, err := codec.Decode(data)
 		if err != nil {
 			return fmt.Errorf("event %d of stream %s is no %T: %w", at, stream, e, err)
 		}
+
 		return do(g, ctx, e, at)
 	}}
 }

@@ -90,6 +90,7 @@ func (q *keyQueue) after() uint64 {
 	case q.spilled:
 		return q.from
 	}
+
 	return wire.NoEvent
 }
 
@@ -99,6 +100,7 @@ func newTracker(p progress) *tracker {
 		t.queues[key] = &keyQueue{key: key, behind: true, spilled: true, from: s.after, left: s.last, last: s.last, waiting: 1}
 		t.keys += len(key) + keyCost
 	}
+
 	return t
 }
 
@@ -122,6 +124,7 @@ func (t *tracker) makeRoom(now time.Time) time.Duration {
 	for len(t.window) >= windowEvents || t.inside.bytes >= windowBytes {
 		oldest := t.window[0]
 		q := oldest.queue
+
 		// The window is full, but most of its events are delivered: only a few keys hold it up.
 		straggles := len(t.window) >= windowEvents && t.inside.events < windowEvents/2
 		if wait := windowWait - now.Sub(oldest.read); wait > 0 && q.trouble == nil && !straggles {
@@ -130,8 +133,10 @@ func (t *tracker) makeRoom(now time.Time) time.Duration {
 		if t.keys+len(q.key)+keyCost > behindKeys || t.outside.bytes >= behindBytes {
 			return -1
 		}
+
 		t.fallBehind(q)
 	}
+
 	return 0
 }
 
@@ -141,10 +146,15 @@ func (t *tracker) fallBehind(q *keyQueue) {
 	for _, e := range loaded {
 		t.count(q, e, -1)
 	}
-	q.loaded, q.behind, t.keys = nil, true, t.keys+len(q.key)+keyCost
+
+	q.loaded = nil
+	q.behind = true
+	t.keys = t.keys + len(q.key) + keyCost
+
 	for _, e := range loaded {
 		t.push(q, e)
 	}
+
 	t.trimWindow()
 }
 
@@ -154,7 +164,8 @@ func (t *tracker) push(q *keyQueue, e wire.Event) {
 	switch {
 	case q.spilled:
 	case q.behind && len(q.loaded) > 0 && q.bytes+cost(e) > queueBytes:
-		q.spilled, q.from = true, e.Position-1
+		q.spilled = true
+		q.from = e.Position - 1
 	default:
 		q.loaded = append(q.loaded, e)
 		t.count(q, e, 1)
@@ -177,22 +188,30 @@ func (t *tracker) trimWindow() {
 // begin takes the next event of the part, for which there is room. It returns the event's queue if that is new.
 func (t *tracker) begin(e wire.Event, now time.Time) (begun *keyQueue) {
 	defer t.trimWindow()
+
 	if e.Position > t.newest.at {
 		t.newest = newest{e.Position, e.Time}
 	}
-	if t.readUpTo = e.Position; t.had[e.Position] || e.Position <= t.deleted[e.Key] {
+
+	t.readUpTo = e.Position
+	if t.had[e.Position] || e.Position <= t.deleted[e.Key] {
 		delete(t.had, e.Position)
 		t.window = append(t.window, entry{at: e.Position})
 		return nil
 	}
+
 	q := t.queues[e.Key]
 	if q == nil {
 		q = &keyQueue{key: e.Key}
-		t.queues[e.Key], begun = q, q
+		t.queues[e.Key] = q
+		begun = q
 	}
+
 	t.push(q, e)
-	q.last, q.waiting = e.Position, q.waiting+1
+	q.last = e.Position
+	q.waiting = q.waiting + 1
 	t.window = append(t.window, entry{e.Position, q, now})
+
 	return begun
 }
 
@@ -214,9 +233,11 @@ func (t *tracker) first(q *keyQueue) (e wire.Event, ok bool) {
 	if len(q.loaded) == 0 {
 		return e, false
 	}
+
 	e = q.loaded[0]
 	q.tries = t.tries[e.Position]
 	delete(t.tries, e.Position)
+
 	return e, true
 }
 
@@ -224,8 +245,10 @@ func (t *tracker) first(q *keyQueue) (e wire.Event, ok bool) {
 func (t *tracker) end(q *keyQueue) (more bool) {
 	t.count(q, q.loaded[0], -1)
 	q.loaded[0] = wire.Event{}
-	q.loaded, q.waiting = q.loaded[1:], q.waiting-1
+	q.loaded = q.loaded[1:]
+	q.waiting = q.waiting - 1
 	q.tries = 0
+
 	return t.hasMore(q)
 }
 
@@ -234,7 +257,11 @@ func (t *tracker) refill(q *keyQueue, events []wire.Event, upTo uint64) (more bo
 	for _, e := range events {
 		t.count(q, e, 1)
 	}
-	q.loaded, q.from, q.spilled = events, upTo, upTo < q.last
+
+	q.loaded = events
+	q.from = upTo
+	q.spilled = upTo < q.last
+
 	return t.hasMore(q)
 }
 
@@ -244,9 +271,12 @@ func (t *tracker) hasMore(q *keyQueue) bool {
 	if q.after() != wire.NoEvent {
 		return true
 	}
-	if delete(t.queues, q.key); q.behind {
+
+	delete(t.queues, q.key)
+	if q.behind {
 		t.keys -= len(q.key) + keyCost
 	}
+
 	return false
 }
 
@@ -261,14 +291,17 @@ func (t *tracker) progress() progress {
 	if len(t.window) > 0 {
 		p.upTo = t.window[0].at - 1
 	}
+
 	maps.DeleteFunc(t.had, func(at uint64, _ bool) bool { return at <= t.readUpTo }) // they have expired
 	maps.DeleteFunc(t.deleted, func(_ string, upTo uint64) bool { return upTo <= t.readUpTo })
 	maps.Copy(p.had, t.had)
+
 	for _, e := range t.window {
 		if e.delivered() {
 			p.had[e.at] = true
 		}
 	}
+
 	least := p.upTo
 	for key, q := range t.queues {
 		if max(q.after(), q.deleted) < q.left {
@@ -278,6 +311,7 @@ func (t *tracker) progress() progress {
 			p.tries[q.loaded[0].Position] = q.tries
 		}
 	}
+
 	maps.DeleteFunc(t.tries, func(at uint64, _ int) bool { return at <= least })
 	maps.Copy(p.tries, t.tries)
 	return p

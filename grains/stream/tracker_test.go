@@ -26,8 +26,10 @@ func earlier(t *testing.T, record []byte) (upTo uint64, had map[uint64]bool) {
 		} else {
 			had[upTo+n] = true
 		}
+
 		return err
 	}))
+
 	return upTo, had
 }
 
@@ -36,18 +38,23 @@ func earlier(t *testing.T, record []byte) (upTo uint64, had map[uint64]bool) {
 func TestATrackDeliversEachEventOnce(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(12) {
-		random, now := rand.New(rand.NewPCG(seed, 0)), time.Now()
+		random := rand.New(rand.NewPCG(seed, 0))
+		now := time.Now()
 		var log []wire.Event
 		next := map[string][]uint64{}
 		for at := uint64(1000); len(log) < 6000; at += 1 + random.Uint64N(3) {
 			e := wire.Event{Position: at, Time: now, Key: strings.Repeat("k", random.IntN(1+random.IntN(12))), Data: make([]byte, random.IntN(300))}
 			log, next[e.Key] = append(log, e), append(next[e.Key], at)
 		}
+
 		after := func(at uint64) []wire.Event {
 			i, _ := slices.BinarySearchFunc(log, at+1, func(e wire.Event, at uint64) int { return int(e.Position) - int(at) })
 			return log[i:]
 		}
-		tracker, delivered, wereBehind := newTracker(progress{}), map[uint64]bool{}, false
+
+		tracker := newTracker(progress{})
+		delivered := map[uint64]bool{}
+		wereBehind := false
 		for step := 0; len(delivered) < len(log); step++ {
 			require.Less(t, step, 100_000, "seed %d: it is stuck", seed)
 			now = now.Add(10 * time.Millisecond)
@@ -57,17 +64,21 @@ func TestATrackDeliversEachEventOnce(t *testing.T) {
 				}
 				tracker.begin(e, now)
 			}
+
 			for _, key := range slices.Sorted(maps.Keys(tracker.queues)) {
 				q := tracker.queues[key]
 				if (len(key)+step/500)%5 == 0 {
 					continue
 				}
+
 				if e, ok := tracker.first(q); ok {
 					require.Equal(t, next[key][0], e.Position, "seed %d", seed)
-					next[key], delivered[e.Position] = next[key][1:], true
+					next[key] = next[key][1:]
+					delivered[e.Position] = true
 					tracker.end(q)
 					continue
 				}
+
 				var some []wire.Event
 				upTo := q.last
 				for _, e := range after(q.from) {
@@ -79,8 +90,10 @@ func TestATrackDeliversEachEventOnce(t *testing.T) {
 						some = append(some, e)
 					}
 				}
+
 				tracker.refill(q, some, upTo)
 			}
+
 			require.LessOrEqual(t, tracker.inside.events, windowEvents)
 			require.LessOrEqual(t, tracker.outside.bytes, len(tracker.queues)*queueBytes)
 			if random.IntN(150) == 0 {
@@ -91,14 +104,18 @@ func TestATrackDeliversEachEventOnce(t *testing.T) {
 						t.Fatalf("seed %d: an earlier release would skip event %d", seed, e.Position)
 					}
 				}
+
 				p, err := decodeProgress(plain, full)
 				require.NoError(t, err)
-				tracker, wereBehind = newTracker(p), wereBehind || len(p.behind) > 0
+				tracker = newTracker(p)
+				wereBehind = wereBehind || len(p.behind) > 0
 			}
 		}
+
 		require.True(t, wereBehind, "seed %d", seed)
 		require.Empty(t, tracker.queues)
 		require.Equal(t, []any{load{}, load{}, 0}, []any{tracker.inside, tracker.outside, tracker.keys})
+
 		_, full := tracker.progress().encode()
 		require.Nil(t, full, "the second record is removed")
 	}
@@ -107,12 +124,16 @@ func TestATrackDeliversEachEventOnce(t *testing.T) {
 // When all keys fail, the part waits, and its record fits an entry of the ledger.
 func TestTheKeysThatAreBehindAreBounded(t *testing.T) {
 	t.Parallel()
-	tracker, now := newTracker(progress{}), time.Now()
+
+	tracker := newTracker(progress{})
+	now := time.Now()
 	for at := uint64(1 << 51); tracker.makeRoom(now) == 0; at++ {
 		q := tracker.begin(wire.Event{Position: at, Key: fmt.Sprint(at % 100_000)}, now)
-		q.tries, q.trouble = 15, &trouble{}
+		q.tries = 15
+		q.trouble = &trouble{}
 		require.Less(t, len(tracker.queues), 10_000)
 	}
+
 	require.Greater(t, len(tracker.queues), windowEvents+500)
 	_, full := tracker.progress().encode()
 	require.Less(t, len(full), 56<<10)

@@ -81,7 +81,8 @@ func (t *tries) skips(at uint64) bool {
 
 // fail notes that an event has failed just now, and how often by then.
 func (t *tries) fail(at uint64, count int) {
-	t.failed[at], t.changed = failures{count, time.Now()}, true
+	t.failed[at] = failures{count, time.Now()}
+	t.changed = true
 	if count >= noteFrom {
 		t.save()
 	}
@@ -92,6 +93,7 @@ func (t *tries) pass(upTo uint64) {
 	t.passed = upTo
 	had := len(t.failed)
 	maps.DeleteFunc(t.failed, func(at uint64, _ failures) bool { return at <= upTo })
+
 	if len(t.failed) < had && t.noted {
 		t.changed = true
 		t.save()
@@ -116,8 +118,10 @@ func (t *tries) ask(do func(context.Context) error) {
 	if t.silo == nil {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(t.silo.Life(), noteWithin)
 	defer cancel()
+
 	if err := do(ctx); err != nil && t.silo.Life().Err() == nil {
 		t.silo.Logger().Warn("a subscription cannot count its tries in the ledger, so an event may be tried more often",
 			slog.String("grain", t.grain.String()), slog.Any("error", err))
@@ -126,9 +130,11 @@ func (t *tries) ask(do func(context.Context) error) {
 
 // open adds the record to what is in memory.
 func (t *tries) open(ctx context.Context) (err error) {
-	if t.value, t.replace, err = t.silo.Notes().Open(ctx, t.id); err != nil {
+	t.value, t.replace, err = t.silo.Notes().Open(ctx, t.id)
+	if err != nil {
 		return err
 	}
+
 	t.noted = len(t.value) > 0
 	return wire.EachField(t.value, func(f wire.Field) error {
 		r, err := wire.DecodeMessage(f, decodeFailed)
@@ -145,10 +151,12 @@ func (t *tries) write(ctx context.Context) error {
 			return err
 		}
 	}
+
 	var value []byte
 	for _, at := range slices.Sorted(maps.Keys(t.failed)) {
 		value = wire.AppendBytes(value, 1, putFailedAt(nil, &failedAt{at, t.failed[at]}))
 	}
+
 	if !bytes.Equal(value, t.value) {
 		if err := t.replace(ctx, value); err != nil {
 			// The write may have had its effect all the same. The next one opens the record again.
@@ -156,6 +164,7 @@ func (t *tries) write(ctx context.Context) error {
 			return err
 		}
 	}
+
 	t.value, t.changed, t.noted = value, false, len(value) > 0
 	return nil
 }

@@ -27,6 +27,7 @@ func (c *carrier) Set(name, text string) {
 	if header(name).Of(c.ctx) == text {
 		return
 	}
+
 	if next := header(name).With(c.ctx, text); next.Err() == nil {
 		c.ctx = next
 	}
@@ -40,10 +41,12 @@ func (t tracing) inject(ctx context.Context) context.Context {
 	if !trace.SpanContextFromContext(ctx).IsValid() {
 		return ctx // what the request carries already goes on
 	}
+
 	c := &carrier{ctx}
 	for _, name := range t.Propagator.Fields() { // of a trace before this one
 		c.Set(name, "")
 	}
+
 	t.Propagator.Inject(ctx, c)
 	return c.ctx
 }

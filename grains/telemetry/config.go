@@ -44,6 +44,7 @@ func (c Config) withDefaults() Config {
 	if c.Slow == 0 {
 		c.Slow = time.Second
 	}
+
 	return c
 }
 

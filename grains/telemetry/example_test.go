@@ -19,12 +19,14 @@ import (
 // so on; here they keep what they get, to be printed.
 func Example() {
 	ctx := context.Background()
-	spans, metrics := tracetest.NewInMemoryExporter(), metric.NewManualReader()
+	spans := tracetest.NewInMemoryExporter()
+	metrics := metric.NewManualReader()
 	t := telemetry.Config{
 		Tracer: sdk.NewTracerProvider(sdk.WithSyncer(spans)),
 		Meter:  metric.NewMeterProvider(metric.WithReader(metrics)),
 		Logger: slog.New(slog.DiscardHandler),
 	}
+
 	s, err := silo.Start(ctx, silo.Config{
 		Grains: bank.Grains(), Incoming: t.Incoming(), Outgoing: t.Outgoing(), Logger: slog.New(slog.DiscardHandler),
 	})
@@ -33,6 +35,7 @@ func Example() {
 		return
 	}
 	defer s.Stop(ctx)
+
 	stop, err := t.Observe(s)
 	if err != nil {
 		fmt.Println(err)
@@ -43,16 +46,19 @@ func Example() {
 	if _, err := bank.GetAccount(s, "alice").Deposit(ctx, 100); err != nil {
 		fmt.Println(err)
 	}
+
 	_, err = bank.GetAccount(s, "alice").Transfer(ctx, "bob", 500, "rent")
 	fmt.Println(err)
 
 	for _, span := range spans.GetSpans() { // those that ended first come first
 		fmt.Println(span.SpanKind, span.Name, span.Status.Code)
 	}
+
 	var all metricdata.ResourceMetrics
 	if err := metrics.Collect(ctx, &all); err != nil {
 		fmt.Println(err)
 	}
+
 	for _, m := range all.ScopeMetrics[0].Metrics {
 		if gauge, ok := m.Data.(metricdata.Gauge[int64]); ok && m.Name == "grains.activations" {
 			kind, _ := gauge.DataPoints[0].Attributes.Value("grains.kind")

@@ -23,19 +23,23 @@ func Log(c Config) grains.Interceptor {
 		err := next(ctx)
 		took := time.Since(began)
 		outcome := OutcomeOf(call, err)
-		level, what := slog.LevelWarn, "a call was slow"
+		level := slog.LevelWarn
+		what := "a call was slow"
 		switch {
 		case outcome == Failed:
-			level, what = slog.LevelInfo, "a call failed"
+			level = slog.LevelInfo
+			what = "a call failed"
 		case err != nil:
 			what = "a call failed"
 		case c.Slow < 0 || took <= c.Slow:
 			return nil
 		}
+
 		attributes := append(c.attributes(call), slog.Duration("took", took), slog.String("outcome", string(outcome)))
 		if err != nil {
 			attributes = append(attributes, slog.Any("error", err))
 		}
+
 		c.Logger.LogAttrs(ctx, level, what, attributes...)
 		return err
 	}
@@ -63,11 +67,13 @@ func Recover(c Config) grains.Interceptor {
 			if p == nil {
 				return
 			}
+
 			panics.Add(ctx, 1, metric.WithAttributes(attribute.String("rpc.method", call.Grain.Kind()+"/"+call.Method)))
 			c.Logger.LogAttrs(ctx, slog.LevelError, "a grain panicked",
 				append(c.attributes(call), slog.Any("panic", p), slog.String("stack", string(debug.Stack())))...)
 			err = &grains.CallError{To: call.Grain, Method: call.Method, Cause: grains.ErrPanic, Detail: fmt.Sprint(p)}
 		}()
+
 		return next(ctx)
 	}
 }

@@ -26,12 +26,14 @@ func Measure(c Config) grains.Interceptor {
 		h, err := meter.Float64Histogram(name, metric.WithUnit("s"), metric.WithDescription(what), metric.WithExplicitBucketBoundaries(bounds...))
 		return reportFailure(h, err)
 	}
+
 	m := &meters{
 		client: histogram("rpc.client.call.duration", "How long calls of grains take that are made here."),
 		server: histogram("rpc.server.call.duration", "How long calls of grains take that run here."),
 		active: reportFailure(meter.Int64UpDownCounter("grains.calls.active", metric.WithUnit("{call}"),
 			metric.WithDescription("Calls of grains that are under way here."))),
 	}
+
 	return m.around
 }
 
@@ -65,19 +67,24 @@ func (m *meters) around(ctx context.Context, c grains.CallInfo, next func(contex
 	m.active.Add(ctx, 1, active)
 	began := time.Now()
 	o.outcome, o.class = Failed, "panic" // unless it returns
+
 	defer func() {
 		m.active.Add(ctx, -1, active)
 		h := m.client
 		if c.Incoming {
 			h = m.server
 		}
+
 		h.Record(ctx, time.Since(began).Seconds(), m.set(o))
 	}()
+
 	err := next(ctx)
-	o.outcome, o.class = OutcomeOf(c, err), ""
+	o.outcome = OutcomeOf(c, err)
+	o.class = ""
 	if err != nil {
 		o.class = classOf(err)
 	}
+
 	return err
 }
 
@@ -86,19 +93,23 @@ func (m *meters) set(o seriesKey) metric.MeasurementOption {
 	if s, ok := m.sets.Load(o); ok {
 		return s.(metric.MeasurementOption)
 	}
+
 	side := "client"
 	if o.incoming {
 		side = "server"
 	}
+
 	attributes := []attribute.KeyValue{attribute.String("rpc.system.name", system), attribute.String("rpc.method", o.kind+"/"+o.method)}
 	if o.outcome == "" {
 		attributes = append(attributes, attribute.String("grains.side", side))
 	} else {
 		attributes = append(attributes, attribute.String("grains.outcome", string(o.outcome)))
 	}
+
 	if o.class != "" {
 		attributes = append(attributes, attribute.String("error.type", o.class))
 	}
+
 	s, _ := m.sets.LoadOrStore(o, metric.WithAttributeSet(attribute.NewSet(attributes...)))
 	return s.(metric.MeasurementOption)
 }

@@ -24,11 +24,13 @@ func (c Config) Observe(s Observed) (stop func() error, err error) {
 		errs, all = append(errs, err), append(all, g)
 		return g
 	}
+
 	counter := func(name, unit, what string) metric.Int64ObservableCounter {
 		n, err := meter.Int64ObservableCounter(name, metric.WithUnit(unit), metric.WithDescription(what))
 		errs, all = append(errs, err), append(all, n)
 		return n
 	}
+
 	activations := gauge("grains.activations", "{grain}", "Grains in memory.")
 	variables := gauge("grains.variables.active", "{variable}", "Variables in memory.")
 	operators := gauge("grains.operators.active", "{operator}", "Dataflow operators that run.")
@@ -39,9 +41,11 @@ func (c Config) Observe(s Observed) (stop func() error, err error) {
 	pending := gauge("grains.oneway.pending", "{call}", "One-way calls on their way, or waiting for their turn.")
 	oneWay := counter("grains.oneway.calls", "{call}", "What became of one-way calls.")
 	dropped := counter("grains.messages.dropped", "{message}", "Messages between nodes that found no room, or nobody to take them.")
+
 	if err := errors.Join(errs...); err != nil {
 		return nil, err
 	}
+
 	r, err := meter.RegisterCallback(func(_ context.Context, o metric.Observer) error {
 		stats := s.Stats()
 		by := func(of metric.Int64Observable, key string, counts map[string]uint64) {
@@ -49,11 +53,13 @@ func (c Config) Observe(s Observed) (stop func() error, err error) {
 				o.ObserveInt64(of, int64(n), metric.WithAttributes(attribute.String(key, value)))
 			}
 		}
+
 		byKind := func(of metric.Int64Observable, counts map[string]int) {
 			for kind, n := range counts {
 				o.ObserveInt64(of, int64(n), metric.WithAttributes(attribute.String("grains.kind", kind)))
 			}
 		}
+
 		byKind(activations, stats.Activations)
 		byKind(variables, stats.ActiveVariables)
 		byKind(operators, stats.ActiveOperators)
@@ -63,18 +69,22 @@ func (c Config) Observe(s Observed) (stop func() error, err error) {
 		o.ObserveInt64(waiting, stats.Waiting)
 		o.ObserveInt64(held, stats.ArgumentBytes)
 		by(refused, "grains.reason", map[string]uint64{
-			"grain": stats.Refused.Grain, "silo": stats.Refused.Calls, "bytes": stats.Refused.Bytes, "node": stats.Refused.Node, "expired": stats.Refused.Expired,
+			"grain": stats.Refused.Grain, "silo": stats.Refused.Calls, "bytes": stats.Refused.Bytes,
+			"node": stats.Refused.Node, "expired": stats.Refused.Expired,
 		})
+
 		o.ObserveInt64(pending, int64(stats.OneWay.Pending))
 		by(oneWay, "grains.became", map[string]uint64{
 			"delivered": stats.OneWay.Delivered, "failed": stats.OneWay.Failed, "undelivered": stats.OneWay.Undelivered,
 			"unknown": stats.OneWay.Unknown, "refused": stats.OneWay.Refused,
 		})
+
 		o.ObserveInt64(dropped, int64(stats.Dropped))
 		return nil
 	}, all...)
 	if err != nil {
 		return nil, err
 	}
+
 	return r.Unregister, nil
 }

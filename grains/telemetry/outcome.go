@@ -29,11 +29,13 @@ func OutcomeOf(c grains.CallInfo, err error) Outcome {
 	case errors.Is(call.Cause, grains.ErrUnknown):
 		return Unknown
 	}
+
 	for _, refused := range refusals {
 		if errors.Is(call.Cause, refused) {
 			return Refused
 		}
 	}
+
 	return Failed
 }
 
@@ -61,5 +63,6 @@ func classOf(err error) string {
 			return c.name
 		}
 	}
+
 	return "method"
 }

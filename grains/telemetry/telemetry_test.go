@@ -45,6 +45,7 @@ func gather() *gathered {
 		Logger: slog.New(slog.NewJSONHandler(g.log, nil)),
 		Keys:   true,
 	}
+
 	return g
 }
 
@@ -64,6 +65,7 @@ func (l *lines) Write(b []byte) (int, error) {
 func (l *lines) with(t *testing.T, msg string) (found []map[string]any) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	for line := range strings.Lines(l.buf.String()) {
 		m := map[string]any{}
 		require.NoError(t, json.Unmarshal([]byte(line), &m))
@@ -71,6 +73,7 @@ func (l *lines) with(t *testing.T, msg string) (found []map[string]any) {
 			found = append(found, m)
 		}
 	}
+
 	return found
 }
 
@@ -84,6 +87,7 @@ func (g *gathered) start(t *testing.T, silos int) *graintest.Cluster {
 func (g *gathered) metric(t *testing.T, name string) metricdata.Aggregation {
 	var all metricdata.ResourceMetrics
 	require.NoError(t, g.reader.Collect(context.Background(), &all))
+
 	for _, scope := range all.ScopeMetrics {
 		for _, m := range scope.Metrics {
 			if m.Name == name {
@@ -91,6 +95,7 @@ func (g *gathered) metric(t *testing.T, name string) metricdata.Aggregation {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -100,19 +105,23 @@ func value(set []attribute.KeyValue, key attribute.Key) string {
 			return a.Value.String()
 		}
 	}
+
 	return ""
 }
 
 // A trace goes from the client through all silos that its calls come to, each span below that of its caller.
 func TestATraceFollowsTheCalls(t *testing.T) {
 	t.Parallel()
+
 	g := gather()
 	c := g.start(t, 3)
 	ctx, root := g.config.Tracer.Tracer("test").Start(t.Context(), "a customer")
+
 	path := make([]bank.AccountID, 6) // over so many that some are on other silos
 	for i := range path {
 		path[i] = bank.AccountID(fmt.Sprint("trace-", i))
 	}
+
 	require.NoError(t, bank.GetAccount(c, path[0]).Call(ctx, path[1:]))
 	root.End()
 
@@ -125,6 +134,7 @@ func TestATraceFollowsTheCalls(t *testing.T) {
 			last = s
 		}
 	}
+
 	require.Len(t, parents, 1+2*len(path))
 	require.NotNil(t, last)
 	var way []string
@@ -136,6 +146,7 @@ func TestATraceFollowsTheCalls(t *testing.T) {
 			require.Equal(t, "ok", value(s.Attributes(), "grains.outcome"))
 		}
 	}
+
 	require.Equal(t, []string{
 		"server trace-5", "client trace-5", "server trace-4", "client trace-4", "server trace-3", "client trace-3",
 		"server trace-2", "client trace-2", "server trace-1", "client trace-1", "server trace-0", "client trace-0", "internal ",
@@ -144,6 +155,7 @@ func TestATraceFollowsTheCalls(t *testing.T) {
 
 func TestSpansSayWhatBecameOfCalls(t *testing.T) {
 	t.Parallel()
+
 	g := gather()
 	c := g.start(t, 1)
 	ctx := t.Context()
@@ -152,6 +164,7 @@ func TestSpansSayWhatBecameOfCalls(t *testing.T) {
 	require.ErrorIs(t, err, bank.ErrNoMoney)
 	require.ErrorIs(t, account.Panic(ctx), grains.ErrPanic)
 	require.ErrorIs(t, account.Call(ctx, []bank.AccountID{"poor"}), grains.ErrCycle)
+
 	over, cancel := context.WithCancel(ctx)
 	cancel()
 	_, err = account.Balance(over)
@@ -163,6 +176,7 @@ func TestSpansSayWhatBecameOfCalls(t *testing.T) {
 		got[fmt.Sprintf("%v %s by %s: %s %s", s.SpanKind(), s.Name(), value(s.Attributes(), "grains.key"),
 			value(s.Attributes(), "grains.outcome"), value(s.Attributes(), "error.type"))] = true
 	}
+
 	for _, want := range []string{
 		"client bank.Account/Transfer by poor: failed method", "server bank.Account/Transfer by poor: failed method",
 		"client bank.Account/Panic by poor: failed panic", "server bank.Account/Panic by poor: failed panic",
@@ -177,10 +191,12 @@ func TestSpansSayWhatBecameOfCalls(t *testing.T) {
 	require.Contains(t, g.log.with(t, "a grain panicked")[0]["stack"], "bank.(*account).Panic")
 	panics := g.metric(t, "grains.panics").(metricdata.Sum[int64])
 	require.EqualValues(t, 1, panics.DataPoints[0].Value)
+
 	levels := map[any]any{}
 	for _, l := range g.log.with(t, "a call failed") {
 		levels[fmt.Sprint(l["method"], " ", l["outcome"])] = l["level"]
 	}
+
 	require.Equal(t, "INFO", levels["Transfer failed"])
 	require.Equal(t, "WARN", levels["Balance refused"])
 }
@@ -188,6 +204,7 @@ func TestSpansSayWhatBecameOfCalls(t *testing.T) {
 // Metrics tell kinds, methods and outcomes apart, and nothing that grows with the grains.
 func TestMetricsHaveNoKeys(t *testing.T) {
 	t.Parallel()
+
 	g := gather()
 	c := g.start(t, 2)
 	const accounts = 20
@@ -195,8 +212,10 @@ func TestMetricsHaveNoKeys(t *testing.T) {
 		_, err := bank.GetAccount(c, bank.AccountID(fmt.Sprint("measured-", i))).Deposit(t.Context(), 5)
 		require.NoError(t, err)
 	}
+
 	_, err := bank.GetAccount(c, "measured-0").Deposit(t.Context(), -50)
 	require.ErrorIs(t, err, bank.ErrNoMoney)
+
 	for _, name := range []string{"rpc.client.call.duration", "rpc.server.call.duration"} {
 		h := g.metric(t, name).(metricdata.Histogram[float64])
 		counts := map[string]uint64{}
@@ -204,13 +223,17 @@ func TestMetricsHaveNoKeys(t *testing.T) {
 			for _, a := range p.Attributes.ToSlice() {
 				require.NotContains(t, a.Value.String(), "measured-")
 			}
+
 			require.Equal(t, "bank.Account/Deposit", value(p.Attributes.ToSlice(), "rpc.method"))
 			require.Positive(t, p.Sum)
 			require.Less(t, p.Sum, 30.0, "it is in seconds")
+
 			counts[value(p.Attributes.ToSlice(), "grains.outcome")] = p.Count
 		}
+
 		require.Equal(t, map[string]uint64{"ok": accounts, "failed": 1}, counts)
 	}
+
 	for _, p := range g.metric(t, "grains.calls.active").(metricdata.Sum[int64]).DataPoints {
 		require.Zero(t, p.Value, "calls that are over are not under way")
 	}
@@ -233,10 +256,17 @@ func (s fixedStats) Stats() grains.Stats { return grains.Stats(s) }
 
 func TestVariablesAndOperatorsAreObserved(t *testing.T) {
 	t.Parallel()
+
 	g := gather()
-	stats := fixedStats{Activations: map[string]int{"wine.User": 1}, ActiveVariables: map[string]int{"favorites": 7, "stock": 2}, ActiveOperators: map[string]int{"likes": 3}}
+	stats := fixedStats{
+		Activations:     map[string]int{"wine.User": 1},
+		ActiveVariables: map[string]int{"favorites": 7, "stock": 2},
+		ActiveOperators: map[string]int{"likes": 3},
+	}
+
 	stop, err := g.config.Observe(stats)
 	require.NoError(t, err)
+
 	for name, want := range map[string]map[string]int{
 		"grains.activations": stats.Activations, "grains.variables.active": stats.ActiveVariables, "grains.operators.active": stats.ActiveOperators,
 	} {
@@ -246,11 +276,13 @@ func TestVariablesAndOperatorsAreObserved(t *testing.T) {
 		}
 		require.Equal(t, want, got, name)
 	}
+
 	require.NoError(t, stop())
 }
 
 func TestSlowCallsAreLogged(t *testing.T) {
 	t.Parallel()
+
 	log := &lines{}
 	logged := func(slow time.Duration) int {
 		i := telemetry.Log(telemetry.Config{Logger: slog.New(slog.NewJSONHandler(log, nil)), Slow: slow})
@@ -261,6 +293,7 @@ func TestSlowCallsAreLogged(t *testing.T) {
 			}
 			return nil
 		}))
+
 		return len(log.with(t, "a call was slow"))
 	}
 	require.Equal(t, 0, logged(-1))
@@ -271,6 +304,7 @@ func TestSlowCallsAreLogged(t *testing.T) {
 
 func TestOutcomes(t *testing.T) {
 	t.Parallel()
+
 	id := func(key string) grains.ID { return wire.NewID("bank.Account", key) }
 	call := grains.CallInfo{Grain: id("a")}
 	of := func(cause error) error { return &grains.CallError{To: id("a"), Cause: cause} }
@@ -291,14 +325,17 @@ func TestOutcomes(t *testing.T) {
 // One-way calls and streams are in the trace of whoever makes them, and named for what they are.
 func TestTracesOfOneWayCallsAndStreams(t *testing.T) {
 	t.Parallel()
+
 	g := gather()
 	c := graintest.StartWith(t, graintest.Config{Grains: guild.Grains(), Incoming: g.config.Incoming(), Outgoing: g.config.Outgoing()})
 	ctx, root := g.config.Tracer.Tracer("test").Start(t.Context(), "a visit")
 	master := guild.GetMaster(c, "guild")
 	require.NoError(t, master.Tell(ctx, "hello"))
+
 	for _, err := range master.Count(ctx, 1, 5) {
 		require.NoError(t, err)
 	}
+
 	root.End()
 	want := []string{
 		"producer guild.Master/Tell", "consumer guild.Master/Tell",
@@ -311,11 +348,13 @@ func TestTracesOfOneWayCallsAndStreams(t *testing.T) {
 				got[s.SpanKind().String()+" "+s.Name()] = true
 			}
 		}
+
 		for _, w := range want {
 			if !got[w] {
 				return false
 			}
 		}
+
 		return true
 	}, 10*time.Second, time.Millisecond)
 }

@@ -27,6 +27,7 @@ func (t tracing) around(ctx context.Context, c grains.CallInfo, next func(contex
 	if c.Incoming {
 		ctx = t.extract(ctx)
 	}
+
 	ctx, span := t.tracer.Start(ctx, spanName(method, c), trace.WithSpanKind(spanKind(c)))
 	returned := false
 	defer func() {
@@ -36,24 +37,30 @@ func (t tracing) around(ctx context.Context, c grains.CallInfo, next func(contex
 		}
 		span.End()
 	}()
+
 	if span.IsRecording() {
 		span.SetAttributes(
 			attribute.String("rpc.system.name", system), attribute.String("rpc.method", method), attribute.Bool("grains.in_block", c.InBlock),
 		)
+
 		if t.Keys {
 			span.SetAttributes(attribute.String("grains.key", c.Grain.Key()))
 		}
 	}
+
 	if !c.Incoming {
 		ctx = t.inject(ctx)
 	}
+
 	err := next(ctx)
 	returned = true
 	span.SetAttributes(attribute.String("grains.outcome", string(OutcomeOf(c, err))))
+
 	if err != nil {
 		span.SetStatus(codes.Error, err.Error())
 		span.SetAttributes(attribute.String("error.type", classOf(err)))
 	}
+
 	return err
 }
 
@@ -76,5 +83,6 @@ func spanKind(c grains.CallInfo) trace.SpanKind {
 	case c.Traits.OneWay:
 		return trace.SpanKindProducer
 	}
+
 	return trace.SpanKindClient
 }

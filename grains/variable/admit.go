@@ -29,19 +29,23 @@ func (o *object[L, O]) Admit(op []byte, a *crdt.Admission) (prepared []byte, err
 	if a.Stranger {
 		defer func() {
 			if recover() != nil {
-				prepared, err = nil, errPanics
+				prepared = nil
+				err = errPanics
 			}
 		}()
+
 		if err := refuseNaN(o.of.values, op); err != nil {
 			a.Refuse(crdt.Hopeless, "%v", err)
 			return op, nil
 		}
 	}
+
 	// A plain operation observes nothing, so there is nothing to check or prepare. It only needs a new dot.
 	if set, ok := any(o.value).(dotted); ok && o.Plain(op) {
 		a.Mints(set.Context())
 		return bytes.Clone(op), nil
 	}
+
 	return o.of.operations.admitted(o.value, op, a)
 }
 
@@ -52,15 +56,20 @@ func (r *typedOperations[L, D, O]) admitted(state L, op []byte, a *crdt.Admissio
 	if err != nil {
 		return nil, err
 	}
-	if r.admit(o, state, a); a.Stamps != nil {
+
+	r.admit(o, state, a)
+	if a.Stamps != nil {
 		a.Refused = nil // the state has only some deltas of the variable, so the verdict means nothing
 	}
+
 	if a.Refused != nil || a.Handed && !a.Changed {
 		return op, nil
 	}
+
 	if !a.Handed {
 		o = r.prepare(state, o, a.Now)
 	}
+
 	scratch := wire.NewScratch()
 	return scratch.Copy(r.ops.Append(scratch.Bytes(), o)), nil
 }
@@ -71,10 +80,12 @@ func (t *typed[L, O]) minter(actor crdt.Actor, own []byte) (crdt.Minter, error) 
 	if t.closeGaps == nil {
 		return decodeMinter(actor, own)
 	}
+
 	var r keptRecord
 	if err := takeKeptRecord(own, &r); err != nil {
 		return crdt.Minter{}, err
 	}
+
 	return decodeMinter(actor, r.minter)
 }
 
@@ -93,17 +104,22 @@ func (t *typed[L, O]) Skip(actor crdt.Actor, own []byte, last uint64) ([]byte, e
 	if last == 0 {
 		return own, nil
 	}
+
 	m, err := t.minter(actor, own)
 	if err != nil || m.Next >= last {
 		return own, err
 	}
-	if m.Next = last; t.closeGaps == nil {
+
+	m.Next = last
+	if t.closeGaps == nil {
 		return m.Append(nil), nil
 	}
+
 	k, err := decodeKept(t.states, actor, own)
 	if err != nil {
 		return nil, err
 	}
+
 	k.minter = m
 	return k.append(t.states), nil
 }
@@ -125,6 +141,7 @@ func (t *typed[L, O]) AdmitBlock(ops [][]byte) (err error) {
 			err = errPanics
 		}
 	}()
+
 	empty := t.New().(*object[L, O])
 	observed := make([]crdt.Context, len(ops))
 	for i, op := range ops {
@@ -132,9 +149,11 @@ func (t *typed[L, O]) AdmitBlock(ops [][]byte) (err error) {
 		_, _ = empty.Admit(op, a) // the ledger refuses what it cannot read
 		observed[i] = a.Block
 	}
+
 	if !slices.ContainsFunc(observed, func(c crdt.Context) bool { return !c.IsEmpty() }) {
 		return nil
 	}
+
 	var names wire.ChangeNames
 	var own []byte
 	last := map[uint64]uint64{} // the last dot of each change
@@ -144,13 +163,16 @@ func (t *typed[L, O]) AdmitBlock(ops [][]byte) (err error) {
 				return errBeyondBlock
 			}
 		}
+
 		name := names.Next(op)
 		last[name] = name
 		if _, newOwn, err := t.EffectAfter(crdt.BlockActor, own, op, inBlock{empty, name}); err == nil {
 			m, _ := t.minter(crdt.BlockActor, newOwn) // it was just encoded
-			own, last[name] = newOwn, max(name, m.Next)
+			own = newOwn
+			last[name] = max(name, m.Next)
 		}
 	}
+
 	return nil
 }
 
@@ -181,20 +203,25 @@ func admitSet(op crdt.SetOp[string], s observable, elemType *elementType, mints 
 	if mints {
 		a.Mints(s.Context())
 	}
+
 	if !a.Handed || !a.Stranger {
 		return
 	}
+
 	ended := s.AdmitObserved(op.Observed, elemType.codec, a)
 	if len(ended) == 0 {
 		return
 	}
+
 	a.Work += workOf(ended) // they were encoded
 	removes, mask := unmarked(op.Remove)
 	named := slices.Compact(slices.Sorted(slices.Values(slices.Concat(op.Add, removes))))
+
 	// dropNamed takes out of ended all elements that a build with that mask means by one of the names.
 	dropNamed := func(mask string, names ...string) {
 		a.Work += workOf(ended)
-		found, meant := map[string]bool{}, elemType.meant(mask, slices.Values(ended), names)
+		found := map[string]bool{}
+		meant := elemType.meant(mask, slices.Values(ended), names)
 		for _, b := range names {
 			if same := meant(b); len(same) > 0 && !found[same[0]] {
 				for _, e := range same {
@@ -202,16 +229,21 @@ func admitSet(op crdt.SetOp[string], s observable, elemType *elementType, mints 
 				}
 			}
 		}
+
 		ended = slices.DeleteFunc(ended, func(e string) bool { return found[e] })
 	}
-	if dropNamed("", named...); elemType.differs(mask) { // the device's build knows other fields
+
+	dropNamed("", named...)
+	if elemType.differs(mask) { // the device's build knows other fields
 		dropNamed(mask, removes...)
 	}
+
 	// Earlier releases send no mask, and may lack fields too. So each named element serves as a mask itself: it has the
 	// fields that are set in it. What is left when the work exceeds its bound is refused.
 	for i, most := 0, a.Work+maxCompared; !elemType.scalar && i < len(named) && len(ended) > 0 && a.Work < most; i++ {
 		dropNamed(named[i], named[i])
 	}
+
 	if len(ended) > 0 {
 		a.Refuse(crdt.Hopeless, "the change removes an element that it does not name: read the variable, and make the change again")
 	}
@@ -227,12 +259,15 @@ func admitMap(op mapOp, m *encodedMap, key wire.Codec[encoding], a *crdt.Admissi
 		a.Writes(at, held)
 		return held
 	}
+
 	for _, e := range op.Set {
 		writes(e.Key, e.Timestamp)
 	}
+
 	for _, e := range op.Remove {
 		writes(e.Key, e.Timestamp)
 	}
+
 	for _, u := range op.Update {
 		// The replica stamps an update above the record that it names. A stranger must not choose a time that way. The ledger
 		// bounds the timestamps of devices itself.

@@ -62,11 +62,13 @@ func (t *typed[L, O]) Answer(state wire.Object, asked []byte) (answer []byte, ok
 	if !ok || t.answers == nil {
 		return nil, false
 	}
+
 	var q inquiry
 	err := takeInquiry(asked, &q)
 	if err == nil {
 		answer, err = t.answers(o.state(), q.question, q.arguments, q.mask)
 	}
+
 	return answer, err == nil
 }
 
@@ -88,15 +90,18 @@ func ask[L, A any](ctx context.Context, h base, q question, arguments func(codec
 			if k.Variable() == nil {
 				return nil
 			}
+
 			l, ok := k.Variable().Lattice.(interface{ codec(L) (any, string) })
 			if !ok {
 				return nil // the variable is of another type, as reading its state shows
 			}
+
 			var none L
 			codec, mask := l.codec(none)
 			if arguments == nil {
 				return q.encode(nil, mask)
 			}
+
 			return q.encode(arguments(codec), mask)
 		},
 		Answered: func(b []byte) (err error) {
@@ -104,6 +109,7 @@ func ask[L, A any](ctx context.Context, h base, q question, arguments func(codec
 			return err
 		},
 	}
+
 	err = read(wire.WithQuestion(ctx, &asked), h, func(state L) { a = of(state) })
 	return a, err
 }
@@ -134,7 +140,8 @@ const maxTranslated = 4096
 
 // setAnswers returns the answers of a set. encoded is the set's method Encoded. If the caller's build knows other fields of
 // the elements, they are compared by the caller's mask, and askLen is not answered.
-func setAnswers[L collection[E], E comparable, T interface{ All() iter.Seq[string] }](elemType *elementType, elem wire.Codec[E], encoded func(L, wire.Codec[E], ...string) T) answers[L] {
+func setAnswers[L collection[E], E comparable, T interface{ All() iter.Seq[string] }](elemType *elementType,
+	elem wire.Codec[E], encoded func(L, wire.Codec[E], ...string) T) answers[L] {
 	return func(set L, q question, arguments [][]byte, mask string) ([]byte, error) {
 		same := mask == "" || mask == elemType.mask()
 		switch {
@@ -143,6 +150,7 @@ func setAnswers[L collection[E], E comparable, T interface{ All() iter.Seq[strin
 		case q != askHeld || !same && len(arguments) > maxTranslated:
 			return nil, errUnasked
 		}
+
 		held := make([]byte, len(arguments))
 		if !same {
 			wanted := texts(arguments)
@@ -151,17 +159,21 @@ func setAnswers[L collection[E], E comparable, T interface{ All() iter.Seq[strin
 				// The caller sees its element if the set holds any that the caller cannot tell from it.
 				held[i] = byte(min(1, len(meant(b))))
 			}
+
 			return held, nil
 		}
+
 		for i, b := range arguments {
 			e, err := elem.Decode(b)
 			if err != nil {
 				return nil, err
 			}
+
 			if set.Contains(e) {
 				held[i] = 1
 			}
 		}
+
 		return held, nil
 	}
 }
@@ -215,9 +227,11 @@ func holdsOf[L collection[E], E any](ctx context.Context, h base, some []E) ([]b
 			if len(b) != len(some) {
 				return nil, fmt.Errorf("%w: an answer about %d elements, of %d", wire.ErrDecode, len(b), len(some))
 			}
+
 			for i := range b {
 				held[i] = b[i] == 1
 			}
+
 			return held, nil
 		})
 }
@@ -250,9 +264,11 @@ func lookUp(ctx context.Context, h base, q question, in finder, key encoding) (o
 	l := &lookup{h: h, q: q, in: in, key: key}
 	l.Question = wire.Question{Encode: l.encode, Answered: l.answered}
 	err := h.engine.Read(wire.WithQuestion(ctx, &l.Question), h.id, l.use)
-	if err = cmp.Or(err, l.wrong); err != nil {
+	err = cmp.Or(err, l.wrong)
+	if err != nil {
 		return optional{}, err
 	}
+
 	return l.result, nil
 }
 
@@ -265,7 +281,8 @@ func (l *lookup) answered(answer []byte) (err error) {
 
 func (l *lookup) use(state wire.Object) {
 	var ok bool
-	if l.result, ok = l.in.find(state, l.key); !ok {
+	l.result, ok = l.in.find(state, l.key)
+	if !ok {
 		l.wrong = &otherType{l.h.id, stateType(l.in), stateType(state)}
 	}
 }

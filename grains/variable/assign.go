@@ -24,13 +24,16 @@ func (l *setLattice) assign(ctx context.Context, h base, elements []encoding) er
 	for _, e := range elements {
 		next[string(e)] = e
 	}
+
 	if r, ok := h.engine.(wire.Recorder); ok {
 		return l.assignByDifference(ctx, h, r, next)
 	}
+
 	last, err := l.all(ctx, h)
 	if err != nil {
 		return err
 	}
+
 	var remove []encoding
 	for _, e := range last {
 		if has(next, string(e)) {
@@ -39,6 +42,7 @@ func (l *setLattice) assign(ctx context.Context, h base, elements []encoding) er
 			remove = append(remove, e)
 		}
 	}
+
 	return l.change(ctx, h, slices.Sorted(maps.Values(next)), remove)
 }
 
@@ -63,23 +67,28 @@ func (l *setLattice) assignByDifference(ctx context.Context, h base, r wire.Reco
 	if err != nil {
 		return err
 	}
+
 	var op crdt.SetOp[encoding]
 	var begun, done wire.OutputChange // before the write, and after it
 	for _, b := range slices.Sorted(maps.Keys(next)) {
 		if has(written, b) {
 			continue
 		}
+
 		op.Add = append(op.Add, next[b])
 		done.Written = append(done.Written, b)
+
 		// Also if it is doubtful already: that entry may belong to another turn, which may take it off the record.
 		begun.Begun = append(begun.Begun, b)
 	}
+
 	retract := map[string]encoding{} // to be taken back
 	for _, record := range []map[string]struct{}{written, doubtful} {
 		for b := range record {
 			if has(next, b) {
 				continue
 			}
+
 			// Another build may have written it. This one leaves alone what it cannot read, or cannot tell from its own output.
 			switch e, err := l.elemType.codec.Decode([]byte(b)); {
 			case err != nil && !unreadable(l.elemType.codec, []byte(b)):
@@ -89,6 +98,7 @@ func (l *setLattice) assignByDifference(ctx context.Context, h base, r wire.Reco
 			}
 		}
 	}
+
 	// ripe are doubtful elements that may be forgotten if no replica holds them. seen are written elements that the set
 	// holds, and that this turn removes. held is the part of retract that the set holds.
 	var ripe, seen []string
@@ -96,34 +106,42 @@ func (l *setLattice) assignByDifference(ctx context.Context, h base, r wire.Reco
 	if forgets && len(op.Add) > 0 { // only then the record grows
 		ripe = f.Ripe(h.id, max(forgetAtLeast, len(written)))
 	}
+
 	var held map[string]struct{}
 	writing := ctx
 	if len(ripe) > 0 {
 		// The write goes to all too, and takes along earlier removals that only one replica has.
 		all := WithLevel(ctx, All)
-		if held, err = heldOf(all, h, retract); err == nil {
+		held, err = heldOf(all, h, retract)
+		if err == nil {
 			writing = all
 		} else {
 			ripe = nil // a replica is away: the turn goes on, and the record stays
 		}
 	}
+
 	if len(ripe) == 0 {
-		if held, err = heldOf(ctx, h, retract); err != nil {
+		held, err = heldOf(ctx, h, retract)
+		if err != nil {
 			return err
 		}
 	}
+
 	for _, b := range slices.Sorted(maps.Keys(retract)) {
 		if has(held, b) {
-			if op.Remove = append(op.Remove, retract[b]); has(written, b) {
+			op.Remove = append(op.Remove, retract[b])
+			if has(written, b) {
 				seen = append(seen, b)
 			}
 		}
+
 		// The element stays on record as doubtful although it is removed. The set may hold it by an older addition
 		// than the recorded one, and a replica may still bring the recorded one.
 		if has(written, b) {
 			begun.Doubted = append(begun.Doubted, b)
 		}
 	}
+
 	// The record comes before the removal. If the turn were cut off with a removed element still on record as written, it
 	// would look as if somebody else had removed the element, and the process would never add it again.
 	if len(begun.Begun)+len(begun.Doubted) > 0 {
@@ -131,18 +149,22 @@ func (l *setLattice) assignByDifference(ctx context.Context, h base, r wire.Reco
 			return err
 		}
 	}
+
 	if err := l.change(writing, h, op.Add, op.Remove); err != nil {
 		return err
 	}
+
 	if forgets {
 		f.TookBack(h.id, seen)
 	}
+
 	if len(done.Written) == 0 {
 		return nil
 	}
 	if err := r.RecordOutputs(ctx, h.id, done); err != nil || len(ripe) == 0 {
 		return err
 	}
+
 	// Forget only the ripe elements that are no output now, that no replica has held, and that were not on record as
 	// written.
 	return f.Forget(ctx, h.id, slices.DeleteFunc(ripe, func(b string) bool { return !has(retract, b) || has(held, b) || has(written, b) }))
@@ -170,23 +192,28 @@ func heldOf(ctx context.Context, h base, of map[string]encoding) (map[string]str
 	if len(of) == 0 {
 		return held, nil
 	}
+
 	texts := slices.Sorted(maps.Keys(of))
 	some := make([]encoding, len(texts))
 	for i, b := range texts {
 		some[i] = of[b]
 	}
+
 	ctx = wire.WithConcern(ctx, func(learned wire.Object) bool {
 		set, ok := learned.(interface{ state() *crdt.Set[encoding] })
 		return !ok || slices.ContainsFunc(some, set.state().Contains)
 	})
+
 	all, err := holdsOf[*crdt.Set[encoding]](ctx, h, some)
 	if err != nil {
 		return nil, err
 	}
+
 	for i, b := range texts {
 		if all[i] {
 			held[b] = struct{}{}
 		}
 	}
+
 	return held, nil
 }

@@ -47,10 +47,12 @@ func (p *process) RecordOutputs(_ context.Context, _ wire.ID, c wire.OutputChang
 			if part.doubts {
 				p.doubtful[e] = struct{}{}
 			}
+
 			v, _ := text.Decode([]byte(e))
 			p.did = append(p.did, part.what+" "+v)
 		}
 	}
+
 	return nil
 }
 
@@ -67,6 +69,7 @@ func (p *process) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 	if err == nil && p.cutAfterWrite {
 		err = errCut
 	}
+
 	return err
 }
 
@@ -86,7 +89,9 @@ func (p *process) held(t *testing.T) []string {
 
 func TestAssign(t *testing.T) {
 	t.Parallel()
-	n, ctx := newNode(1), t.Context()
+
+	n := newNode(1)
+	ctx := t.Context()
 	set := tags.On(n.place())
 	for _, want := range [][]string{{"a", "b"}, {"b", "c"}, {"b", "c"}, nil} {
 		require.NoError(t, set.Assign(ctx, slices.Values(want)))
@@ -94,13 +99,15 @@ func TestAssign(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, want, slices.Sorted(all))
 	}
+
 	require.Len(t, n.made, 3, "nothing is written where nothing differs")
 }
 
 // In a process, Assign writes what differs from what the process wrote, and nothing that others did.
 func TestAssignByDifference(t *testing.T) {
 	t.Parallel()
-	p, ctx := newProcess(), t.Context()
+	p := newProcess()
+	ctx := t.Context()
 	others := tags.On(p.node.place())
 	require.Equal(t, []string{"begun a", "begun b", "write", "written a", "written b"}, p.assign(t, "a", "b"), "on record before it is written")
 	require.Empty(t, p.assign(t, "b", "a", "a"))
@@ -134,12 +141,15 @@ func TestAssignAfterAFailure(t *testing.T) {
 			p.refuse = errors.New("the disk is full")
 			err := tags.On(p.place()).Assign(t.Context(), slices.Values([]string{"a"}))
 			require.ErrorIs(t, err, p.refuse)
+
 			p.refuse = nil
 			require.Len(t, p.doubtful, 1)
 			require.Empty(t, p.written)
+
 			if arrived {
 				require.NoError(t, tags.On(p.node.place()).Add(t.Context(), "a"))
 			}
+
 			if wanted {
 				p.assign(t, "a")
 				require.Equal(t, []string{"a"}, p.held(t))
@@ -147,6 +157,7 @@ func TestAssignAfterAFailure(t *testing.T) {
 				require.Empty(t, p.doubtful)
 				continue
 			}
+
 			p.assign(t)
 			require.Empty(t, p.held(t))
 			require.Empty(t, p.written)
@@ -159,11 +170,13 @@ func TestAssignAfterAFailure(t *testing.T) {
 // removed it: the next run that wants it has it.
 func TestAssignCutOffWhileTakingBack(t *testing.T) {
 	t.Parallel()
+
 	p := newProcess()
 	p.assign(t, "a")
 	p.cutAfterWrite = true
 	require.ErrorIs(t, tags.On(p.place()).Assign(t.Context(), slices.Values([]string{})), errCut)
 	require.Empty(t, p.held(t), "the removal came through")
+
 	p.cutAfterWrite = false
 	p.assign(t, "a")
 	require.Equal(t, []string{"a"}, p.held(t))
@@ -171,6 +184,7 @@ func TestAssignCutOffWhileTakingBack(t *testing.T) {
 
 func TestAssignNamesARecordThatIsDamaged(t *testing.T) {
 	t.Parallel()
+
 	p := newProcess()
 	p.written["\xff"] = struct{}{}
 	err := tags.On(p.place()).Assign(t.Context(), slices.Values([]string{"a"}))

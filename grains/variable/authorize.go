@@ -39,12 +39,15 @@ func judgedWrite(ctx context.Context) (*wire.Asked, wire.Lattice) {
 	if a == nil || a.Place == nil {
 		return nil, nil
 	}
-	if a.Looked.Store(true); a.Early || a.Weigh != nil && a.Weigh() != nil {
+
+	a.Looked.Store(true)
+	if a.Early || a.Weigh != nil && a.Weigh() != nil {
 		return nil, nil
 	}
 	if k, _ := a.Place.Hosted(a.Variable.Kind()); k.Variable() != nil {
 		return a, k.Variable().Lattice
 	}
+
 	return a, nil
 }
 
@@ -60,6 +63,7 @@ func Elements[E comparable](ctx context.Context) (added, removed []E, err error)
 		added, removed, err := set.judgedWrite(ctx, a)
 		return decodeAll(elem, added), decodeAll(elem, removed), err
 	}
+
 	if draft, ok, err := draftAs[interface{ All() iter.Seq[E] }](a, l, "GSet"); err != nil {
 		return nil, nil, err
 	} else if ok {
@@ -69,6 +73,7 @@ func Elements[E comparable](ctx context.Context) (added, removed []E, err error)
 		})
 		return added, nil, nil
 	}
+
 	return nil, nil, notAsked("Elements", "such a set", reflect.TypeOf((*E)(nil)).Elem())
 }
 
@@ -79,6 +84,7 @@ func draftAs[D any](a *wire.Asked, l wire.Lattice, name string) (draft D, ok boo
 	if !ok || !strings.HasPrefix(stateType(l), "*crdt."+name+"[") {
 		return draft, false, nil
 	}
+
 	op, err := d.decode(a.Op)
 	draft, ok = op.(D)
 	return draft, ok, err
@@ -95,14 +101,18 @@ func elements[S dotted](ctx context.Context, a *wire.Asked, elemType *elementTyp
 	if err != nil {
 		return nil, nil, err
 	}
+
 	if len(op.Observed) > 0 {
 		if err := removesOnlyItsOwn[S](ctx, a, op); err != nil {
 			return nil, nil, err
 		}
 	}
-	if added, err = decoded(elemType.codec, op.Add); err != nil {
+
+	added, err = decoded(elemType.codec, op.Add)
+	if err != nil {
 		return nil, nil, err
 	}
+
 	removed, err = removals(ctx, a, elemType, op.Remove, held)
 	return added, removed, err
 }
@@ -120,25 +130,32 @@ func removesOnlyItsOwn[S dotted](ctx context.Context, a *wire.Asked, op crdt.Set
 			err = errors.Join(err, a.Names(run, each))
 		}
 	})
+
 	if err != nil {
 		return errOtherElements
 	}
+
 	// others gets the observed dots that are not those of the named elements, and unseen those that this state has never
 	// seen.
 	var others, unseen crdt.SetOp[string]
 	readErr := a.Place.Peek(ctx, a.Variable, func(state wire.Object) {
 		var prepared []byte
 		var expected crdt.SetOp[string]
-		if prepared, err = state.Prepare(0, crdt.AppendSetOp(nil, crdt.SetOp[string]{Add: op.Add, Remove: op.Remove}, verbatim)); err != nil {
+		prepared, err = state.Prepare(0, crdt.AppendSetOp(nil, crdt.SetOp[string]{Add: op.Add, Remove: op.Remove}, verbatim))
+		if err != nil {
 			return
 		}
-		if expected, err = crdt.DecodeSetOp(prepared, verbatim); err != nil {
+
+		expected, err = crdt.DecodeSetOp(prepared, verbatim)
+		if err != nil {
 			return
 		}
+
 		own := make(map[crdt.Dot]bool, len(expected.Observed))
 		for _, dot := range expected.Observed {
 			own[dot] = true
 		}
+
 		seen := state.(interface{ state() S }).state().Context()
 		for _, dot := range op.Observed {
 			if a.Admits != nil && !seen.Contains(dot) {
@@ -147,14 +164,18 @@ func removesOnlyItsOwn[S dotted](ctx context.Context, a *wire.Asked, op crdt.Set
 				others.Observed = append(others.Observed, dot)
 			}
 		}
+
 		// The other dots are harmless only if the delta that removes them would change nothing.
 		if !others.IsZero() && !state.(wire.Copyable).Covers(crdt.SetCodec(verbatim).Append(nil, others.Effect(nil))) {
 			err = errOtherElements
 		}
 	})
-	if err = errors.Join(readErr, err); err != nil || unseen.IsZero() {
+
+	err = errors.Join(readErr, err)
+	if err != nil || unseen.IsZero() {
 		return err
 	}
+
 	// This operation names no element. So it is admitted only if none has one of these dots, and none can get one.
 	return a.Admits(ctx, crdt.AppendSetOp(nil, unseen, verbatim))
 }
@@ -172,6 +193,7 @@ func removals[S any](ctx context.Context, a *wire.Asked, elemType *elementType, 
 		if err != nil {
 			return nil, err
 		}
+
 		all = slices.Clone(all)
 		theirs := decodeMask([]byte(mask), 0)
 		for _, b := range named {
@@ -180,6 +202,7 @@ func removals[S any](ctx context.Context, a *wire.Asked, elemType *elementType, 
 			}
 		}
 	}
+
 	return decoded(elemType.codec, all)
 }
 
@@ -192,6 +215,7 @@ func decoded(codec wire.Codec[encoding], written []string) (all []encoding, err 
 		}
 		all = append(all, e)
 	}
+
 	return all, nil
 }
 
@@ -206,10 +230,12 @@ func Entries[K comparable, V any](ctx context.Context) (set []flow.Entry[K, V], 
 	if err := checkValueVersions(a); err != nil {
 		return nil, nil, err
 	}
+
 	entries, keys, err := l.judgedWrite(ctx, a)
 	for _, e := range entries {
 		set = append(set, flow.Entry[K, V]{Key: decode(codec.key, e.Key), Value: decode(codec.value, e.Value)})
 	}
+
 	return set, decodeAll(codec.key, keys), err
 }
 
@@ -230,11 +256,13 @@ func Patches[K comparable, V any](ctx context.Context) ([]Patch[K, V], error) {
 	if !ok {
 		return nil, notAsked("Patches", "such a map", reflect.TypeOf((*K)(nil)).Elem(), reflect.TypeOf((*V)(nil)).Elem())
 	}
+
 	encoded, err := l.judgedUpdates(a)
 	var patches []Patch[K, V]
 	for _, p := range encoded {
 		patches = append(patches, Patch[K, V]{decode(codec.key, p.key), p.fields, decode(codec.value, p.value)})
 	}
+
 	return patches, err
 }
 
@@ -244,10 +272,12 @@ func Assigned[V any](ctx context.Context) (value V, err error) {
 	if err := checkValueVersions(a); err != nil {
 		return value, err
 	}
+
 	if register, codec, ok := engineAs[registerEngine, wire.Codec[V]](l); ok {
 		v, err := register.judgedWrite(a)
 		return decodeOptional(codec, optional{v, err == nil}), err
 	}
+
 	if draft, ok, err := draftAs[interface{ Values() []V }](a, l, "MVRegister"); err != nil {
 		return value, err
 	} else if ok {
@@ -256,6 +286,7 @@ func Assigned[V any](ctx context.Context) (value V, err error) {
 		}
 		return value, errors.New("the operation does not set exactly one value")
 	}
+
 	return value, notAsked("Assigned", "such a register", reflect.TypeOf((*V)(nil)).Elem())
 }
 
@@ -270,7 +301,8 @@ func Amount(ctx context.Context) (int64, error) {
 		return op.N, err
 	case *gcounterLattice:
 		op, err := l.ops.Decode(a.Op)
-		if up = op.N; err != nil {
+		up = op.N
+		if err != nil {
 			return 0, err
 		}
 	case boundedLattice:
@@ -278,8 +310,11 @@ func Amount(ctx context.Context) (int64, error) {
 		if err != nil {
 			return 0, err
 		}
+
 		own := draft.Own(crdt.NewDraft().Actor) // a prepared operation also has the gifts that it has observed
-		up, down = own.Value(), own.Spent()
+		up = own.Value()
+		down = own.Spent()
+
 		// The draft must be exactly what Add or Take would send for that amount. So it can hide no gift of rights.
 		if plain, err := boundedDraft(crdt.BoundedCounterOp{Inc: up, Dec: down}); err != nil || up > 0 && down > 0 || !plain.Equal(own) {
 			return 0, errors.New("the operation is neither Add nor Take")
@@ -287,8 +322,10 @@ func Amount(ctx context.Context) (int64, error) {
 	default:
 		return 0, notAsked("Amount", "a counter")
 	}
+
 	if max(up, down) > math.MaxInt64 {
 		return 0, errors.New("the amount is more than an int64 holds")
 	}
+
 	return int64(up) - int64(down), nil
 }

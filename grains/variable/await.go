@@ -47,21 +47,29 @@ func AwaitAny(ctx context.Context, conditions ...Condition) (index int, err erro
 	if len(conditions) == 0 {
 		return 0, errNoCondition
 	}
+
 	err = withoutTurn(ctx, func(ctx context.Context) (result error) {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
+
 		var all sync.WaitGroup
 		var first sync.Once
 		for i, c := range conditions {
 			all.Go(func() {
 				err := c.Await(ctx)
-				first.Do(func() { index, result = i, err })
+				first.Do(func() {
+					index = i
+					result = err
+				})
+
 				cancel()
 			})
 		}
+
 		all.Wait()
 		return result
 	})
+
 	return index, err
 }
 
@@ -78,14 +86,17 @@ func when[L crdt.Lattice[L]](h base, holds func(L) bool) Condition {
 				break
 			}
 		}
+
 		if wire.ConsistencyOf(ctx).Session == nil {
 			return nil
 		}
+
 		// The session has to remember a state in which it is true.
 		met := false
 		if err := read(ctx, h, func(state L) { met = holds(state) }); err != nil || met {
 			return err
 		}
+
 		return when(h, holds).Await(ctx)
 	}}
 }

@@ -21,23 +21,31 @@ func TestAwaitReturnsAtItsThreshold(t *testing.T) {
 	t.Parallel()
 	onSilos(t, 1, func(t *testing.T, c *graintest.Cluster) {
 		ctx := variable.WithSession(t.Context(), new(variable.Session))
-		g, b, s, r := shown.On(c), stock.On(c), seen.On(c), release.On(c)
+		g := shown.On(c)
+		b := stock.On(c)
+		s := seen.On(c)
+		r := release.On(c)
 		require.NoError(t, b.Add(ctx, 10))
+
 		conditions := []variable.Condition{g.Reaches(3), b.Reaches(3), s.Reaches(3), s.Holds("1", "3"), r.Covers(version(3))}
 		met := make(chan error, len(conditions))
 		for _, condition := range conditions {
 			go func() { met <- condition.Await(ctx) }()
 		}
+
 		for n := int64(1); n <= 3; n++ {
 			time.Sleep(6 * time.Second) // longer than one request waits
 			require.Empty(t, met)
 			require.NoError(t, errors.Join(g.Add(ctx, 1), b.Take(ctx, 1), s.Add(ctx, fmt.Sprint(n)), r.Join(ctx, version(n))))
 		}
+
 		time.Sleep(100 * time.Millisecond)
 		require.Len(t, met, len(conditions))
+
 		for range conditions {
 			require.NoError(t, <-met)
 		}
+
 		for _, v := range []variable.Growing{g, b, s} {
 			require.NoError(t, v.Await(ctx, variable.AtLeast(2)))
 			n, err := v.Amount(ctx)
@@ -52,6 +60,7 @@ func TestAwaitAny(t *testing.T) {
 	onSilos(t, 1, func(t *testing.T, c *graintest.Cluster) {
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 		defer cancel()
+
 		never := shown.On(c).Reaches(1)
 		time.AfterFunc(time.Second, func() { assert.NoError(t, seen.On(c).Add(ctx, "a")) })
 		i, err := variable.AwaitAny(ctx, never, seen.On(c).Holds("a"))
@@ -62,6 +71,7 @@ func TestAwaitAny(t *testing.T) {
 		require.ErrorIs(t, err, grains.ErrNoSuchKind)
 		require.Equal(t, 1, i)
 		require.ErrorContains(t, variable.GCounter(hits.Name).On(c).Await(ctx, 1), "two declarations share the name")
+
 		_, err = variable.AwaitAny(ctx)
 		require.ErrorContains(t, err, "no condition")
 		_, err = variable.AwaitAny(ctx, never, never)
@@ -81,9 +91,11 @@ func TestAGCounterInAtomicBlocks(t *testing.T) {
 				require.EqualValues(t, 21+i, n)
 				require.ErrorIs(t, g.Await(ctx, 1), wire.ErrUnsupported)
 				require.ErrorIs(t, g.AddOnce(ctx, new(variable.Once), 1), wire.ErrUnsupported)
+
 				return outcome
 			}), outcome)
 		}
+
 		watched(t, g.Watch, nil)("22, 25", txn.Atomic(t.Context(), c, func(ctx context.Context) error { return g.Add(ctx, 3) }))
 	})
 }

@@ -129,6 +129,7 @@ func (h *BoundedCounterHandle) changeOnce(ctx context.Context, once *Once, op cr
 	if _, err := lattice[*drafts[*crdt.BoundedCounter]](h.base); err != nil {
 		return err
 	}
+
 	return h.mutateOnce(ctx, once, draft.Append(nil))
 }
 
@@ -145,5 +146,6 @@ func (h *BoundedCounterHandle) Rights(ctx context.Context) (rights map[crdt.Acto
 			rights[actor] = n
 		}
 	})
+
 	return rights, err
 }

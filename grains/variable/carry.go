@@ -56,11 +56,14 @@ func NewCarrier[A, B any](p Place, from MoveSource[A], to MoveTarget[B], convert
 	if err != nil {
 		return nil, err
 	}
+
 	target, err := to.target()
 	if err != nil {
 		return nil, err
 	}
+
 	weights := map[any]int{} // by the keys that trace tells
+
 	// An element is converted only when it comes, so that it takes away the same value when it goes.
 	converted := map[any]any{}
 	c := &Carrier{Copy: l.New().(wire.Copyable), Timed: target.timed()}
@@ -72,19 +75,23 @@ func NewCarrier[A, B any](p Place, from MoveSource[A], to MoveTarget[B], convert
 				if at <= 0 {
 					at = step
 				}
-				touched, before[key] = append(touched, key), elementChange{value: a, change: -min(weights[key], 1), at: at}
+				touched = append(touched, key)
+				before[key] = elementChange{value: a, change: -min(weights[key], 1), at: at}
 			}
+
 			weights[key] += weight
 		})
 		if err != nil {
 			return nil, err
 		}
+
 		changes := make([]elementChange, 0, len(touched))
 		for _, key := range touched {
 			one := before[key]
 			if weights[key] > 0 && one.change == 0 {
 				converted[key] = convert(one.value.(A))
 			}
+
 			one.value = converted[key]
 			if weights[key] > 0 {
 				one.change++
@@ -95,10 +102,13 @@ func NewCarrier[A, B any](p Place, from MoveSource[A], to MoveTarget[B], convert
 					continue
 				}
 			}
+
 			changes = append(changes, one)
 		}
+
 		return target.take(changes, write), nil
 	}
+
 	return c, nil
 }
 
@@ -116,6 +126,7 @@ func joinInto[L any](h base, into wire.Object, delta []byte, join func(state, de
 	if err != nil {
 		return err
 	}
+
 	d, err := l.decode(delta)
 	if err != nil {
 		return fmt.Errorf("variable %s: %w", h.id, err)
@@ -123,6 +134,7 @@ func joinInto[L any](h base, into wire.Object, delta []byte, join func(state, de
 	if crdt.Hides(d) { // it would count as carried over, and never be written
 		return fmt.Errorf("variable %s has a value that this build cannot read: finish the upgrade", h.id)
 	}
+
 	join(state, d)
 	return nil
 }
@@ -163,12 +175,14 @@ func (h *ORMapHandle[K, S]) trace(into wire.Object, delta []byte, tell func(K, a
 				tell(k, k, weight, 0)
 			}
 		}
+
 		m.JoinTrace(d, func(k K) { // before it changes
 			if !touched[k] {
 				touched[k] = true
 				weigh(k, -1)
 			}
 		})
+
 		for k := range touched {
 			weigh(k, +1)
 		}
@@ -192,10 +206,12 @@ func traceValue[L crdt.Lattice[L], V any](h base, into wire.Object, delta []byte
 		if state.Join(d).IsEmpty() {
 			return
 		}
+
 		v, at := of(state)
 		if !first {
 			tell(old, old, -1, at)
 		}
+
 		tell(v, v, +1, at)
 	})
 }

@@ -66,10 +66,12 @@ func (r *setReceiver) take(changes []elementChange, _ bool) func(context.Context
 	was := map[any]bool{}
 	for _, c := range changes {
 		if !has(was, c.value) {
-			touched, was[c.value] = append(touched, c.value), r.counts[c.value] > 0
+			touched = append(touched, c.value)
+			was[c.value] = r.counts[c.value] > 0
 		}
 		r.counts[c.value] += c.change
 	}
+
 	for _, e := range touched {
 		if r.counts[e] <= 0 {
 			delete(r.counts, e)
@@ -78,6 +80,7 @@ func (r *setReceiver) take(changes []elementChange, _ bool) func(context.Context
 			add = append(add, e)
 		}
 	}
+
 	return func(ctx context.Context) error { return r.change(ctx, add, remove) }
 }
 
@@ -108,6 +111,7 @@ func (r sumReceiver[N]) take(changes []elementChange, _ bool) func(context.Conte
 			gone += c.value.(N)
 		}
 	}
+
 	return func(ctx context.Context) error {
 		if come == gone {
 			return nil
@@ -148,12 +152,14 @@ type candidate struct {
 func (h *RegisterHandle[V]) target() (target[V], error) {
 	l, codec, err := h.open()
 	split := func(e any) (_, v encoding) { return "", encode(codec, e.(V)) }
+
 	write := func(ctx context.Context, all []timedWrite) error {
 		if all[0].removes { // a register keeps its last value
 			return nil
 		}
 		return l.set(ctx, h.base, all[0].value, -all[0].at)
 	}
+
 	return target[V]{&timedReceiver{split, write, map[encoding]*candidates{}}}, err
 }
 
@@ -163,6 +169,7 @@ func (h *MapHandle[K, V]) target() (target[flow.Entry[K, V]], error) {
 		entry := e.(flow.Entry[K, V])
 		return encode(codec.key, entry.Key), encode(codec.value, entry.Value)
 	}
+
 	write := func(ctx context.Context, all []timedWrite) error {
 		writes := make([]mapWrite, len(all))
 		for i, w := range all {
@@ -170,6 +177,7 @@ func (h *MapHandle[K, V]) target() (target[flow.Entry[K, V]], error) {
 		}
 		return l.write(ctx, h.base, writes...)
 	}
+
 	return target[flow.Entry[K, V]]{&timedReceiver{split, write, map[encoding]*candidates{}}}, err
 }
 
@@ -178,6 +186,7 @@ func (*timedReceiver) timed() bool { return true }
 func (r *timedReceiver) take(changes []elementChange, write bool) func(context.Context) error {
 	var all []timedWrite
 	indexOf := map[encoding]int{} // in all
+
 	// What has gone comes first, so that a value which replaces another is the only candidate of its key.
 	slices.SortStableFunc(changes, func(a, b elementChange) int { return a.change - b.change })
 	for _, one := range changes {
@@ -187,23 +196,31 @@ func (r *timedReceiver) take(changes []elementChange, write bool) func(context.C
 			c = &candidates{counts: map[encoding]candidate{}}
 			r.keys[k] = c
 		}
+
 		if !c.take(v, one.change, one.at) {
 			continue
 		}
+
 		if !has(indexOf, k) {
 			indexOf[k], all = len(all), append(all, timedWrite{key: k})
 		}
+
 		w := &all[indexOf[k]]
-		w.value, w.removes, w.at = c.value, len(c.counts) == 0, max(w.at, one.at)
+		w.value = c.value
+		w.removes = len(c.counts) == 0
+		w.at = max(w.at, one.at)
 	}
+
 	for i, w := range all {
 		c := r.keys[w.key]
 		if write {
 			// The write must win over the move's last write of that key, also if its source's time is older.
 			all[i].at = max(w.at, c.at+1)
 		}
+
 		c.at = max(c.at, all[i].at)
 	}
+
 	return func(ctx context.Context) error { return r.writeAll(ctx, all) }
 }
 
@@ -212,19 +229,23 @@ func (r *timedReceiver) take(changes []elementChange, write bool) func(context.C
 func (c *candidates) take(v encoding, change int, at int64) bool {
 	id := v.identity()
 	c.counts[id] = candidate{v, c.counts[id].count + change}
+
 	switch {
 	case c.counts[id].count <= 0:
-		if delete(c.counts, id); !has(c.counts, c.value.identity()) {
+		delete(c.counts, id)
+		if !has(c.counts, c.value.identity()) {
 			for _, other := range c.counts {
 				c.value = other.value
 				break
 			}
 		}
+
 		return true
 	// Another element of the source still converts to v, or v is older than the written value.
 	case change < 0 || len(c.counts) > 1 && at < c.at:
 		return false
 	}
+
 	c.value = v
 	return true
 }
@@ -240,5 +261,6 @@ func (r *timedReceiver) writeAll(ctx context.Context, all []timedWrite) error {
 	if err := r.writeAll(ctx, all[:len(all)/2]); err != nil {
 		return err
 	}
+
 	return r.writeAll(ctx, all[len(all)/2:])
 }

@@ -12,14 +12,19 @@ import (
 
 func TestAMoveCarriesARemovalWhateverItsFunctionReturns(t *testing.T) {
 	t.Parallel()
+
 	type entry = flow.Entry[string, int64]
-	source, target, calls := newNode(1), newNode(2), int64(0)
-	from, to := prices.On(source.place()), prices.On(target.place())
+	source := newNode(1)
+	target := newNode(2)
+	calls := int64(0)
+	from := prices.On(source.place())
+	to := prices.On(target.place())
 	carrier, err := variable.NewCarrier(source.place(), from, to, func(e entry) entry {
 		calls++
 		return entry{Key: e.Key, Value: e.Value + calls}
 	})
 	require.NoError(t, err)
+
 	carry := func(err error) map[string]int64 {
 		require.NoError(t, err)
 		write, err := carrier.Take(source.made[len(source.made)-1].delta, int64(len(source.made)))
@@ -27,6 +32,7 @@ func TestAMoveCarriesARemovalWhateverItsFunctionReturns(t *testing.T) {
 		require.NoError(t, write(t.Context()))
 		all, err := to.All(t.Context())
 		require.NoError(t, err)
+
 		return maps.Collect(all)
 	}
 	require.Equal(t, map[string]int64{"tea": 101}, carry(from.Set(t.Context(), "tea", 100)))

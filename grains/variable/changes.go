@@ -30,11 +30,13 @@ func since(earlier, now Change[encoding]) Change[encoding] {
 	for _, e := range earlier.Added {
 		gone[e] = true
 	}
+
 	added := slices.DeleteFunc(now.Added, func(e encoding) bool {
 		stays := gone[e]
 		delete(gone, e)
 		return stays
 	})
+
 	return Change[encoding]{added, slices.DeleteFunc(earlier.Added, func(e encoding) bool { return !gone[e] })}
 }
 
@@ -85,6 +87,7 @@ func (h *Handle[L]) Watch(ctx context.Context, at *Cursor) iter.Seq2[L, error] {
 	if err != nil {
 		return failed[L](err)
 	}
+
 	return func(yield func(L, error) bool) {
 		d.watch(ctx, h.base, at)(func(state any, err error) bool {
 			typed, _ := state.(L) // nil beside an error
@@ -133,6 +136,7 @@ func (h *RegisterHandle[V]) Watch(ctx context.Context, at *Cursor) iter.Seq2[V, 
 	if err != nil {
 		return failed[V](err)
 	}
+
 	return func(yield func(V, error) bool) {
 		l.watch(ctx, h.base, at)(func(o optional, err error) bool { return yield(decodeOptional(value, o), err) })
 	}
@@ -159,10 +163,12 @@ func (h *GSetHandle[E]) Watch(ctx context.Context, at *Cursor) iter.Seq2[Change[
 	if err != nil {
 		return failed[Change[E]](err)
 	}
+
 	elem, ok := l.arguments.(wire.Codec[E])
 	if !ok {
 		return failed[Change[E]](&otherType{h.id, "a grow-only set", "variable.Of"})
 	}
+
 	return decodeChanges(elem, watch(ctx, h.base, at, func(set, delta *crdt.GSet[E]) (c Change[encoding], _ bool) {
 		set.JoinTrace(delta, func(e E) { c.Added = append(c.Added, encode(elem, e)) })
 		return c, changes(c)

@@ -76,7 +76,8 @@ type Session struct{ seen wire.Session }
 // its views stay tied to their region.
 func WithSession(ctx context.Context, s *Session) context.Context {
 	return wire.WithConsistency(ctx, func(c *wire.Consistency) {
-		if c.Session = nil; s != nil {
+		c.Session = nil
+		if s != nil {
 			c.Session = &s.seen
 		}
 	})
@@ -95,8 +96,10 @@ func ResumeSession(token string) (*Session, error) {
 	if err == nil {
 		err = s.seen.Merge(b)
 	}
+
 	if err != nil {
 		return nil, fmt.Errorf("variable: this is not a session token; start a new one: %w", err)
 	}
+
 	return s, nil
 }

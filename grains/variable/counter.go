@@ -88,21 +88,27 @@ func effectWithRow[L, O any](effect func(O, crdt.Actor, *crdt.CounterRow) L) fun
 		if from.naming != nil {
 			from.naming.Found.Rows = true // tells the caller that this change of a device adds to a row
 		}
+
 		var row crdt.CounterRow
 		if own != nil {
-			if row, err = crdt.DecodeCounterRow(own); err != nil {
+			row, err = crdt.DecodeCounterRow(own)
+			if err != nil {
 				return delta, nil, err
 			}
 		}
+
 		before := row
 		delta = effect(op, actor, &row)
+
 		// The row is at its end, so the amount may have been clipped. Its effect on an empty row shows the whole amount.
 		if from.exact && max(row.P, row.N) == math.MaxUint64 {
 			var amount crdt.CounterRow
-			if effect(op, actor, &amount); row.P-before.P != amount.P || row.N-before.N != amount.N {
+			effect(op, actor, &amount)
+			if row.P-before.P != amount.P || row.N-before.N != amount.N {
 				return delta, nil, errRowFull
 			}
 		}
+
 		return delta, row.Append(nil), nil
 	}
 }

@@ -68,9 +68,11 @@ func deletePrefix(ctx context.Context, p Place, family, prefix string, problem e
 	if prefix == "" {
 		return fmt.Errorf("the empty prefix would delete all variables of %s. Pass the beginning of some keys: %w", family, wire.ErrUnsupported)
 	}
+
 	keys, err := wire.KeysToDelete(ctx, wire.Of(p), wire.NewID(family, prefix))
 	for i := 0; err == nil && i < len(keys); i++ {
 		err = wire.DeleteVariable(ctx, wire.Of(p), wire.NewID(family, keys[i]))
 	}
+
 	return err
 }

@@ -63,6 +63,7 @@ func draftEngineAs(l wire.Lattice, states reflect.Type) (draftEngine, bool) {
 	if !ok || typed.draftEngine() == nil || states != nil && typed.givenType() != states {
 		return nil, false
 	}
+
 	return typed.draftEngine(), true
 }
 
@@ -72,10 +73,12 @@ func draftEngineOf(h base, states reflect.Type) (draftEngine, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	d, ok := draftEngineAs(l, states)
 	if !ok {
 		return nil, &otherType{h.id, states.String(), stateType(l)}
 	}
+
 	return d, nil
 }
 
@@ -89,6 +92,7 @@ func readTyped(ctx context.Context, h base, states reflect.Type, use func(state 
 			wrong = &otherType{h.id, states.String(), stateType(o)}
 		}
 	})
+
 	return cmp.Or(err, wrong)
 }
 
@@ -118,6 +122,7 @@ func mutateDraft(ctx context.Context, h base, states reflect.Type, change draftC
 	if err != nil {
 		return err
 	}
+
 	for try := 1; ; try++ {
 		if err := d.mutate(ctx, h, change); try == staleTries || !errors.Is(err, wire.ErrStale) {
 			return err
@@ -202,6 +207,7 @@ func (d *drafter[L]) mutate(ctx context.Context, h base, change draftChange) err
 		// Send the empty draft too: another block may change the variable first, and then this block has to run again.
 		return h.engine.Mutate(ctx, h.id, d.of.ops.Append(nil, delta))
 	}
+
 	return d.send(ctx, h, delta)
 }
 
@@ -218,18 +224,22 @@ func (d *drafter[L]) draft(ctx context.Context, h base, w wire.Writer, change fu
 	if err != nil {
 		return delta, err
 	}
+
 	// Without texts and lists no Pen is needed. A type that is no crdt.Operation gets a minter that panics if it is used.
 	if !d.of.sequences || !performs[L]() {
 		return change(state, crdt.NewDraftOf[L]())
 	}
+
 	as := penOf(h.id, w).Draft()
 	delta, err = change(state, as)
+
 	// The draft has inserted under a device's Pen. A trial may show that the ledger cannot translate another part of it
 	// (Online), so that it must go straight to a replica. A replica accepts no device's names. So the change is made again,
 	// with the Pen of no device.
 	if err == nil && w.Principal != "" && as.Inserts() && d.of.Sequences(d.of.ops.Append(nil, delta)).Online != "" {
 		return d.draft(ctx, h, wire.Writer{}, change)
 	}
+
 	return delta, err
 }
 
@@ -244,6 +254,7 @@ func (d *drafter[L]) send(ctx context.Context, h base, delta L) error {
 	if err := d.check(ctx, h, delta); err != nil {
 		return err
 	}
+
 	return sendOperation(ctx, h, d.of.values, d.of.ops.Append(nil, delta))
 }
 
@@ -256,8 +267,10 @@ func (d *drafter[L]) check(ctx context.Context, h base, draft L) error {
 		}
 		return nil
 	}
+
 	err := crdt.CheckDraft(draft, crdt.EmptyState(d.of.states))
 	var foreign *crdt.ForeignChange
+
 	// The draft has a change under a replica's id. That is allowed in the first part of a crdt.LexPair, which each delta
 	// repeats whole, if the state has the change already. So only then is the state read.
 	if errors.As(err, &foreign) {
@@ -267,6 +280,7 @@ func (d *drafter[L]) check(ctx context.Context, h base, draft L) error {
 		}
 		err = crdt.CheckDraft(draft, state)
 	}
+
 	var noEffect *crdt.NoEffect
 	switch {
 	case err == nil:
@@ -276,5 +290,6 @@ func (d *drafter[L]) check(ctx context.Context, h base, draft L) error {
 	case errors.Is(err, crdt.ErrOverflow):
 		return fmt.Errorf("variable %s: %w: %w", h.id, err, wire.ErrTooLarge)
 	}
+
 	return fmt.Errorf("variable %s: %w", h.id, err)
 }

@@ -25,42 +25,51 @@ func newDrafts[L crdt.Lattice[L]](codec wire.Codec[L]) *drafts[L] {
 			if !performs[L]() {
 				return draft, own, nil
 			}
+
 			k, err := decodeKept(codec, actor, own)
 			if err != nil {
 				return delta, nil, err
 			}
+
 			// The minter has to translate the provisional dots of the draft's block or device.
 			defer from.prepare(&k.minter, func(own []byte) (crdt.Minter, error) {
 				before, err := decodeKept(codec, actor, own)
 				return before.minter, err
 			})()
+
 			// crdt.Effect closes the gaps in the actor's dots with each change, unless it is told to leave them. Devices
 			// leave them. Replicas close them later, from the state (closeGaps). A ledger with silos of commit ea1da76
 			// passes no past, and must make the same deltas as they do.
 			if from.past == nil && from.naming == nil || actor.OnDevice() {
 				k.minter.LeaveGaps()
 			}
+
 			// Without exact, overflows are treated as earlier releases did, because a ledger's log must have the same result
 			// in all.
 			if !from.exact {
 				k.minter.Replay()
 			}
+
 			// UnknownField says that the draft changes a field of a struct that this build lacks.
-			if delta, err = crdt.Effect(draft, &k.minter, k.part); errors.As(err, new(*crdt.UnknownField)) {
+			delta, err = crdt.Effect(draft, &k.minter, k.part)
+			if errors.As(err, new(*crdt.UnknownField)) {
 				return delta, nil, fmt.Errorf("%w: %w", err, wire.ErrNotExecuted) // so the next replica is tried
 			} else if errors.Is(err, crdt.ErrOverflow) {
 				return delta, nil, errRowFull
 			} else if err != nil {
 				return delta, nil, err
 			}
+
 			if from.exact && k.minter.Clipped() {
 				return delta, nil, errRowFull
 			}
+
 			return delta, k.append(codec), nil
 		},
 		late:   lateDraft[L],
 		rename: func(draft *L, by crdt.Renaming) { crdt.Rename(*draft, by) },
 	}
+
 	l := &drafts[L]{
 		states: codec, ops: codec, shows: shows[L], operations: operations,
 		closeGaps: func(state L, actor crdt.Actor, own []byte) (none L, err error) {
@@ -71,6 +80,7 @@ func newDrafts[L crdt.Lattice[L]](codec wire.Codec[L]) *drafts[L] {
 			return crdt.CloseGaps(state, &k.minter), nil
 		},
 	}
+
 	l.drafting = &drafter[L]{of: l}
 	return l
 }
@@ -79,13 +89,16 @@ func newDrafts[L crdt.Lattice[L]](codec wire.Codec[L]) *drafts[L] {
 func newOf[L crdt.Lattice[L]](codec wire.Codec[L]) *drafts[L] {
 	l := newDrafts(codec).withDots(true)
 	l.sequences = true
-	l.fields, l.changes = crdt.Fields[L](), func(op []byte) []string {
+	l.fields = crdt.Fields[L]()
+
+	l.changes = func(op []byte) []string {
 		draft, err := codec.Decode(op)
 		if err != nil {
 			return nil
 		}
 		return crdt.ChangedFields(draft)
 	}
+
 	return l
 }
 
@@ -106,11 +119,13 @@ func lateDraft[L crdt.Lattice[L]](draft L, past wire.Past) (L, error) {
 	if _, observes := any(draft).(crdt.Observer[L]); !observes {
 		return draft, nil
 	}
+
 	states, err := past.States()
 	for _, s := range states {
 		// The least time stands for no clock: silos that apply the ledger must all make the same delta.
 		draft = crdt.Observe(s.(interface{ state() L }).state(), draft, math.MinInt64)
 	}
+
 	return draft, err
 }
 
@@ -120,10 +135,12 @@ func unchanged(past wire.Past, depends bool) error {
 	if !depends {
 		return nil
 	}
+
 	changed, err := past.Changed()
 	if err == nil && changed {
 		err = wire.ErrMissed
 	}
+
 	return err
 }
 
@@ -156,14 +173,17 @@ type keptRecord struct {
 
 func decodeKept[L crdt.Lattice[L]](codec wire.Codec[L], actor crdt.Actor, b []byte) (k kept[L], err error) {
 	var r keptRecord
-	if err = takeKeptRecord(b, &r); err == nil {
+	err = takeKeptRecord(b, &r)
+	if err == nil {
 		k.minter, err = decodeMinter(actor, r.minter)
 	}
+
 	if err == nil && r.part != nil {
 		k.part, err = codec.Decode(r.part)
 	} else if err == nil {
 		k.part = crdt.EmptyState(codec)
 	}
+
 	return k, err
 }
 
@@ -176,5 +196,6 @@ func (k kept[L]) append(codec wire.Codec[L]) []byte {
 	if !k.part.IsEmpty() {
 		r.part = codec.Append(nil, k.part)
 	}
+
 	return putKeptRecord(nil, &r)
 }

@@ -45,6 +45,7 @@ func Edited[E any](ctx context.Context) (e Edits[E], err error) {
 	if err := checkValueVersions(a); err != nil {
 		return e, err
 	}
+
 	switch empty := d.empty().(type) {
 	case *crdt.Text:
 		if text, ok := any(&e).(*Edits[string]); ok {
@@ -60,6 +61,7 @@ func Edited[E any](ctx context.Context) (e Edits[E], err error) {
 		})
 		return e, err
 	}
+
 	return e, notAsked("Edited", "such a text or list", reflect.TypeOf((*E)(nil)).Elem())
 }
 
@@ -91,18 +93,24 @@ func compare[L sequence[L, V, C], V, C any](ctx context.Context, a *wire.Asked, 
 	if err != nil {
 		return err
 	}
+
 	draft := decoded.(L)
+
 	// A writer's ids grow, so an honest insertion is attached to an earlier id of the same writer, or to another writer's.
 	for _, p := range draft.Shape().Places {
 		if p.Parent.Actor == p.Actor && p.Parent.Counter >= p.From {
 			return errCycle
 		}
 	}
+
 	// Reach sums up what a draft does to a state. Hollow: the draft makes a place, but neither fills nor deletes it, so the
 	// rule would not see what comes to stand there. Hidden: this build cannot decode an element that the draft concerns.
 	// Lacks: the state lacks content that the draft removes or moves.
 	alone := empty.Reach(draft)
-	switch e.Inserts, e.Cuts = alone.Inserts, alone.Cuts; {
+	e.Inserts = alone.Inserts
+	e.Cuts = alone.Cuts
+
+	switch {
 	case alone.Hollow:
 		return errHollow
 	case alone.Hidden:
@@ -111,9 +119,12 @@ func compare[L sequence[L, V, C], V, C any](ctx context.Context, a *wire.Asked, 
 		use(empty, draft)
 		return nil
 	}
+
 	look := func(o wire.Object) {
-		state, check := typedOf(o).(L), crdt.Admission{}
+		state := typedOf(o).(L)
+		check := crdt.Admission{}
 		crdt.Admit(draft, state, &check)
+
 		switch reach := state.Reach(draft); {
 		case check.Refused != nil:
 			err = check.Refused
@@ -126,11 +137,13 @@ func compare[L sequence[L, V, C], V, C any](ctx context.Context, a *wire.Asked, 
 			use(state, draft)
 		}
 	}
+
 	// Peek leaves out the changes that the writer has made lately, or is making. Read includes them, and is tried if the
 	// write fails without them. failure is the error of reading, and err the verdict of look.
 	failure := a.Place.Peek(ctx, a.Variable, look)
 	if failure == nil && err != nil {
 		failure = a.Place.Read(ctx, a.Variable, look)
 	}
+
 	return errors.Join(failure, err)
 }

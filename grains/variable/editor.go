@@ -83,10 +83,12 @@ func (h *TextHandle) Edit(ctx context.Context) (*TextEditor, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	text, err := nextDelta(ctx, h.base, l, at)
 	if err != nil {
 		return nil, err
 	}
+
 	e := &TextEditor{handle: h, text: text, incoming: crdt.NewText(), changed: make(chan struct{}, 1), queued: make(chan struct{}, 1)}
 	e.limit = cmp.Or(wire.MaxChangeOf(h.engine), usualLimit)
 	e.life, e.stop = context.WithCancelCause(context.WithValue(ctx, wire.StreamKey{}, nil)) // its goroutines have no turn to give away
@@ -95,6 +97,7 @@ func (h *TextHandle) Edit(ctx context.Context) (*TextEditor, error) {
 		e.stop(e.follow(l, at))
 		close(e.changed)
 	})
+
 	return e, nil
 }
 
@@ -129,14 +132,17 @@ func (e *TextEditor) splice(s crdt.Splice, merge bool) error {
 		if err != nil || delta.IsEmpty() {
 			return nil, err
 		}
+
 		// In pieces, a replacement could delete although its insertion is refused.
 		if bytes := len(delta.Append(nil)); bytes > e.limit && s.Insert != "" {
 			const advice = "variable %s: %w: the edit has %d bytes, and the limit is %d: make it in parts"
 			return nil, fmt.Errorf(advice, e.handle.id, wire.ErrTooLarge, bytes, e.limit)
 		}
+
 		e.history.Record(e.text, delta, merge)
 		return delta, nil
 	})
+
 	return err
 }
 
@@ -158,18 +164,24 @@ func (e *TextEditor) apply(prepare func(*crdt.Minter) (*crdt.Text, error)) ([]cr
 	if err := context.Cause(e.life); err != nil {
 		return nil, err
 	}
-	pen, limit := e.handle.pen(e.life), wire.MaxChangeOf(e.handle.engine)
+
+	pen := e.handle.pen(e.life)
+	limit := wire.MaxChangeOf(e.handle.engine)
 	e.mu.Lock()
 	defer e.mu.Unlock()
+
 	e.limit = cmp.Or(limit, e.limit)
 	delta, err := prepare(pen.Draft())
 	if err != nil || delta.IsEmpty() {
 		return nil, err
 	}
+
 	// If incoming is going to replace the copy, it needs the edit too.
-	if e.enqueue(pen, delta); e.whole {
+	e.enqueue(pen, delta)
+	if e.whole {
 		e.incoming.Join(delta)
 	}
+
 	changes, _ := joinChanges(e.text, delta)
 	return changes, nil
 }
@@ -189,6 +201,7 @@ func (e *TextEditor) addToBatch(pen *crdt.Pen, delta *crdt.Text, bytes int) {
 	if n := len(e.unsent); n == 0 || e.unsent[n-1].pen != pen || e.unsent[n-1].bytes+bytes > room {
 		e.unsent = append(e.unsent, &batch{pen: pen, delta: crdt.NewText(), sent: make(chan struct{})})
 	}
+
 	last := e.unsent[len(e.unsent)-1]
 	last.delta.Join(delta)
 	last.bytes += bytes
@@ -210,14 +223,19 @@ func (e *TextEditor) Pull() (changes []crdt.TextChange, _ error) {
 	if err := context.Cause(e.life); err != nil {
 		return nil, err
 	}
+
 	e.mu.Lock()
 	defer e.mu.Unlock()
+
 	if e.whole {
-		changes, e.text = e.text.Changes(e.incoming), e.incoming
+		changes = e.text.Changes(e.incoming)
+		e.text = e.incoming
 	} else {
 		changes, _ = joinChanges(e.text, e.incoming)
 	}
-	e.incoming, e.whole = crdt.NewText(), false
+
+	e.incoming = crdt.NewText()
+	e.whole = false
 	return changes, nil
 }
 
@@ -226,6 +244,7 @@ func (e *TextEditor) Flush(ctx context.Context) error {
 	e.mu.Lock()
 	unsent := slices.Clone(e.unsent)
 	e.mu.Unlock()
+
 	for _, b := range unsent {
 		select {
 		case <-b.sent:
@@ -235,6 +254,7 @@ func (e *TextEditor) Flush(ctx context.Context) error {
 			return ctx.Err()
 		}
 	}
+
 	return nil
 }
 
@@ -254,6 +274,7 @@ func (e *TextEditor) sendAll() error {
 		case <-e.life.Done():
 			return nil
 		}
+
 		if err := e.sendFirst(); err != nil {
 			return err
 		}
@@ -271,14 +292,18 @@ func (e *TextEditor) sendFirst() error {
 	first := e.unsent[0]
 	first.pen = nil
 	e.mu.Unlock()
+
 	if err := e.write(first.delta.Append(nil)); err != nil {
 		return err
 	}
+
 	e.mu.Lock()
 	defer e.mu.Unlock()
+
 	close(first.sent)
 	e.unsent = slices.Delete(e.unsent, 0, 1)
 	signal(e.queued)
+
 	return nil
 }
 
@@ -287,18 +312,23 @@ func (e *TextEditor) sendFirst() error {
 func (e *TextEditor) write(op []byte) error {
 	ctx, cancel := context.WithTimeout(e.life, watchPatience)
 	defer cancel()
+
 	for unknown := false; ; {
 		err := e.handle.engine.Mutate(ctx, e.handle.id, op)
 		passing := errors.Is(err, wire.ErrNotExecuted) || errors.Is(err, wire.ErrUnknown)
 		unknown = unknown || errors.Is(err, wire.ErrUnknown)
+
 		if passing && !errors.Is(err, wire.ErrTooLarge) && !errors.Is(err, wire.ErrDenied) {
-			if backoff.Sleep(ctx, watchPause); ctx.Err() == nil {
+			backoff.Sleep(ctx, watchPause)
+			if ctx.Err() == nil {
 				continue
 			}
 		}
+
 		if err != nil && unknown {
 			return fmt.Errorf("%s: %w", wire.WithoutFate(err.Error()), wire.ErrUnknown)
 		}
+
 		return err
 	}
 }
@@ -311,6 +341,7 @@ func (e *TextEditor) follow(l watchable[*crdt.Text], at *Cursor) error {
 		if err != nil {
 			return err
 		}
+
 		if !at.tail.Reset {
 			e.mu.Lock()
 			e.incoming.Join(delta)
@@ -318,6 +349,7 @@ func (e *TextEditor) follow(l watchable[*crdt.Text], at *Cursor) error {
 		} else if err := e.reload(); err != nil {
 			return err
 		}
+
 		signal(e.changed)
 	}
 }
@@ -328,15 +360,20 @@ func (e *TextEditor) follow(l watchable[*crdt.Text], at *Cursor) error {
 func (e *TextEditor) reload() error {
 	e.sending.Lock()
 	defer e.sending.Unlock()
+
 	state, err := e.handle.Handle.Value(e.life)
 	if err != nil {
 		return err
 	}
+
 	e.mu.Lock()
 	defer e.mu.Unlock()
+
 	for _, b := range e.unsent {
 		state.Join(b.delta)
 	}
-	e.incoming, e.whole = state, true
+
+	e.incoming = state
+	e.whole = true
 	return nil
 }

@@ -25,23 +25,29 @@ func (e *TextEditor) enqueuePieces(pen *crdt.Pen, edit crdt.Shape[string]) {
 		e.addToBatch(pen, piece, len(piece.Append(nil)))
 		return e.unsent[len(e.unsent)-1]
 	}
+
 	var inserted []crdt.Dot // one id of each change
 	var last *batch
+
 	// The characters of a piece take at most half a message. add may put several pieces into one batch, which is one change.
 	for _, piece := range insertions(edit, max(1, e.limit/2/utf8.UTFMax)) {
 		if b := add(piece); b != last {
-			inserted, last = append(inserted, piece.Contents[0].ID), b
+			inserted = append(inserted, piece.Contents[0].ID)
+			last = b
 		}
 	}
+
 	var marks []crdt.Run
 	if len(inserted) > 0 && len(edit.Deleted) > 0 {
 		first, _ := pen.Take(len(inserted))
 		marks = []crdt.Run{{Actor: first.Actor, From: first.Counter, To: first.Counter + uint64(len(inserted)) - 1}}
+
 		for i, id := range inserted {
 			mark := crdt.Run{Actor: first.Actor, From: first.Counter + uint64(i), To: first.Counter + uint64(i)}
 			add(crdt.Shape[string]{Places: []crdt.Placement{{Run: mark, Parent: id}}, Deleted: []crdt.Run{mark}})
 		}
 	}
+
 	for _, run := range edit.Deleted {
 		add(crdt.Shape[string]{Deleted: append([]crdt.Run{run}, marks...)})
 	}
@@ -53,16 +59,20 @@ func insertions(edit crdt.Shape[string], n int) (pieces []crdt.Shape[string]) {
 	for _, c := range edit.Contents {
 		letters = append(letters, []rune(c.Value)...)
 	}
+
 	for _, rest := range edit.Places {
 		for rest.From <= rest.To {
-			p, some := rest, min(uint64(n), rest.To-rest.From+1)
+			p := rest
+			some := min(uint64(n), rest.To-rest.From+1)
 			p.To = p.From + some - 1
 			content := crdt.Content[string]{ID: crdt.Dot{Actor: p.Actor, Counter: p.From}, Value: string(letters[:some])}
 			pieces = append(pieces, crdt.Shape[string]{Places: []crdt.Placement{p}, Contents: []crdt.Content[string]{content}})
 			letters = letters[some:]
+
 			// The rest is attached to the right of this piece's last character.
 			rest.From, rest.Parent, rest.Left = p.To+1, crdt.Dot{Actor: p.Actor, Counter: p.To}, false
 		}
 	}
+
 	return pieces
 }

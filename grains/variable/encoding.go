@@ -60,15 +60,19 @@ func elementTypeOf[E any](codec wire.Codec[E]) *elementType {
 			meter.Failed[E](b)
 			return to, err
 		}
+
 		return codec.Append(to, e), nil
 	}
+
 	t := newElementType(reflect.TypeOf((*E)(nil)).Elem(), recode, func(b []byte) (any, error) { return codec.Decode(b) })
 	t.written = crdt.EncodedCodec(codec)
+
 	t.zero = func() encoding {
 		defer ignorePanic() // of a migration's way back. No bytes are the zero of the first version
 		var zero E
 		return encode(codec, zero)
 	}
+
 	return t
 }
 
@@ -81,17 +85,21 @@ func newElementType(of reflect.Type, recode func(to, b []byte) ([]byte, error), 
 		if migrated && !bytes.Equal(again, b) {
 			e = encoding(wire.WithEarlier(again, b))
 		}
+
 		scratch.Copy(again[:0]) // gives it back
 		return e, err
 	}
+
 	// The decoder of a state counts the size of a string for each element. Readers and views hold the type, which may be larger.
 	beyond := max(0, int(of.Size())-int(unsafe.Sizeof(encoding(""))))
+
 	// counted also charges a trial of package meter for that difference, and for what the encoding has grown by.
 	counted := func(b []byte) (encoding, error) {
 		e, err := decode(b)
 		meter.Take(b, beyond+max(0, len(e)-len(b)), 1)
 		return e, err
 	}
+
 	return &elementType{
 		codec:  wire.Codec[encoding]{Append: appendEncoding, Decode: counted},
 		listed: wire.Codec[encoding]{Append: appendEncoding, Decode: decode},
@@ -127,6 +135,7 @@ func printed[T any](items iter.Seq[T], print func(T) string) string {
 		}
 		shown = append(shown, print(item))
 	}
+
 	return "[" + strings.Join(shown, " ") + "]"
 }
 
@@ -159,10 +168,12 @@ func decodeAll[E any](codec wire.Codec[E], encodings []encoding) []E {
 	if len(encodings) == 0 {
 		return nil
 	}
+
 	all := make([]E, len(encodings))
 	for i, e := range encodings {
 		all[i] = decode(codec, e)
 	}
+
 	return all
 }
 
@@ -211,21 +222,25 @@ func engineOf[L engine, C any](h base, name string) (l L, codecs C, err error) {
 	if err != nil {
 		return l, codecs, err
 	}
+
 	l, codecs, ok := engineAs[L, C](hosted)
 	if ok {
 		if its, _ := l.declared(); its == name {
 			return l, codecs, nil
 		}
 	}
+
 	return l, codecs, &otherType{h.id, stateName(name, reflect.TypeOf((*C)(nil)).Elem()), stateType(hosted)}
 }
 
 // engineAs returns a lattice as an engine, if it is an L and its typed codecs are a C.
 func engineAs[L engine, C any](lattice wire.Lattice) (l L, codecs C, ok bool) {
-	if l, ok = lattice.(L); ok {
+	l, ok = lattice.(L)
+	if ok {
 		_, typed := l.declared()
 		codecs, ok = typed.(C)
 	}
+
 	return l, codecs, ok
 }
 

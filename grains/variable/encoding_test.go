@@ -16,20 +16,28 @@ import (
 // Replicas hold encodings. What they store, compare and print is that of the typed state.
 func TestReplicasAreAsTheTypedStates(t *testing.T) {
 	t.Parallel()
-	as, many := &crdt.Minter{Actor: 7}, make([]int64, 40)
+
+	as := &crdt.Minter{Actor: 7}
+	many := make([]int64, 40)
 	for i := range many {
 		many[i] = int64(i*i - 100)
 	}
-	set, rwSet, register := crdt.NewSet[int64](), crdt.NewRWSet[int64](), crdt.NewRegister(number)
-	entries, list := crdt.NewRegisterMap(number, number), crdt.NewList(number)
+
+	set := crdt.NewSet[int64]()
+	rwSet := crdt.NewRWSet[int64]()
+	register := crdt.NewRegister(number)
+	entries := crdt.NewRegisterMap(number, number)
+	list := crdt.NewList(number)
 	set.Add(as, many...)
 	set.Remove(many[3])
 	rwSet.Add(as, many...)
 	rwSet.Remove(as, many[3])
 	register.Set(5, as.Actor, -42)
+
 	for _, n := range many {
 		entries.Set(5, as.Actor, n, -n)
 	}
+
 	entries.Remove(6, as.Actor, many[3])
 	_, err := list.Splice(as, 0, 0, many...)
 	require.NoError(t, err)
@@ -83,7 +91,8 @@ var bulkyCodec = wire.Codec[bulky]{
 // Silos of two releases must refuse the same changes.
 func TestElementsOfASetWeighAsTheirTypeAndThoseOfAListAsTheirBytes(t *testing.T) {
 	t.Parallel()
-	all, scale := make([]bulky, 2000), meter.Scale{Spare: 1 << 20}
+	all := make([]bulky, 2000)
+	scale := meter.Scale{Spare: 1 << 20}
 	for i := range all {
 		all[i][0] = uint64(i)
 	}
@@ -100,12 +109,14 @@ func TestElementsOfASetWeighAsTheirTypeAndThoseOfAListAsTheirBytes(t *testing.T)
 
 func TestAHandleOfAnotherElementTypeReadsNothing(t *testing.T) {
 	t.Parallel()
+
 	at := wire.NewPlace(newNode(1))
 	require.NoError(t, tags.On(at).Add(t.Context(), "a"))
 	all, err := variable.Set[int64](tags.Name).On(at).All(t.Context())
 	require.ErrorIs(t, err, wire.ErrNoSuchKind)
 	require.ErrorContains(t, err, "used as *crdt.Set[int64], and this node was given it as *crdt.Set[string]")
 	require.Empty(t, slices.Collect(all))
+
 	_, err = variable.RWSet[string](tags.Name).On(at).Contains(t.Context(), "a")
 	require.ErrorIs(t, err, wire.ErrNoSuchKind)
 }

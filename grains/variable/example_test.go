@@ -27,7 +27,8 @@ func Example() {
 	}
 	defer s.Stop(ctx)
 
-	journal, sent := bank.Journal.At(s, "alice"), bank.Sent.At(s, "alice")
+	journal := bank.Journal.At(s, "alice")
+	sent := bank.Sent.At(s, "alice")
 	fmt.Println(journal.Add(ctx, "rent", "wine"), journal.Remove(ctx, "rent"), sent.Add(ctx, 2))
 
 	notes, err := journal.All(ctx)
@@ -145,6 +146,7 @@ func ExampleCursor() {
 			break
 		}
 	}
+
 	printNext() // the present value
 	fmt.Println(set.Add(ctx, "red"), set.Remove(ctx, "red"))
 	printNext()
@@ -161,7 +163,8 @@ func ExampleAwaitAny() {
 	s := start(ctx)
 	defer s.Stop(ctx)
 
-	soldOut, shownEnough := stock.On(s).Reaches(variable.AtLeast(10)), shown.On(s).Reaches(variable.AtLeast(500))
+	soldOut := stock.On(s).Reaches(variable.AtLeast(10))
+	shownEnough := shown.On(s).Reaches(variable.AtLeast(500))
 	fmt.Println(shown.On(s).Add(ctx, 501))
 	fmt.Println(variable.AwaitAny(ctx, soldOut, shownEnough))
 	// Output:

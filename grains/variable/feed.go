@@ -77,6 +77,7 @@ func keyCodec[K comparable](keys wire.KeyCodec[K]) (_ wire.Codec[K], check func(
 		Append: func(b []byte, k K) []byte { return append(b, keys.Text(k)...) },
 		Decode: func(b []byte) (K, error) { return keys.Parse(string(b)) },
 	}
+
 	return codec, func(text string) error {
 		_, err := keys.Parse(text)
 		return err

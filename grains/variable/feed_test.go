@@ -20,7 +20,8 @@ var decimal = wire.Codec[int64]{ // keys in graphs are their texts
 
 // truth is what a variable's elements weigh, said by its states.
 func truth(t require.TestingT, n *node, id wire.ID) map[string]int64 {
-	state, weights := n.object(id).State(), map[string]int64{}
+	state := n.object(id).State()
+	weights := map[string]int64{}
 	switch id.Kind() {
 	case "test.tags", "test.tags-by":
 		s, err := crdt.DecodeSet(state, text)
@@ -41,6 +42,7 @@ func truth(t require.TestingT, n *node, id wire.ID) map[string]int64 {
 			weights[strconv.FormatInt(c.Value(), 10)] = 1
 		}
 	}
+
 	return weights
 }
 
@@ -51,17 +53,21 @@ func follows[E comparable](t *rapid.T, n *node, kind string, all []made, out wir
 		if m.id.Kind() != kind {
 			continue
 		}
+
 		batch, err := feed.Join(m.id.Key(), m.delta)
 		require.NoError(t, err)
 		if batch != nil {
 			told = append(told, batch)
 		}
+
 		again, err := feed.Join(m.id.Key(), m.delta)
 		require.NoError(t, err)
 		require.Nil(t, again, "a delta that was told brings nothing")
+
 		_, err = feed.Join(m.id.Key(), []byte{0xff})
 		require.Error(t, err)
 	}
+
 	want := map[E]int64{}
 	for id := range n.objects {
 		if id.Kind() == kind {
@@ -70,6 +76,7 @@ func follows[E comparable](t *rapid.T, n *node, kind string, all []made, out wir
 			}
 		}
 	}
+
 	require.Equal(t, want, sum(t, out, told...), "each birth and each death once")
 	limit := rapid.IntRange(1, 50).Draw(t, "limit")
 	require.Equal(t, want, sum(t, out, slices.Collect(feed.Snapshot(limit))...), "the snapshot is the sum")
@@ -83,6 +90,7 @@ func TestFeedsTellEachBirthAndDeathOnce(t *testing.T) {
 		require.NoError(t, err)
 		return n
 	}
+
 	rapid.Check(t, func(t *rapid.T) {
 		a, b := newNode(1), newNode(2)
 		all := history(t, a, b)
@@ -90,6 +98,7 @@ func TestFeedsTellEachBirthAndDeathOnce(t *testing.T) {
 			_, err := a.object(m.id).Join(m.delta)
 			require.NoError(t, err)
 		}
+
 		codec := flow.EntryCodec(decimal, text)
 		same := func(_, e string) string { return e }
 		entry := func(key, e string) flow.Entry[int64, string] {
@@ -110,10 +119,12 @@ func TestFeedsTellEachBirthAndDeathOnce(t *testing.T) {
 // A key that is none is refused, and the feed goes on as if nothing had come.
 func TestFeedsRefuseKeysThatAreNone(t *testing.T) {
 	t.Parallel()
+
 	n := newNode(1)
 	require.NoError(t, tagsBy.At(n.place(), 4).Add(t.Context(), "a"))
 	require.NoError(t, hitsBy.At(n.place(), 4).Add(t.Context(), 1))
 	require.NoError(t, titleBy.At(n.place(), 4).Set(t.Context(), "a"))
+
 	for _, m := range n.made {
 		feed := n.kinds[m.id.Kind()].Variable().NewFeed()
 		for range 2 {
@@ -124,6 +135,7 @@ func TestFeedsRefuseKeysThatAreNone(t *testing.T) {
 				require.Nil(t, batch)
 			}
 		}
+
 		require.Empty(t, slices.Collect(feed.Snapshot(100)))
 		batch, err := feed.Join("4", m.delta)
 		require.NoError(t, err)
@@ -135,9 +147,11 @@ func TestFeedsRefuseKeysThatAreNone(t *testing.T) {
 // A counter is an element once anybody has counted, 0 or not; it is one element at a time.
 func TestCountersAreOneElement(t *testing.T) {
 	t.Parallel()
+
 	n := newNode(1)
 	feed := n.kinds["test.hits"].Variable().NewFeed()
 	require.Empty(t, slices.Collect(feed.Snapshot(100)))
+
 	m := flow.NewMaterialized(flow.CounterElements().Codec())
 	for i, add := range []int64{5, -5, 7} {
 		require.NoError(t, hits.On(n.place()).Add(t.Context(), add))

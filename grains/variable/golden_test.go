@@ -12,6 +12,7 @@ import (
 
 func TestGoldenBytes(t *testing.T) {
 	t.Parallel()
+
 	decodetest.Golden(t, "Inquiry", question.encode, takeInquiry)
 	decodetest.Golden(t, "Inquiry/record", putInquiry, takeInquiry)
 	counters := wire.Codec[*crdt.GCounter]{Append: func(b []byte, c *crdt.GCounter) []byte { return c.Append(b) }, Decode: crdt.DecodeGCounter}
@@ -23,5 +24,6 @@ func TestGoldenBytes(t *testing.T) {
 		k, err := decodeKept(counters, 7, b)
 		return k.minter, k.part.Append(nil), err
 	})
+
 	decodetest.Golden(t, "Cursor", (*Cursor).MarshalBinary, (*Cursor).UnmarshalBinary)
 }

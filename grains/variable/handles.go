@@ -160,7 +160,10 @@ func GSetKindBy[K, E comparable](f Family[K, *GSetHandle[E]], elem wire.Codec[E]
 func newGSetLattice[E comparable](elem wire.Codec[E]) *drafts[*crdt.GSet[E]] {
 	l := newDrafts(crdt.GSetCodec(elem))
 	elemType := elementTypeOf(elem)
-	l.answers, l.arguments, l.mask = setAnswers(elemType, elem, (*crdt.GSet[E]).Encoded), elem, elemType.mask
+	l.answers = setAnswers(elemType, elem, (*crdt.GSet[E]).Encoded)
+	l.arguments = elem
+	l.mask = elemType.mask
+
 	return l
 }
 
@@ -219,6 +222,7 @@ func newORMapLattice[K comparable, S crdt.DotStore[S]](keys wire.Codec[K], value
 		Append: func(b []byte, op crdt.ORMapOp[K, S]) []byte { return crdt.AppendORMapOp(b, op, keys, values) },
 		Decode: func(b []byte) (crdt.ORMapOp[K, S], error) { return crdt.DecodeORMapOp(b, keys, values) },
 	}
+
 	return &ormapLattice[K, S]{
 		states: states, ops: ops, dotsOnly: true,
 		shows: func(m *crdt.ORMap[K, S]) bool { return m.Size() > 0 },
@@ -258,6 +262,7 @@ func (h *ORMapHandle[K, S]) Change(ctx context.Context, change func(*crdt.MapSto
 	if err != nil {
 		return err
 	}
+
 	var op []byte
 	err = h.Read(ctx, func(m *crdt.ORMap[K, S]) {
 		// In a block even an empty change is sent: another block may change the map first, and then this one runs again.
@@ -268,6 +273,7 @@ func (h *ORMapHandle[K, S]) Change(ctx context.Context, change func(*crdt.MapSto
 	if err != nil || op == nil {
 		return err
 	}
+
 	return h.engine.Mutate(ctx, h.id, op)
 }
 

@@ -83,6 +83,7 @@ func (t *typed[L, O]) stateType() string {
 	if t != nil {
 		return t.givenType().String()
 	}
+
 	return reflect.TypeOf((*L)(nil)).Elem().String()
 }
 
@@ -113,6 +114,7 @@ func (t *typed[L, O]) effect(actor crdt.Actor, own, op []byte, from origin) (del
 			return delta, newOwn, nil
 		}
 	}
+
 	return t.operations.applied(op, actor, own, from)
 }
 
@@ -153,6 +155,7 @@ func (t *typed[L, O]) joined(deltas [][]byte) (all L, err error) {
 	if len(deltas) == 1 {
 		return t.states.Decode(deltas[0])
 	}
+
 	all = crdt.EmptyState(t.states)
 	for _, delta := range deltas {
 		d, err := t.states.Decode(delta)
@@ -161,6 +164,7 @@ func (t *typed[L, O]) joined(deltas [][]byte) (all L, err error) {
 		}
 		all.Join(d)
 	}
+
 	return all, nil
 }
 
@@ -175,14 +179,18 @@ func (t *typed[L, O]) With(state wire.Object, ops [][]byte) (wire.Object, error)
 		if errors.As(err, new(*crdt.NoRights)) {
 			continue // own lacks the rights that blocks have; the ledger checks those at the commit
 		}
+
 		if err == nil && len(delta) > 0 {
 			_, err = o.Join(delta)
 		}
+
 		if err != nil {
 			return nil, err
 		}
+
 		own = newOwn
 	}
+
 	return o, nil
 }
 
@@ -205,6 +213,7 @@ func (o origin) prepare(m *crdt.Minter, minter func(own []byte) (crdt.Minter, er
 	if o.naming != nil {
 		return m.Name(o.naming)
 	}
+
 	if past := o.past; past != nil {
 		// The minter as it was before an earlier operation of the block tells which real dots that operation has got.
 		m.Within(past.Change(), func(change uint64) (crdt.Minter, bool) {
@@ -212,10 +221,12 @@ func (o origin) prepare(m *crdt.Minter, minter func(own []byte) (crdt.Minter, er
 			if !made {
 				return crdt.Minter{}, false
 			}
+
 			before, err := minter(own)
 			return before, err == nil
 		})
 	}
+
 	return func() {}
 }
 
@@ -260,12 +271,14 @@ func (o *object[L, O]) JoinAll(deltas [][]byte, merge bool) (merged []byte, err 
 	if err != nil || all.IsEmpty() {
 		return nil, err
 	}
+
 	switch {
 	case merge && len(deltas) == 1:
 		merged = deltas[0]
 	case merge:
 		merged = o.of.encoded(all)
 	}
+
 	o.value.Join(all)
 	return merged, nil
 }
@@ -307,10 +320,12 @@ func (o *object[L, O]) CloseGaps(actor crdt.Actor, own []byte) ([]byte, error) {
 	if o.of.closeGaps == nil || own == nil {
 		return nil, nil
 	}
+
 	delta, err := o.of.closeGaps(o.value, actor, own)
 	if err != nil {
 		return nil, err
 	}
+
 	return o.of.encoded(delta), nil
 }
 
@@ -324,10 +339,12 @@ func late[L, O any](observe func(L, O) O, needed func(O) bool) func(O, wire.Past
 		if needed != nil && !needed(op) {
 			return op, nil
 		}
+
 		states, err := past.States()
 		for _, s := range states {
 			op = observe(s.(interface{ state() L }).state(), op)
 		}
+
 		return op, err
 	}
 }
@@ -340,6 +357,7 @@ func effectWithDots[L, O any](effect func(O, *crdt.Minter) L) func(O, crdt.Actor
 			return delta, nil, err
 		}
 		defer from.prepare(&m, func(own []byte) (crdt.Minter, error) { return decodeMinter(actor, own) })()
+
 		delta = effect(op, &m)
 		return delta, m.Append(make([]byte, 0, 16)), nil
 	}
@@ -350,10 +368,12 @@ func decodeMinter(actor crdt.Actor, own []byte) (crdt.Minter, error) {
 	if own == nil {
 		return crdt.Minter{Actor: actor}, nil
 	}
+
 	m, err := crdt.DecodeMinter(own)
 	if err == nil && m.Actor != actor {
 		err = fmt.Errorf("the dots are of replica %d, and minted by %d", m.Actor, actor)
 	}
+
 	return m, err
 }
 

@@ -110,10 +110,12 @@ func (h *listHandle[L, E]) open() (l listEngine, elem wire.Codec[E], err error) 
 	if err != nil {
 		return nil, elem, err
 	}
+
 	l, ok := d.(listEngine)
 	if !ok {
 		return nil, elem, &otherType{h.id, "a list", "variable.Of"}
 	}
+
 	return l, l.codec().(wire.Codec[E]), nil
 }
 
@@ -128,6 +130,7 @@ func (h *listHandle[L, E]) All(ctx context.Context) (iter.Seq[E], error) {
 	if h.showsChange() {
 		show = L.Inserted
 	}
+
 	err := h.Read(ctx, func(list L) { all = show(list) })
 	return slices.Values(all), err
 }
@@ -166,6 +169,7 @@ func (h *listHandle[L, E]) RemoveFunc(ctx context.Context, match func(E) bool) e
 				ids = append(ids, id)
 			}
 		}
+
 		return list.PrepareEdits(as, crdt.ListEdit[E]{Delete: ids})
 	})
 }
@@ -177,6 +181,7 @@ func (h *listHandle[L, E]) Watch(ctx context.Context, at *Cursor) iter.Seq2[[]cr
 	if err != nil {
 		return failed[[]crdt.ListChange[E]](err)
 	}
+
 	return func(yield func([]crdt.ListChange[E], error) bool) {
 		l.watchEdits(ctx, h.base, at)(func(encoded []crdt.ListChange[encoding], err error) bool {
 			var all []crdt.ListChange[E]

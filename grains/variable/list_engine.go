@@ -34,6 +34,7 @@ func newMovableList(codec any, elem *elementType, toTyped func(crdt.AnyList) any
 	}
 	l := &listDrafter[*crdt.MovableList[encoding]]{typedCodec: codec, elem: elem, build: crdt.MovableListOf[encoding]}
 	values := elem.values(func(op []byte, values wire.Codec[string]) { _, _ = crdt.MovableListCodec(values).Decode(op) })
+
 	return listSource(l.lattice(crdt.MovableListCodec(elem.listed), values, toTyped, held), elem, flow.MovableListElements[encoding]).with(values)
 }
 
@@ -52,17 +53,22 @@ func (d *listDrafter[L]) lattice(states wire.Codec[L], values *wire.VariableValu
 	l := newSequence(states)
 	l.values = values
 	d.of, d.toHeld = l, func(typed any) L { return held(typed.(crdt.AnyList)) }
-	l.drafting, l.toTyped = d, func(state L) any { return toTyped(state) }
+	l.drafting = d
+	l.toTyped = func(state L) any { return toTyped(state) }
+
 	l.answers = func(list L, q question, _ [][]byte, _ string) ([]byte, error) {
 		if q != askListEnd {
 			return nil, errUnasked
 		}
+
 		probe, err := d.probeEnd(list)
 		if err != nil {
 			return nil, err
 		}
+
 		return states.Append(nil, probe), nil
 	}
+
 	return l
 }
 
@@ -78,18 +84,22 @@ func (d *listDrafter[L]) append(ctx context.Context, h base, elements []encoding
 	if len(elements) == 0 {
 		return nil
 	}
+
 	shape, id, signature, err := probed(ctx, h, askListEnd, nil, d.probeEnd, len(elements))
 	if err != nil {
 		return err
 	}
+
 	for _, e := range elements {
 		shape.Contents = append(shape.Contents, crdt.Content[encoding]{ID: id, Value: e})
 		id.Counter++
 	}
+
 	delta, err := d.build(shape, d.elem.listed)
 	if err != nil {
 		return fmt.Errorf("variable %s: %w", h.id, err)
 	}
+
 	return send(ctx, h, delta.Signed(signature))
 }
 

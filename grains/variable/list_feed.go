@@ -14,11 +14,13 @@ func listSource[L crdt.Lattice[L]](l wire.Lattice, elem *elementType, elements f
 	if !elem.migrated {
 		return asSource(l, elements(elem.listed))
 	}
+
 	feed := func(of func(sourceLattice) flow.Feed) flow.Feed {
 		f := &migratingFeed{elem: elem, converted: map[string]encoding{}, limit: spareConverted}
 		f.fullFeed = of(asSource(l, elements(wire.Codec[encoding]{Append: appendEncoding, Decode: f.decode}))).(fullFeed)
 		return f
 	}
+
 	return sourceLattice{
 		lattice: l,
 		single:  func() flow.Feed { return feed(func(s sourceLattice) flow.Feed { return s.single() }) },
@@ -51,14 +53,17 @@ func (f *migratingFeed) decode(b []byte) (e encoding, err error) {
 	if e, known := f.converted[string(b)]; known {
 		return e, nil
 	}
+
 	e, known := f.previous[string(b)]
 	if !known {
 		e, err = f.elem.listed.Decode(b)
 	}
+
 	if version := wire.VersionOf(e.bytes()); err == nil && wire.VersionOf(wire.UpTo(b, version)) < version {
 		f.converted[string(b)] = e
 		f.size += len(e)
 	}
+
 	return e, err
 }
 
@@ -80,9 +85,15 @@ func (f *migratingFeed) prune() {
 	if f.size <= f.limit {
 		return
 	}
-	f.previous, f.converted, f.size, f.limit = f.converted, map[string]encoding{}, 0, spareConverted
+
+	f.previous = f.converted
+	f.converted = map[string]encoding{}
+	f.size = 0
+
+	f.limit = spareConverted
 	for batch := range f.Snapshot(0) {
 		f.limit += 2 * len(batch)
 	}
+
 	f.previous = nil
 }

@@ -126,10 +126,12 @@ func (h *MapHandle[K, V]) Update(ctx context.Context, k K, change func(v *V)) er
 	if err != nil {
 		return err
 	}
+
 	r, err := l.record(ctx, h.base, encode(codec.key, k), selection{})
 	if err != nil {
 		return err
 	}
+
 	v := decode(codec.value, r.value)
 	change(&v)
 	return l.update(ctx, h.base, r, encode(codec.value, v))
@@ -141,10 +143,12 @@ func (h *MapHandle[K, V]) Remove(ctx context.Context, k ...K) error {
 	if err != nil {
 		return err
 	}
+
 	all := make([]mapWrite, len(k))
 	for i, k := range k {
 		all[i] = mapWrite{key: encode(codec.key, k), removes: true}
 	}
+
 	return l.write(ctx, h.base, all...)
 }
 
@@ -154,6 +158,7 @@ func (h *MapHandle[K, V]) Get(ctx context.Context, k K) (v V, held bool, err err
 	if err != nil {
 		return v, false, err
 	}
+
 	found, err := l.get(ctx, h.base, encode(codec.key, k))
 	return decodeOptional(codec.value, found), found.held, err
 }
@@ -165,6 +170,7 @@ func (h *MapHandle[K, V]) All(ctx context.Context) (iter.Seq2[K, V], error) {
 	if err == nil {
 		all, err = l.all(ctx, h.base)
 	}
+
 	return func(yield func(K, V) bool) {
 		for _, e := range all {
 			if !yield(decode(codec.key, e.Key), decode(codec.value, e.Value)) {

@@ -38,19 +38,24 @@ type (
 //
 //go:noinline
 func newMap(codecs any, keys, values *elementType) sourceLattice {
-	l := newMapLattice(codecs, keys, values, crdt.RegisterMapCodec(keys.codec, values.codec), crdt.RegisterMapCodec(verbatim, verbatim), crdt.DecodeRegisterMapOp[string, string])
+	l := newMapLattice(codecs, keys, values, crdt.RegisterMapCodec(keys.codec, values.codec),
+		crdt.RegisterMapCodec(verbatim, verbatim), crdt.DecodeRegisterMapOp[string, string])
 	return asSource(l, flow.RegisterMapElements(keys.codec, values.codec)).with(l.values)
 }
 
 // newMapLattice returns the lattice of a map. states, deltas and decodeOp are those of a plain map, or of a merging one.
 func newMapLattice(codecs any, elemType, valueType *elementType, states wire.Codec[*encodedMap], deltas wire.Codec[*crdt.RegisterMap[string, string]],
 	decodeOp func(b []byte, keys, values wire.Codec[string]) (mapOp, error)) *mapLattice {
-	key, value, keys, values := elemType.codec, valueType.codec, elemType.written, valueType.written
+	key := elemType.codec
+	value := valueType.codec
+	keys := elemType.written
+	values := valueType.written
 	printEntry := func(e encodedEntry) string { return elemType.print(e.Key) + ":" + valueType.print(e.Value) }
 	ops := wire.Codec[mapOp]{
 		Append: func(b []byte, op mapOp) []byte { return crdt.AppendRegisterMapOp(b, op, keys, values) },
 		Decode: func(b []byte) (mapOp, error) { return decodeOp(b, keys, values) },
 	}
+
 	return &mapLattice{typed[*encodedMap, mapOp]{
 		name: mapType, codecs: codecs,
 		print: func(m *encodedMap) string {
@@ -68,7 +73,8 @@ func newMapLattice(codecs any, elemType, valueType *elementType, states wire.Cod
 				set, removed := keysOf(op)
 				removed, mask := unmarked(removed)
 				part := m.Encoded(key, value, elemType.among(mask, slices.Concat(set, removed))...)
-				if op.Remove = op.Remove[:len(removed)]; len(removed) > 0 {
+				op.Remove = op.Remove[:len(removed)]
+				if len(removed) > 0 {
 					meant := eachOnce(elemType.meant(mask, liveKeys(part), removed))
 					for _, e := range op.Remove {
 						for _, other := range meant(e.Key) {
@@ -78,6 +84,7 @@ func newMapLattice(codecs any, elemType, valueType *elementType, states wire.Cod
 						}
 					}
 				}
+
 				return prepareMap(part, op, now)
 			},
 			// A block's writes get timestamps above those that earlier blocks have given the same keys.
@@ -93,12 +100,15 @@ func keysOf(op mapOp) (set, removed []string) {
 	for _, u := range op.Update {
 		set = append(set, u.Key)
 	}
+
 	for _, e := range op.Set {
 		set = append(set, e.Key)
 	}
+
 	for _, e := range op.Remove {
 		removed = append(removed, e.Key)
 	}
+
 	return set, removed
 }
 
@@ -113,9 +123,11 @@ func prepareMap(m *crdt.RegisterMap[string, string], op mapOp, now int64) mapOp 
 	for i, w := range op.Set {
 		prepared.Set[i].Timestamp = keptTime(w.Timestamp, prepared.Set[i].Timestamp, now)
 	}
+
 	for i, w := range op.Remove {
 		prepared.Remove[i].Timestamp = keptTime(w.Timestamp, prepared.Remove[i].Timestamp, now)
 	}
+
 	return prepared
 }
 
@@ -132,19 +144,23 @@ func mapAnswers(elemType *elementType, values wire.Codec[encoding]) answers[*enc
 		if q != askEntry || len(arguments) != 1 {
 			return nil, errUnasked
 		}
+
 		wanted := texts(arguments)
 		if _, err := elemType.written.Decode(arguments[0]); err != nil {
 			return nil, err
 		}
+
 		part := m.Encoded(elemType.codec, values, elemType.among(mask, wanted)...)
 		keys := elemType.meant(mask, liveKeys(part), wanted)(wanted[0])
 		if len(keys) > 1 {
 			return nil, errUnasked // the reader's own map says which of them shows
 		}
+
 		for _, k := range keys {
 			v, _ := part.Get(k)
 			answer = append([]byte{1}, v...)
 		}
+
 		return answer, nil
 	}
 }
@@ -153,6 +169,7 @@ func (l *mapLattice) write(ctx context.Context, h base, all ...mapWrite) error {
 	if len(all) == 0 {
 		return nil
 	}
+
 	var op mapOp
 	for _, w := range all {
 		if w.removes {
@@ -161,12 +178,14 @@ func (l *mapLattice) write(ctx context.Context, h base, all ...mapWrite) error {
 			op.Set = append(op.Set, crdt.RegisterMapSet[string, string]{Key: string(w.key), Value: string(w.value), Timestamp: w.at})
 		}
 	}
+
 	if len(op.Remove) > 0 {
 		// The mask travels as one more removal: the first key again, with the mask as a field.
 		if mark, ok := l.elemType.mark(op.Remove[0].Key); ok {
 			op.Remove = append(op.Remove, mapRemove{Key: mark, Timestamp: op.Remove[0].Timestamp})
 		}
 	}
+
 	return sendOperation(ctx, h, l.values, l.ops.Append(nil, op))
 }
 
@@ -186,11 +205,13 @@ func (l *mapLattice) found(answer []byte) (optional, error) {
 	if len(answer) == 0 {
 		return optional{}, nil
 	}
+
 	v, err := l.value.Decode(answer[1:])
 	// A value of another build that this one cannot read is not shown.
 	if err != nil && unreadable(l.value, answer[1:]) {
 		return optional{}, nil
 	}
+
 	return optional{v, err == nil}, err
 }
 
@@ -207,18 +228,22 @@ func (l *mapLattice) judgedWrite(ctx context.Context, a *wire.Asked) (set []enco
 	if len(op.Update) > 0 {
 		return nil, nil, errIsUpdate
 	}
+
 	for _, e := range op.Set {
 		key, errKey := l.elemType.codec.Decode([]byte(e.Key))
 		value, errValue := l.value.Decode([]byte(e.Value))
 		if err := errors.Join(errKey, errValue); err != nil {
 			return nil, nil, err
 		}
+
 		set = append(set, encodedEntry{Key: key, Value: value})
 	}
+
 	_, keys := keysOf(op)
 	removed, err = removals(ctx, a, l.elemType, keys, func(m *encodedMap) iter.Seq[string] {
 		return liveKeys(m.Encoded(l.elemType.codec, l.value))
 	})
+
 	return set, removed, err
 }
 
@@ -244,6 +269,7 @@ func (l *mapLattice) trace(h base, into wire.Object, delta []byte, tell func(enc
 				tell(l.element(k, v), weight, at)
 			}
 		}
+
 		m.JoinTrace(d, weigh(+1), weigh(-1))
 	})
 }

@@ -49,6 +49,7 @@ func (l *mapLattice) record(ctx context.Context, h base, key encoding, wanted se
 	if all[0].id.Hash == 0 {
 		return readRecord{}, fmt.Errorf("variable %s: %w", h.id, ErrNoRecord)
 	}
+
 	return all[0], nil
 }
 
@@ -72,6 +73,7 @@ func (l *mapLattice) records(ctx context.Context, h base, keys []encoding, wante
 	case !wanted.partial:
 		return nil, fmt.Errorf("the record is too large for Update here, and Patch can shorten it: %w", err)
 	}
+
 	return nil, err
 }
 
@@ -145,6 +147,7 @@ func (l *mapLattice) findRecord(m *encodedMap, key encoding) readRecord {
 			}
 		}
 	}
+
 	return readRecord{}
 }
 

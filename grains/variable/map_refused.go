@@ -18,6 +18,7 @@ func (l mergingLattice) AsSets(state wire.Object, refused []byte) []byte {
 	if err != nil {
 		return refused
 	}
+
 	for _, u := range op.Update {
 		value, _ := l.entries(state, u.Key).Get(u.Key)
 		m := crdt.NewMergingMap(verbatim, verbatim)
@@ -27,6 +28,7 @@ func (l mergingLattice) AsSets(state wire.Object, refused []byte) []byte {
 		value, _ = m.Get(u.Key)
 		op.Set = append(op.Set, crdt.RegisterMapSet[string, string]{Key: u.Key, Value: value})
 	}
+
 	op.Update = nil
 	return l.ops.Append(nil, op)
 }
@@ -38,18 +40,23 @@ func (l mergingLattice) Redone(state wire.Object, refused []byte) []byte {
 	if err != nil {
 		return refused
 	}
+
 	for i, u := range op.Update {
 		if id, ok := l.entries(state, u.Key).Record(u.Key); ok {
 			op.Update[i].Record = id
 		}
 	}
+
 	for i, set := range op.Set {
 		alone := op
-		alone.Set, alone.Remove = op.Set[i:i+1], nil
+		alone.Set = op.Set[i : i+1]
+		alone.Remove = nil
+
 		// The ledger may have moved the updates to before the Set's timestamp. An early stamp keeps them, and the id stays the same.
 		record := alone.EffectAs(0, &crdt.Naming{Latest: 1})
 		op.Set[i].Value = withUpdates(record, l.entries(state, set.Key), set.Key)
 	}
+
 	return l.ops.Append(nil, op)
 }
 
@@ -63,6 +70,7 @@ func withUpdates(record, held *crdt.RegisterMap[string, string], key string) str
 			record = joined
 		}
 	}
+
 	value, _ := record.Get(key)
 	return value
 }

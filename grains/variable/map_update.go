@@ -28,7 +28,8 @@ var (
 //
 //go:noinline
 func newMergingMap(codecs any, keys, values *elementType, fieldNames map[uint32]string) sourceLattice {
-	l := newMapLattice(codecs, keys, values, crdt.MergingMapCodec(keys.codec, values.codec), crdt.MergingMapCodec(verbatim, verbatim), crdt.DecodeMergingMapOp[string, string])
+	l := newMapLattice(codecs, keys, values, crdt.MergingMapCodec(keys.codec, values.codec),
+		crdt.MergingMapCodec(verbatim, verbatim), crdt.DecodeMergingMapOp[string, string])
 	l.fieldNames = fieldNames
 	return asSource(mergingLattice{l}, flow.MergingMapElements(keys.codec, values.codec)).with(l.values)
 }
@@ -49,6 +50,7 @@ func (l *mapLattice) update(ctx context.Context, h base, r readRecord, changed e
 			fields = append(fields, f)
 		}
 	}
+
 	return l.writeFields(ctx, h, r, fields)
 }
 
@@ -82,6 +84,7 @@ func (l *mapLattice) fieldNumber(name string) (uint32, bool) {
 			return number, true
 		}
 	}
+
 	return 0, false
 }
 
@@ -98,20 +101,26 @@ func (l *mapLattice) writeFields(ctx context.Context, h base, r readRecord, fiel
 // BeginUpdates is the read of [MapHandle.Update] for package cluster/internal/front, which has no Go types. For each encoded key
 // it returns an update without fields, and the encoded value with only the given fields. Both are zero if the key has no
 // record.
-func (l *mapLattice) BeginUpdates(ctx context.Context, e wire.Engine, id wire.ID, keys []string, fields []uint32) (updates []crdt.RegisterMapUpdate[string], values []string, err error) {
+func (l *mapLattice) BeginUpdates(ctx context.Context, e wire.Engine, id wire.ID, keys []string,
+	fields []uint32) (updates []crdt.RegisterMapUpdate[string], values []string, err error) {
 	decoded := make([]encoding, len(keys))
 	for i, key := range keys {
-		if decoded[i], err = l.elemType.codec.Decode([]byte(key)); err != nil {
+		decoded[i], err = l.elemType.codec.Decode([]byte(key))
+		if err != nil {
 			return nil, nil, err
 		}
 	}
+
 	all, err := l.records(ctx, base{e, id}, decoded, onlyFields(fields))
 	if err != nil {
 		return nil, nil, err
 	}
+
 	for _, r := range all {
-		updates, values = append(updates, crdt.RegisterMapUpdate[string]{Key: r.key, Record: r.id}), append(values, string(r.value))
+		updates = append(updates, crdt.RegisterMapUpdate[string]{Key: r.key, Record: r.id})
+		values = append(values, string(r.value))
 	}
+
 	return updates, values, nil
 }
 
@@ -126,12 +135,14 @@ func (l *mapLattice) judgedUpdates(a *wire.Asked) (all []encodedPatch, _ error) 
 	if err != nil {
 		return nil, err
 	}
+
 	for _, u := range op.Update {
 		key, errKey := l.elemType.codec.Decode([]byte(u.Key))
 		value, errValue := l.value.Decode(crdt.JoinFields(u.Fields))
 		if err := errors.Join(errKey, errValue); err != nil {
 			return nil, err
 		}
+
 		p := encodedPatch{key: key, value: value}
 		for _, f := range u.Fields {
 			name, known := l.fieldNames[f.Number]
@@ -140,7 +151,9 @@ func (l *mapLattice) judgedUpdates(a *wire.Asked) (all []encodedPatch, _ error) 
 			}
 			p.fields = append(p.fields, name)
 		}
+
 		all = append(all, p)
 	}
+
 	return all, nil
 }

@@ -42,16 +42,19 @@ func probeMask(decode func([]byte) (any, error), path []protowire.Number) (mask 
 		e, err := decode(field)
 		return err == nil, err == nil && (e == nil || reflect.ValueOf(e).IsZero())
 	}
+
 	// No struct has the field other. drops is false for a struct that keeps unknown fields, in a grains.Unknown.
 	other := wire.AppendUint(nil, maskField, uint64(1))
 	decodes, drops := try(other)
 	if !decodes {
 		return nil
 	}
+
 	for n, last := protowire.Number(1), protowire.Number(0); n <= last+maskGap; n++ {
 		if _, unknown := try(wire.AppendUint(nil, n, uint64(1))); unknown {
 			continue
 		}
+
 		// width is 1, and one more for each of 8, 16, 32 and 64 bits that the field takes.
 		width := uint64(1)
 		for bits := 8; bits <= 64; bits *= 2 {
@@ -59,16 +62,21 @@ func probeMask(decode func([]byte) (any, error), path []protowire.Number) (mask 
 				width++
 			}
 		}
+
 		// A known field that takes a message with an unknown field, and stays zero, is a nested struct.
 		if _, nested := try(wire.AppendBytes(nil, n, other)); nested && len(path) < maskDepth {
-			mask, last = wire.AppendText(protowire.AppendTag(mask, n, protowire.BytesType), probeMask(decode, append(path, n))), n
+			mask = wire.AppendText(protowire.AppendTag(mask, n, protowire.BytesType), probeMask(decode, append(path, n)))
+			last = n
 		} else if drops || width < 5 { // a struct that keeps unknown fields takes 64 bits under any number
-			mask, last = wire.AppendUint(mask, n, width), n
+			mask = wire.AppendUint(mask, n, width)
+			last = n
 		}
 	}
+
 	if !drops {
 		mask = append(mask, other...)
 	}
+
 	return mask
 }
 
@@ -84,19 +92,25 @@ func decodeMask(mask []byte, depth int) fieldMask {
 		}
 		return nil
 	})
+
 	return known
 }
 
 // project returns the fields of an encoding that the mask has, by their numbers. Bytes that are no message stay as they are.
 func (known fieldMask) project(encoded []byte) []byte {
-	out, last, ordered := make([]byte, 0, len(encoded)), protowire.Number(0), true
+	out := make([]byte, 0, len(encoded))
+	last := protowire.Number(0)
+	ordered := true
 	for rest := encoded; len(rest) > 0; {
 		number, typ, size := protowire.ConsumeField(rest)
 		if size < 0 {
 			return encoded
 		}
+
 		b := rest[:size]
-		switch rest = rest[size:]; {
+		rest = rest[size:]
+
+		switch {
 		case known[number] != nil && typ == protowire.BytesType:
 			_, _, tag := protowire.ConsumeTag(b)
 			value, _ := protowire.ConsumeBytes(b[tag:])
@@ -106,11 +120,14 @@ func (known fieldMask) project(encoded []byte) []byte {
 		default:
 			continue
 		}
+
 		last, ordered = number, ordered && number >= last
 	}
+
 	if ordered {
 		return out
 	}
+
 	return sortedFields(out)
 }
 
@@ -119,8 +136,10 @@ func sortedFields(b []byte) []byte {
 	sortKeys := make([]uint64, 0, len(b)/2) // the number of each, and its offset
 	for at := 0; at < len(b); {
 		number, _, size := protowire.ConsumeField(b[at:])
-		sortKeys, at = append(sortKeys, uint64(number)<<32|uint64(at)), at+size
+		sortKeys = append(sortKeys, uint64(number)<<32|uint64(at))
+		at = at + size
 	}
+
 	slices.Sort(sortKeys)
 	out := make([]byte, 0, len(b))
 	for _, sortKey := range sortKeys {
@@ -128,6 +147,7 @@ func sortedFields(b []byte) []byte {
 		_, _, size := protowire.ConsumeField(field)
 		out = append(out, field[:size]...)
 	}
+
 	return out
 }
 
@@ -151,6 +171,7 @@ func (s *elementType) meant(mask string, held iter.Seq[string], wanted []string)
 	if s.differs(mask) {
 		theirs = decodeMask([]byte(mask), 0)
 	}
+
 	// name is equal for elements that the caller cannot tell apart.
 	name := func(encoded string) string {
 		if theirs != nil {
@@ -159,17 +180,21 @@ func (s *elementType) meant(mask string, held iter.Seq[string], wanted []string)
 		if e, err := s.codec.Decode([]byte(encoded)); err == nil {
 			return string(e)
 		}
+
 		return encoded
 	}
+
 	found := make(map[string][]string, len(wanted))
 	for _, b := range wanted {
 		found[name(b)] = nil
 	}
+
 	for b := range held {
 		if n := name(b); has(found, n) {
 			found[n] = append(found[n], b)
 		}
 	}
+
 	return func(b string) []string { return found[name(b)] }
 }
 
@@ -182,6 +207,7 @@ func eachOnce(meant func(string) []string) func(string) []string {
 		if len(all) == 0 || told[all[0]] {
 			return nil
 		}
+
 		told[all[0]] = true
 		return all
 	}
@@ -192,7 +218,9 @@ func (s *elementType) widened(mask string, held iter.Seq[string], removes []stri
 	if len(removes) == 0 || allAmong(held, removes) { // as a rule there are no others
 		return removes
 	}
-	all, meant := slices.Clone(removes), eachOnce(s.meant(mask, held, removes))
+
+	all := slices.Clone(removes)
+	meant := eachOnce(s.meant(mask, held, removes))
 	for _, b := range removes {
 		for _, other := range meant(b) {
 			if other != b {
@@ -200,6 +228,7 @@ func (s *elementType) widened(mask string, held iter.Seq[string], removes []stri
 			}
 		}
 	}
+
 	return all
 }
 
@@ -212,11 +241,13 @@ func allAmong(held iter.Seq[string], list []string) bool {
 			index[b] = true
 		}
 	}
+
 	for b := range held {
 		if !index[b] && (index != nil || !slices.Contains(list, b)) {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -246,6 +277,7 @@ func (s *elementType) marked(removes []encoding) []string {
 			all = append(all, mark)
 		}
 	}
+
 	return all
 }
 
@@ -263,10 +295,12 @@ func unmarked(removes []string) (rest []string, mask string) {
 	if len(removes) < 2 {
 		return removes, ""
 	}
+
 	last := len(removes) - 1
 	field, ok := strings.CutPrefix(removes[last], removes[0]+string(protowire.AppendTag(nil, maskField, protowire.BytesType)))
 	if value, n := protowire.ConsumeBytes([]byte(field)); ok && n == len(field) {
 		return removes[:last], string(value)
 	}
+
 	return removes, ""
 }

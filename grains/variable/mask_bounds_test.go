@@ -15,12 +15,15 @@ import (
 // A caller whose mask has none of the fields means every element by any.
 func TestARemoveNamesEachElementOnce(t *testing.T) {
 	t.Parallel()
+
 	elemType := &elementType{codec: wire.StringCodec[encoding](), mask: func() string { return "" }}
 	var held []string
 	for _, text := range strings.Fields("a b c d e f g h i j") {
 		held = append(held, string(wire.AppendString(nil, 1, text)))
 	}
-	removes, blind := slices.Repeat(held[:1], 100), string(wire.AppendUint(nil, 9, uint64(1)))
+
+	removes := slices.Repeat(held[:1], 100)
+	blind := string(wire.AppendUint(nil, 9, uint64(1)))
 	require.Equal(t, slices.Concat(removes, held[1:]), elemType.widened(blind, slices.Values(held), removes))
 }
 

@@ -24,12 +24,17 @@ func (t *typed[L, O]) EffectAs(actor crdt.Actor, own, op []byte, n *crdt.Naming)
 func (t *typed[L, O]) effectAs(actor crdt.Actor, own, op []byte, from origin) (delta, newOwn []byte, err error) {
 	defer func() {
 		if recover() != nil {
-			delta, newOwn, err = nil, nil, errPanics
+			delta = nil
+			newOwn = nil
+			err = errPanics
 		}
 	}()
-	if delta, newOwn, err = t.operations.applied(op, actor, own, from); err != nil {
+
+	delta, newOwn, err = t.operations.applied(op, actor, own, from)
+	if err != nil {
 		return nil, nil, err
 	}
+
 	return delta, newOwn, from.naming.Found.Err
 }
 

@@ -35,6 +35,7 @@ func kinds() map[string]wire.Kind {
 	} {
 		all[k.Name()] = k
 	}
+
 	return all
 }
 
@@ -87,6 +88,7 @@ func (n *node) Keys(_ context.Context, family string) (keys []string, err error)
 			keys = append(keys, id.Key())
 		}
 	}
+
 	slices.Sort(keys)
 	return keys, nil
 }
@@ -96,23 +98,28 @@ func (n *node) Mutate(_ context.Context, id wire.ID, op []byte) error {
 	if n.refuse != nil {
 		return n.refuse
 	}
+
 	o := n.object(id)
 	before := o.State()
 	prepared, err := o.Prepare(n.now, op)
 	if err != nil {
 		return err
 	}
+
 	if !slices.Equal(before, o.State()) {
 		panic("Prepare has changed the state")
 	}
+
 	delta, own, err := n.kinds[id.Kind()].Variable().Lattice.Effect(n.actor, n.own[id], prepared)
 	if err != nil {
 		return err
 	}
+
 	n.own[id] = own
 	if delta == nil {
 		return nil
 	}
+
 	n.made = append(n.made, made{id, delta})
 	_, err = o.Join(delta)
 	return err
@@ -124,10 +131,15 @@ func (n *node) write(t *rapid.T) {
 	n.now = rapid.Int64Range(0, 20).Draw(t, "now")
 	word := rapid.SampledFrom([]string{"", "a", "b", "c"})
 	key := rapid.Int64Range(1, 2).Draw(t, "key")
-	set, counter, register := tags.On(n.place()), hits.On(n.place()), title.On(n.place())
+	set := tags.On(n.place())
+	counter := hits.On(n.place())
+	register := title.On(n.place())
 	if rapid.Bool().Draw(t, "family") {
-		set, counter, register = tagsBy.At(n.place(), key), hitsBy.At(n.place(), key), titleBy.At(n.place(), key)
+		set = tagsBy.At(n.place(), key)
+		counter = hitsBy.At(n.place(), key)
+		register = titleBy.At(n.place(), key)
 	}
+
 	var err error
 	switch rapid.IntRange(0, 6).Draw(t, "what") {
 	case 0:
@@ -145,6 +157,7 @@ func (n *node) write(t *rapid.T) {
 	case 6:
 		err = prices.On(n.place()).Remove(ctx, rapid.SliceOfN(word, 0, 2).Draw(t, "keys")...)
 	}
+
 	require.NoError(t, err)
 }
 
@@ -161,6 +174,7 @@ func history(t *rapid.T, nodes ...*node) (all []made) {
 			require.NoError(t, err)
 		}
 	}
+
 	return all
 }
 
@@ -179,11 +193,14 @@ func sum[E comparable](t require.TestingT, c wire.Codec[E], batches ...[]byte) m
 	for _, b := range batches {
 		items, err := flow.DecodeBatch(b, c)
 		require.NoError(t, err)
+
 		for _, i := range items {
-			if total[i.Elem] += i.Weight; total[i.Elem] == 0 {
+			total[i.Elem] += i.Weight
+			if total[i.Elem] == 0 {
 				delete(total, i.Elem)
 			}
 		}
 	}
+
 	return total
 }

@@ -69,10 +69,12 @@ func (h base) mutateOnce(ctx context.Context, o *Once, op []byte) error {
 	if o == nil {
 		return fmt.Errorf("variable %s: the Once is nil; declare one for each change, and pass it to every try", h.id)
 	}
+
 	again := o.write.Silo != ""
 	switch {
 	case wire.BlockOf(ctx) != nil:
-		return fmt.Errorf("variable %s: a Once in an atomic block: %w: use a plain write, and ask txn.Outcome if the transaction is in doubt", h.id, wire.ErrUnsupported)
+		return fmt.Errorf("variable %s: a Once in an atomic block: %w: use a plain write, and ask txn.Outcome if the transaction is in doubt",
+			h.id, wire.ErrUnsupported)
 	case !again && !o.done:
 		var id [18]byte
 		wire.ReadRandom(id[:])
@@ -84,14 +86,18 @@ func (h base) mutateOnce(ctx context.Context, o *Once, op []byte) error {
 	case max(time.Since(o.first), time.Since(o.first.Round(0))) > wire.OnceTime: // the monotonic clock stops while a machine sleeps
 		return fmt.Errorf("variable %s: %w", h.id, ErrTooLate)
 	}
+
 	err := h.engine.Mutate(wire.WithConsistency(ctx, func(c *wire.Consistency) { c.Once = &o.write }), h.id, op)
 	_, refused := errors.AsType[*crdt.NoRights](err)
-	switch o.done = err == nil; {
+	o.done = err == nil
+
+	switch {
 	case refused && (!again || strings.Contains(err.Error(), refusedForGood)):
 		o.write.Silo = "" // no try under this id takes anything, so the next has a new id, and goes to any replica
 	case again && (errors.Is(err, wire.ErrNotExecuted) || errors.Is(err, wire.ErrDenied) || errors.Is(err, wire.ErrNoSuchKind)):
 		why := wire.WithoutFate(err.Error())
 		return fmt.Errorf("variable %s: %w: the change may have been made before, and was not repeated: %s", h.id, wire.ErrUnknown, why)
 	}
+
 	return err
 }

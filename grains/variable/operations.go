@@ -46,6 +46,7 @@ func (r *typedOperations[L, D, O]) prepared(state L, op []byte, now int64) ([]by
 	if err != nil {
 		return nil, err
 	}
+
 	scratch := wire.NewScratch()
 	return scratch.Copy(r.ops.Append(scratch.Bytes(), r.prepare(state, o, now))), nil
 }
@@ -55,13 +56,16 @@ func (r *typedOperations[L, D, O]) applied(op []byte, actor crdt.Actor, own []by
 	if err == nil && from.past != nil && r.late != nil {
 		o, err = r.late(o, from.past)
 	}
+
 	if err != nil {
 		return nil, nil, err
 	}
+
 	d, newOwn, err := r.effect(o, actor, own, from)
 	if err != nil {
 		return nil, nil, err
 	}
+
 	return encoded(r.deltas, d), newOwn, nil
 }
 
@@ -77,10 +81,12 @@ func (r *typedOperations[L, D, O]) renamed(op []byte, by crdt.Renaming) ([]byte,
 	if r.rename == nil {
 		return op, nil
 	}
+
 	o, err := r.ops.Decode(op)
 	if err != nil {
 		return nil, err
 	}
+
 	r.rename(&o, by)
 	return r.ops.Append(nil, o), nil
 }

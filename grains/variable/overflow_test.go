@@ -17,7 +17,8 @@ func TestOnlyAnExactEffectRefusesAnOverflowInAFirstPart(t *testing.T) {
 	counters := crdt.CodecOf(crdt.DecodeGCounter)
 	v := variable.Of[*crdt.LexPair[*crdt.GCounter, *crdt.GCounter]]("test.of")
 	lattice := variable.OfKind(v, crdt.LexPairCodec(counters, counters)).Variable().Lattice
-	state, as := crdt.NewGCounter(), crdt.NewDraft().Actor
+	state := crdt.NewGCounter()
+	as := crdt.NewDraft().Actor
 	first := state.Add(as, 1)
 	first.Join(state.Add(as, math.MaxUint64))
 	draft := crdt.NewLexPair(first, crdt.NewGCounter()).Append(nil, counters, counters)

@@ -45,14 +45,17 @@ func (h *Highs) Join(delta *Highs) (novelty *Highs) {
 		if n <= h.best[p] {
 			return
 		}
+
 		if h.best == nil {
 			h.best = map[string]uint64{}
 		}
 		if novelty == nil {
 			novelty = &Highs{map[string]uint64{}}
 		}
+
 		h.best[p], novelty.best[p] = n, n
 	})
+
 	return novelty
 }
 
@@ -113,20 +116,25 @@ func DecodeHighs(b []byte) (*Highs, error) {
 				} else {
 					score, err = f.Uint()
 				}
+
 				return err
 			})
 		}
+
 		if err == nil {
 			h.Score(player, score)
 		}
+
 		return err
 	})
 	if err == nil && !bytes.Equal(h.Append([]byte{}), append([]byte{}, b...)) {
 		err = errors.New("not the canonical encoding of Highs")
 	}
+
 	if err != nil {
 		return nil, err
 	}
+
 	return h, nil
 }
 
@@ -224,6 +232,7 @@ func awaits[T any](t *testing.T, want T, read func() (T, error)) {
 // from outside, the same everywhere, and there after a silo was lost and came back.
 func TestOwnLatticesInACluster(t *testing.T) {
 	t.Parallel()
+
 	ctx := t.Context()
 	c := graintest.Start(t, 3, ownKinds())
 	places := []variable.Place{c, c.Silo(0), c.Silo(1), c.Silo(2)}
@@ -231,14 +240,17 @@ func TestOwnLatticesInACluster(t *testing.T) {
 		require.NoError(t, highs.On(p).Mutate(ctx, score("ann", uint64(10+i))))
 		require.NoError(t, players.At(p, "ann").Mutate(ctx, play(fmt.Sprint(i))))
 	}
+
 	require.NoError(t, players.At(c, "ann").Mutate(ctx, rename("Ann")))
 	require.NoError(t, highs.On(c).Join(ctx, new(Highs).Score("bob", 7)))
+
 	check := func(p variable.Place, wantHighs, wantPlayer string) {
 		t.Helper()
 		awaits(t, wantHighs, func() (string, error) {
 			h, err := highs.On(p).Value(ctx)
 			return h.String(), err
 		})
+
 		awaits(t, wantPlayer, func() (s string, err error) {
 			err = players.At(p, "ann").Read(ctx, func(p *Player) {
 				name, _ := p.Name.Get()
@@ -247,14 +259,17 @@ func TestOwnLatticesInACluster(t *testing.T) {
 			return s, err
 		})
 	}
+
 	for _, p := range places {
 		check(p, "Highsmap[ann:13 bob:7]", "Ann4 [0 1 2 3]")
 	}
+
 	keys := []string{}
 	for k, err := range players.Keys(ctx, c) {
 		require.NoError(t, err)
 		keys = append(keys, k)
 	}
+
 	require.Equal(t, []string{"ann"}, keys)
 
 	c.Kill(1)
@@ -263,6 +278,7 @@ func TestOwnLatticesInACluster(t *testing.T) {
 	c.Restart(1)
 	check(c.Silo(1), "Highsmap[ann:13 bob:7 eve:1]", "Ann5 [0 1 2 3 late]")
 	require.NoError(t, players.At(c.Silo(1), "ann").Mutate(ctx, play("back")), "no dot and no row is used twice")
+
 	for _, p := range []variable.Place{c.Silo(0), c.Silo(1), c.Silo(2)} {
 		check(p, "Highsmap[ann:13 bob:7 eve:1]", "Ann6 [0 1 2 3 back late]")
 	}
@@ -272,9 +288,11 @@ func TestOwnLatticesInACluster(t *testing.T) {
 // A lattice that does not state its changes so is refused, by type.
 func TestOwnLatticesInBlocks(t *testing.T) {
 	t.Parallel()
+
 	ctx := t.Context()
 	c := graintest.Start(t, 3, ownKinds())
 	no := errors.New("no")
+
 	block := func(end error) error {
 		return txn.Atomic(ctx, c, func(ctx context.Context) error {
 			ann := players.At(c, "ann")
@@ -286,10 +304,12 @@ func TestOwnLatticesInBlocks(t *testing.T) {
 				}), end)
 		})
 	}
+
 	require.NoError(t, players.At(c.Silo(0), "ann").Mutate(ctx, play("x")))
 	require.ErrorIs(t, block(no), no)
 	require.NoError(t, block(nil))
 	require.NoError(t, block(nil))
+
 	for _, p := range []variable.Place{c.Silo(0), c.Silo(1), c.Silo(2)} {
 		awaits(t, "Ann 3 1 true 6 1 1", func() (s string, err error) {
 			var name string
@@ -298,14 +318,17 @@ func TestOwnLatticesInBlocks(t *testing.T) {
 				name, _ = p.Name.Get()
 				games, badges = int(p.Games.Value()), p.Badges.Len()
 			})
+
 			on, err2 := switchH.On(p).On(ctx)
 			left, err3 := supply.On(p).Count(ctx)
 			all, err4 := noted.On(p).All(ctx)
 			err5 := roads.On(p).Read(ctx, func(g *crdt.Graph[string]) { cities = len(slices.Collect(g.Vertices())) })
 			s = fmt.Sprintln(name, games, badges, on, left, len(slices.Collect(all)), cities)
+
 			return s[:len(s)-1], errors.Join(err, err2, err3, err4, err5)
 		})
 	}
+
 	err := txn.Atomic(ctx, c, func(ctx context.Context) error { return supply.On(c).Take(ctx, 7) })
 	require.ErrorContains(t, err, "has rights to 6 and wants 7", "a block spends what blocks have added")
 
@@ -323,6 +346,7 @@ func TestOwnLatticesInBlocks(t *testing.T) {
 	var mute *crdt.NoEffect
 	require.ErrorAs(t, halves.On(c).Mutate(ctx, half), &mute)
 	require.Equal(t, "*variable_test.Highs", mute.Type, "beside parts that take a name it has to say that it needs none")
+
 	err = txn.Atomic(ctx, c, func(ctx context.Context) error { return halves.On(c).Mutate(ctx, half) })
 	require.ErrorAs(t, err, &refused)
 }
@@ -330,6 +354,7 @@ func TestOwnLatticesInBlocks(t *testing.T) {
 // A refusal keeps its type on the way from the silo that refuses.
 func TestRefusalsKeepTheirTypes(t *testing.T) {
 	t.Parallel()
+
 	ctx := t.Context()
 	c := graintest.Start(t, 1, ownKinds())
 	require.NoError(t, supply.On(c).Add(ctx, 3))
@@ -338,10 +363,12 @@ func TestRefusalsKeepTheirTypes(t *testing.T) {
 	require.ErrorAs(t, err, &refused)
 	require.EqualValues(t, 3, refused.Have)
 	require.EqualValues(t, 4, refused.Want)
+
 	rights, err := supply.On(c).Rights(ctx)
 	require.NoError(t, err)
 	require.Equal(t, map[crdt.Actor]uint64{refused.Actor: 3}, rights)
 	require.NoError(t, supply.On(c).Take(ctx, 3))
+
 	require.Panics(t, func() {
 		_ = highs.On(c).Mutate(ctx, func(_ *Highs, as *crdt.Minter) (*Highs, error) {
 			as.Mint()
@@ -354,11 +381,13 @@ func TestRefusalsKeepTheirTypes(t *testing.T) {
 // name, and one of the two be lost, though both were acknowledged. So are a time of one's own and a whole state.
 func TestChangesInOtherNamesAreRefused(t *testing.T) {
 	t.Parallel()
+
 	ctx := t.Context()
 	c := graintest.Start(t, 3, ownKinds())
 	stranger := func(p *Player, _ *crdt.Minter) (*Player, error) {
 		return &Player{Badges: p.Badges.Add(&crdt.Minter{Actor: 1}, "stranger")}, nil
 	}
+
 	refused := func(actor crdt.Actor, err error) {
 		t.Helper()
 		var foreign *crdt.ForeignChange
@@ -366,19 +395,23 @@ func TestChangesInOtherNamesAreRefused(t *testing.T) {
 		require.Equal(t, actor, foreign.Actor)
 		require.ErrorContains(t, err, "variable own.players/ann: crdt: a draft holds a change by replica")
 	}
+
 	at := func(i int) *variable.Handle[*Player] { return players.At(c.Silo(i), "ann") }
 	for i := range 3 {
 		refused(1, at(i).Mutate(ctx, stranger))
 		refused(5, at(i).Join(ctx, &Player{Games: crdt.NewCounter().Add(5, 1)}))
+
 		for _, ts := range []int64{crdt.DraftTime, 1 << 62} {
 			refused(5, at(i).Mutate(ctx, func(p *Player, _ *crdt.Minter) (*Player, error) {
 				return &Player{Name: p.Name.Set(ts, 5, "late")}, nil
 			}))
 		}
 	}
+
 	refused(1, txn.Atomic(ctx, c, func(ctx context.Context) error { return players.At(c, "ann").Mutate(ctx, stranger) }))
 	require.NoError(t, txn.Atomic(ctx, c, func(ctx context.Context) error { return players.At(c, "ann").Mutate(ctx, play("block")) }))
 	require.NoError(t, at(0).Mutate(ctx, rename("Ann")))
+
 	for i := range 3 {
 		awaits(t, "Ann [block]", func() (s string, err error) {
 			err = at(i).Read(ctx, func(p *Player) {
@@ -388,6 +421,7 @@ func TestChangesInOtherNamesAreRefused(t *testing.T) {
 			return s, err
 		})
 	}
+
 	err := at(0).Mutate(ctx, func(p *Player, as *crdt.Minter) (*Player, error) {
 		p.Games.Add(as.Actor, 1)
 		return p, nil

@@ -57,12 +57,15 @@ func (t *typed[L, O]) Sequences(op []byte) crdt.Findings {
 	if !t.sequences {
 		return crdt.Findings{}
 	}
+
 	var n crdt.Naming
+
 	// Ids from FirstOpening on are those of devices. This one is random, because an operation that knew it could be made to
 	// fail only in the trial.
 	trial := crdt.FirstOpening | crdt.Actor(newSeed()>>2)
 	if _, _, err := t.EffectAs(trial, nil, op, &n); err != nil {
 		return crdt.Findings{}
 	}
+
 	return n.Found
 }

@@ -79,6 +79,7 @@ func (h *RegisterHandle[V]) Value(ctx context.Context) (v V, set bool, err error
 	if err != nil {
 		return v, false, err
 	}
+
 	last, err := l.value(ctx, h.base)
 	return decodeOptional(value, last), last.held, err
 }
@@ -90,13 +91,16 @@ func (h *RegisterHandle[V]) Read(ctx context.Context, use func(*crdt.Register[V]
 	if err != nil {
 		return err
 	}
+
 	state, err := l.state(ctx, h.base)
 	if err != nil {
 		return err
 	}
+
 	r, err := crdt.DecodeRegister(state, value)
 	if err == nil {
 		use(r)
 	}
+
 	return err
 }

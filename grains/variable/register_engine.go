@@ -31,6 +31,7 @@ func newRegister(codec any, values *elementType) sourceLattice {
 
 func newRegisterLattice(codec any, values *elementType) *registerLattice {
 	type operation = crdt.RegisterOp[string]
+
 	// stamped returns a register with the same stamp, which is all that an operation observes.
 	stamped := func(r *encodedRegister) *crdt.Register[string] {
 		if r.IsEmpty() {
@@ -38,6 +39,7 @@ func newRegisterLattice(codec any, values *elementType) *registerLattice {
 		}
 		return crdt.NewRegister(verbatim).Set(r.Timestamp(), r.Actor(), "")
 	}
+
 	return &registerLattice{typed[*encodedRegister, crdt.RegisterOp[encoding]]{
 		name: "Register", codecs: codec,
 		print: func(r *encodedRegister) string {
@@ -121,6 +123,7 @@ func (l *registerLattice) watch(ctx context.Context, h base, at *Cursor) iter.Se
 		case wire.Codec[int64], wire.Codec[uint64], wire.Codec[bool]: // as counters and flags do: see replace
 			changed = now != before
 		}
+
 		return state, now, changed
 	})
 }

@@ -21,6 +21,7 @@ func (l *registerLattice) Restamp(ops [][]byte, at int64) error {
 	if err != nil {
 		return err
 	}
+
 	op.Timestamp = at
 	*last = crdt.AppendRegisterOp(nil, op, verbatim)
 	return nil
@@ -34,25 +35,31 @@ func (l *mapLattice) Restamp(ops [][]byte, at int64) error {
 	decoded := make([]mapOp, len(ops))
 	for i, op := range ops {
 		var err error
-		if decoded[i], err = l.ops.Decode(op); err != nil {
+		decoded[i], err = l.ops.Decode(op)
+		if err != nil {
 			return err
 		}
 	}
+
 	replaced := map[string]bool{} // the keys that a later write sets or removes
 	restamp := func(key string, timestamp *int64) {
 		if !replaced[key] {
-			*timestamp, replaced[key] = at, true
+			*timestamp = at
+			replaced[key] = true
 		}
 	}
+
 	updates := map[string]*crdt.RegisterMapUpdate[string]{} // the last of each key
 	for i := len(decoded) - 1; i >= 0; i-- {
 		op := &decoded[i]
 		for j := len(op.Set) - 1; j >= 0; j-- {
 			restamp(op.Set[j].Key, &op.Set[j].Timestamp)
 		}
+
 		for j := len(op.Remove) - 1; j >= 0; j-- {
 			restamp(op.Remove[j].Key, &op.Remove[j].Timestamp)
 		}
+
 		// The ledger stamps an update above the earlier ones of its record. So these are merged into the last one.
 		remaining := make([]crdt.RegisterMapUpdate[string], 0, len(op.Update)) // updates points into it, so it must not grow
 		for _, u := range op.Update {
@@ -67,11 +74,14 @@ func (l *mapLattice) Restamp(ops [][]byte, at int64) error {
 				updates[u.Key] = &remaining[len(remaining)-1]
 			}
 		}
+
 		op.Update = remaining
 	}
+
 	for i, op := range decoded {
 		ops[i] = l.ops.Append(nil, op)
 	}
+
 	return nil
 }
 
@@ -83,5 +93,6 @@ func withEarlierFields(fields, earlier []crdt.FieldValue) []crdt.FieldValue {
 			fields = slices.Insert(fields, i, f)
 		}
 	}
+
 	return fields
 }

@@ -30,7 +30,8 @@ type sequence[L, V, C any] interface {
 // gaps to close. Only a draft that deletes counts as depending on the state.
 func newSequence[L sequence[L, V, C], V, C any](codec wire.Codec[L]) *drafts[L] {
 	l := newDrafts(codec)
-	l.sequences, l.closeGaps = true, nil
+	l.sequences = true
+	l.closeGaps = nil
 	l.operations.(*typedOperations[L, L, L]).observes = func(draft L) bool { return len(draft.Shape().Deleted) > 0 }
 	return l
 }
@@ -46,6 +47,7 @@ func edit[L crdt.Lattice[L]](ctx context.Context, h base, prepare func(state L, 
 	if bad != nil {
 		return fmt.Errorf("variable %s: %w", h.id, bad)
 	}
+
 	return send(ctx, h, delta)
 }
 
@@ -74,11 +76,13 @@ func send[L crdt.Lattice[L]](ctx context.Context, h base, delta L) error {
 	if err != nil || delta.IsEmpty() {
 		return err
 	}
+
 	op := l.ops.Append(nil, delta)
 	err = sendOperation(ctx, h, l.values, op)
 	if errors.Is(err, wire.ErrUnknown) && wire.BlockOf(ctx) == nil && h.engine.Mutate(ctx, h.id, op) == nil {
 		return nil
 	}
+
 	return err
 }
 
@@ -88,17 +92,21 @@ func send[L crdt.Lattice[L]](ctx context.Context, h base, delta L) error {
 // probed gets a probe: from the replica by the question q, or from the function probe if the state is here. It returns the
 // probe's shape without contents, and with n new ids in place of the placeholder's. It also returns the first of these ids,
 // and the signature that the finished delta needs.
-func probed[L sequence[L, V, C], V, C any](ctx context.Context, h base, q question, arguments []int, probe func(L) (L, error), n int) (s crdt.Shape[V], first crdt.Dot, _ crdt.Signature, _ error) {
+func probed[L sequence[L, V, C], V, C any](ctx context.Context, h base, q question, arguments []int,
+	probe func(L) (L, error), n int) (s crdt.Shape[V], first crdt.Dot, _ crdt.Signature, _ error) {
 	l, err := lattice[*drafts[L]](h)
 	if err != nil {
 		return s, first, crdt.Signature{}, err
 	}
+
 	var bad error
 	delta, err := ask(validatedInBlock(ctx), h, q, encodedInts(arguments...), func(state L) (delta L) {
 		delta, bad = probe(state)
 		return delta
 	}, l.states.Decode)
-	switch s = delta.Shape(); {
+
+	s = delta.Shape()
+	switch {
 	case err != nil:
 		return s, first, crdt.Signature{}, editReadError(err)
 	case bad != nil:
@@ -106,9 +114,11 @@ func probed[L sequence[L, V, C], V, C any](ctx context.Context, h base, q questi
 	case len(s.Places) != 1:
 		return s, first, crdt.Signature{}, fmt.Errorf("variable %s: %w: an answer with %d places", h.id, wire.ErrDecode, len(s.Places))
 	}
+
 	first, signature := h.pen(ctx).Take(n)
 	s.Places[0].Run = crdt.Run{Actor: first.Actor, From: first.Counter, To: first.Counter + uint64(n) - 1}
 	s.Places, s.Contents = s.Places[:min(n, 1)], nil // an edit that only deletes has no place
+
 	return s, first, signature, nil
 }
 

@@ -56,8 +56,10 @@ func behind(parent crdt.Dot, s shape) shape {
 // Each row fails one check, and passes all others.
 func TestReplicasCheckEdits(t *testing.T) {
 	t.Parallel()
+
 	state, err := crdt.TextOf(both(inserting(ofAda(1), "a"), inserting(ofBob(1), "b")))
 	require.NoError(t, err)
+
 	for name, c := range map[string]struct {
 		draft shape
 		says  string
@@ -75,7 +77,9 @@ func TestReplicasCheckEdits(t *testing.T) {
 			require.NoError(t, err)
 			a := crdt.Admission{Stranger: true}
 			crdt.Admit(draft.Signed(adasSignature), state, &a)
-			if require.Equal(t, c.says == "", a.Refused == nil); c.says != "" {
+			require.Equal(t, c.says == "", a.Refused == nil)
+
+			if c.says != "" {
 				require.ErrorContains(t, a.Refused, c.says)
 			}
 		})
@@ -105,6 +109,7 @@ func (ofLaterBuild) DependsOnBuild() {}
 
 func TestRulesSeeAllOfAnEdit(t *testing.T) {
 	t.Parallel()
+
 	older := text
 	older.Decode = func(b []byte) (string, error) {
 		if strings.HasSuffix(string(b), laterElement) {
@@ -112,16 +117,25 @@ func TestRulesSeeAllOfAnEdit(t *testing.T) {
 		}
 		return text.Decode(b)
 	}
+
 	own := func(_ context.Context, _ rules.Request[rules.Single], e string) (bool, error) { return e == "ada", nil }
 	all := []rules.Rule{rules.Insert(column, rules.Anybody, own), rules.Cut(column, rules.Anybody, own)}
 	insert, cut := all[:1], all[1:]
-	hers, his, unread, pending, pendingMove, hersPending, next := ofAda(1), ofBob(1), ofBob(2), ofBob(3), ofBob(4), ofAda(2), ofAda(3)
+	hers := ofAda(1)
+	his := ofBob(1)
+	unread := ofBob(2)
+	pending := ofBob(3)
+	pendingMove := ofBob(4)
+	hersPending := ofAda(2)
+	next := ofAda(3)
+
 	var state shape
 	for _, s := range []shape{
 		inserting(hers, "ada"), inserting(his, "bob"), inserting(unread, laterElement), placing(pending), moving(pending, pendingMove), placing(hersPending),
 	} {
 		state = both(state, s)
 	}
+
 	for name, c := range map[string]struct {
 		rules []rules.Rule
 		draft shape
@@ -155,7 +169,9 @@ func TestRulesSeeAllOfAnEdit(t *testing.T) {
 				require.NoError(t, err)
 				return list.Signed(as).Append(nil)
 			}
-			n, id := newNode(1), wire.NewID(column.Name, "")
+
+			n := newNode(1)
+			id := wire.NewID(column.Name, "")
 			n.kinds[column.Name] = variable.MovableListKind(column, older)
 			_, err := n.object(id).Join(encode(state, crdt.Signature{}))
 			require.NoError(t, err)
@@ -163,11 +179,13 @@ func TestRulesSeeAllOfAnEdit(t *testing.T) {
 			require.NoError(t, err)
 
 			asked := &wire.Asked{Variable: id, Op: encode(c.draft, adasSignature), Place: n}
-			if err = book.MayAccess(wire.Asking(t.Context(), asked), wire.Access{Variable: id}); c.says == "" {
+			err = book.MayAccess(wire.Asking(t.Context(), asked), wire.Access{Variable: id})
+			if c.says == "" {
 				require.NoError(t, err)
 			} else {
 				require.ErrorContains(t, err, c.says)
 			}
+
 			require.Equal(t, c.says == "Upgrade", rules.Undecided(err))
 		})
 	}

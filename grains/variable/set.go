@@ -52,10 +52,12 @@ func (s *SetHandle[E]) Assign(ctx context.Context, seq iter.Seq[E]) error {
 	if err != nil {
 		return err
 	}
+
 	var all []encoding
 	for e := range seq {
 		all = append(all, encode(elem, e))
 	}
+
 	return l.assign(ctx, s.base, all)
 }
 
@@ -159,6 +161,7 @@ func allOfSet[E any](ctx context.Context, h base, name string) (iter.Seq[E], err
 	if err == nil {
 		all, err = l.all(ctx, h)
 	}
+
 	return decodeEach(elem, all), err
 }
 

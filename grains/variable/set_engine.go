@@ -33,24 +33,29 @@ func newSet(codec any, elemType *elementType) sourceLattice {
 
 func newSetLattice(codec any, elemType *elementType) *setLattice {
 	type operation = crdt.SetOp[string]
-	elem, elements := elemType.codec, elemType.written
+	elem := elemType.codec
+	elements := elemType.written
 	ops := wire.Codec[operation]{
 		Append: func(b []byte, op operation) []byte { return crdt.AppendSetOp(b, op, elements) },
 		Decode: func(b []byte) (operation, error) { return crdt.DecodeSetOp(b, elements) },
 	}
+
 	// observed returns the dots that op replaces or removes. An addition replaces only an element with the same bytes. The
 	// operation keeps its mask, because it may observe again in the ledger.
 	observed := func(s *crdt.Set[encoding], op operation) []crdt.Dot {
 		if s.Size() == 0 {
 			return nil
 		}
+
 		removes, mask := unmarked(op.Remove)
 		part := s.Encoded(elem, elemType.among(mask, slices.Concat(op.Add, removes))...)
 		if part.Size() == 0 {
 			return nil
 		}
+
 		return part.Prepare(operation{Add: op.Add, Remove: elemType.widened(mask, part.All(), removes)}).Observed
 	}
+
 	removes := func(op operation) bool { return len(op.Remove) > 0 }
 	return &setLattice{typed[*crdt.Set[encoding], operation]{
 		name: "Set", codecs: codec,
@@ -87,11 +92,14 @@ func newSetLattice(codec any, elemType *elementType) *setLattice {
 			if err != nil {
 				return nil, nil, false
 			}
+
 			scratch := wire.NewScratch()
-			if delta, ok = crdt.AppendSetAdd(scratch.Bytes(), op, &m, elements); !ok {
+			delta, ok = crdt.AppendSetAdd(scratch.Bytes(), op, &m, elements)
+			if !ok {
 				scratch.Copy(delta) // gives it back
 				return nil, nil, false
 			}
+
 			n := len(delta)
 			both := scratch.Copy(m.Append(delta))
 			return both[:n:n], both[n:], true
@@ -105,10 +113,12 @@ func addsNew(s *crdt.Set[encoding], encoded []byte, elem wire.Codec[encoding]) b
 	if err != nil || len(op.Add) != 1 || len(op.Remove)+len(op.Observed) > 0 || s.Contains(op.Add[0]) {
 		return false
 	}
+
 	scratch := wire.NewScratch()
 	again := crdt.AppendSetOp(scratch.Bytes(), op, elem)
 	same := bytes.Equal(again, encoded)
 	scratch.Copy(again[:0]) // gives it back
+
 	return same
 }
 
@@ -119,6 +129,7 @@ func (l *setLattice) change(ctx context.Context, h base, add, remove []encoding)
 	if len(remove) > 0 && !l.elemType.scalar {
 		return h.engine.Mutate(ctx, h.id, l.ops.Append(nil, crdt.SetOp[string]{Add: asWritten(add), Remove: l.elemType.marked(remove)}))
 	}
+
 	scratch := wire.NewScratch()
 	op := crdt.SetOp[encoding]{Add: add, Remove: remove}
 	return h.engine.Mutate(ctx, h.id, scratch.Copy(crdt.AppendSetOp(scratch.Bytes(), op, l.elemType.codec)))
@@ -160,6 +171,7 @@ func (l *setLattice) watch(ctx context.Context, h base, at *Cursor) iter.Seq2[Ch
 				gained[e] += n
 			}
 		}
+
 		set.JoinTrace(delta, count(+1), count(-1))
 		for _, e := range touched {
 			switch dots := len(set.Dots(e)); {
@@ -169,6 +181,7 @@ func (l *setLattice) watch(ctx context.Context, h base, at *Cursor) iter.Seq2[Ch
 				c.Added = append(c.Added, e)
 			}
 		}
+
 		return c, changes(c)
 	})
 }
@@ -194,11 +207,13 @@ func newRWSet(codec any, elemType *elementType) sourceLattice {
 
 func newRWSetLattice(codec any, elemType *elementType) *rwSetLattice {
 	type operation = crdt.RWSetOp[string]
-	elem, elements := elemType.codec, elemType.written
+	elem := elemType.codec
+	elements := elemType.written
 	ops := wire.Codec[operation]{
 		Append: func(b []byte, op operation) []byte { return crdt.AppendRWSetOp(b, op, elements) },
 		Decode: func(b []byte) (operation, error) { return crdt.DecodeRWSetOp(b, elements) },
 	}
+
 	return &rwSetLattice{typed[*crdt.RWSet[encoding], operation]{
 		name: "RWSet", codecs: codec,
 		print: func(s *crdt.RWSet[encoding]) string {

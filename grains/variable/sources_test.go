@@ -34,6 +34,7 @@ var (
 
 func TestWhatIsNoSourceIsNoCollection(t *testing.T) {
 	t.Parallel()
+
 	for _, handle := range []any{
 		&variable.EWFlagHandle{}, &variable.DWFlagHandle{}, &variable.MVRegisterHandle[bool]{}, &variable.BoundedCounterHandle{},
 		&variable.Handle[*crdt.Counter]{}, &variable.Handle[*crdt.GSet[bool]]{},
@@ -43,10 +44,12 @@ func TestWhatIsNoSourceIsNoCollection(t *testing.T) {
 		_, ok = handle.(flow.Collection[int64])
 		require.False(t, ok, "%T", handle)
 	}
+
 	for _, k := range moreKinds() {
 		v := k.Variable()
 		require.Equal(t, v.Source == nil, v.NewFeed == nil, k.Name())
 	}
+
 	_, ok := any(&variable.GSetHandle[bool]{}).(flow.Collection[bool])
 	require.True(t, ok)
 }
@@ -54,11 +57,15 @@ func TestWhatIsNoSourceIsNoCollection(t *testing.T) {
 // Maps, grow-only and remove-wins sets feed graphs with what their handles write.
 func TestMapsAndSetsAreSources(t *testing.T) {
 	t.Parallel()
-	n, ctx := newNode(1), t.Context()
+
+	n := newNode(1)
+	ctx := t.Context()
+
 	for _, k := range append(moreKinds(), variable.MapKindBy(pricesBy, text, number), variable.GSetKindBy(seenBy, text),
 		variable.ORMapKindBy(cartsBy, text, crdt.CounterStoreCodec())) {
 		n.kinds[k.Name()] = k
 	}
+
 	p := n.place()
 	require.NoError(t, prices.On(p).Set(ctx, "rioja", 4))
 	require.NoError(t, prices.On(p).Set(ctx, "barolo", 12))
@@ -71,6 +78,7 @@ func TestMapsAndSetsAreSources(t *testing.T) {
 	require.NoError(t, banned.On(p).Add(ctx, "a", "b"))
 	require.NoError(t, banned.On(p).Remove(ctx, "a"))
 	require.NoError(t, bannedBy.At(p, 3).Add(ctx, "a"))
+
 	add := func(c *crdt.CounterStore, as *crdt.Minter) crdt.Change[*crdt.CounterStore] { return c.Add(as, 1) }
 	require.NoError(t, carts.On(p).Update(ctx, "a", add))
 	require.NoError(t, carts.On(p).Update(ctx, "b", add))
@@ -97,6 +105,7 @@ func TestMapsAndSetsAreSources(t *testing.T) {
 // fed checks what the feed of a kind tells of all that n has made, and that its source takes that.
 func fed[E comparable](t *testing.T, n *node, kind string, c wire.Codec[E], want map[E]int64) {
 	t.Helper()
+
 	v := n.kinds[kind].Variable()
 	feed := v.NewFeed()
 	var told [][]byte
@@ -107,15 +116,18 @@ func fed[E comparable](t *testing.T, n *node, kind string, c wire.Codec[E], want
 			told = append(told, batch)
 		}
 	}
+
 	require.Equal(t, want, sum(t, c, told...))
 	require.Equal(t, want, sum(t, c, slices.Collect(feed.Snapshot(1))...))
 	g, err := flow.Compile([]flow.Bound{v.Source.Bound})
 	require.NoError(t, err)
 	op, err := g.New(kind)
 	require.NoError(t, err)
+
 	for _, batch := range told {
 		_, err := op.Apply(0, batch)
 		require.NoError(t, err)
 	}
+
 	require.Equal(t, len(want), op.Len(), strconv.Quote(kind))
 }

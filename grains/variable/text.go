@@ -114,10 +114,12 @@ func textAnswers(t *crdt.Text, q question, arguments [][]byte, _ string) ([]byte
 	case q != askTextEnd:
 		return nil, errUnasked
 	}
+
 	probe, err := probeText(t, pos, remove)
 	if err != nil {
 		return nil, err
 	}
+
 	return probe.Append(nil), nil
 }
 
@@ -131,6 +133,7 @@ func (h *TextHandle) Value(ctx context.Context) (text string, err error) {
 	if h.showsChange() {
 		show = (*crdt.Text).Inserted
 	}
+
 	err = h.Read(ctx, func(t *crdt.Text) { text = show(t) })
 	return text, err
 }
@@ -158,13 +161,16 @@ func (h *TextHandle) splice(ctx context.Context, q question, arguments []int, in
 	if err != nil || len(shape.Places)+len(shape.Deleted) == 0 {
 		return err
 	}
+
 	if insert != "" {
 		shape.Contents = []crdt.Content[string]{{ID: first, Value: insert}}
 	}
+
 	delta, err := crdt.TextOf(shape)
 	if err != nil {
 		return fmt.Errorf("variable %s: %w", h.id, err)
 	}
+
 	return send(ctx, h.base, delta.Signed(signature))
 }
 
@@ -183,15 +189,21 @@ func difference(from, to string) crdt.Splice {
 		if !strings.HasPrefix(to, from[:n]) {
 			break
 		}
-		from, to = from[n:], to[n:]
+
+		from = from[n:]
+		to = to[n:]
 	}
+
 	for from != "" {
 		_, n := utf8.DecodeLastRuneInString(from)
 		if !strings.HasSuffix(to, from[len(from)-n:]) {
 			break
 		}
-		from, to = from[:len(from)-n], to[:len(to)-n]
+
+		from = from[:len(from)-n]
+		to = to[:len(to)-n]
 	}
+
 	return crdt.Splice{Pos: pos, Delete: utf8.RuneCountInString(from), Insert: to}
 }
 

@@ -31,14 +31,17 @@ import (
 func valueCodec[V any](codec wire.Codec[V]) (c wire.Codec[V]) {
 	c = codec
 	defer ignorePanic() // of a migration's way back
+
 	if !hasUnknown(reflect.TypeOf((*V)(nil)).Elem()) || wire.VersionOf(codec.Append(nil, *new(V))) != 1 {
 		return c
 	}
+
 	c.Decode = func(b []byte) (V, error) { return codec.Decode(wire.UpTo(b, 1)) }
 	c.Append = func(b []byte, v V) []byte {
 		longer := codec.Append(b, v)
 		return longer[:len(b)+len(wire.UpTo(longer[len(b):], 1))]
 	}
+
 	return c
 }
 
@@ -78,6 +81,7 @@ func hasUnknown(t reflect.Type) bool {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -100,7 +104,9 @@ func hasFloats(t reflect.Type, seen map[reflect.Type]bool) bool {
 	if seen[t] {
 		return false
 	}
-	switch seen[t] = true; t.Kind() {
+
+	seen[t] = true
+	switch t.Kind() {
 	case reflect.Float32, reflect.Float64:
 		return true
 	case reflect.Pointer, reflect.Slice, reflect.Array, reflect.Map:
@@ -112,6 +118,7 @@ func hasFloats(t reflect.Type, seen map[reflect.Type]bool) bool {
 			}
 		}
 	}
+
 	return false
 }
 
@@ -127,11 +134,13 @@ func refuseNaN(values *wire.VariableValues, op []byte) error {
 	if values == nil || !values.Floats {
 		return nil
 	}
+
 	for _, v := range values.Of(op) {
 		if _, err := values.Recode([]byte(v)); errors.Is(err, wire.ErrNaN) {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -153,17 +162,20 @@ func checkValueVersions(a *wire.Asked) error {
 	if a == nil {
 		return nil
 	}
+
 	k, _ := a.Place.Hosted(a.Variable.Kind())
 	schema, _ := k.Schema()
 	if schema == nil || len(schema.Parts) == 0 || k.Variable() == nil || k.Variable().Values == nil {
 		return nil
 	}
+
 	values := k.Variable().Values
 	for _, v := range values.Of(a.Op) {
 		if err := checkVersions(values, []byte(v), schema.Parts[0].Version()); err != nil { // the first part describes the values
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -178,15 +190,18 @@ func checkVersions(values *wire.VariableValues, stored []byte, own uint32) error
 	if own == 1 {
 		return nil
 	}
+
 	judged, err := values.Recode(stored)
 	if err != nil && version < own { // a refusal would lose an edit that a mended migration can read
 		return fmt.Errorf("the change has a value that this build cannot migrate (%.200v). Fix the silos' migration: %w", err, wire.ErrNotExecuted)
 	}
+
 	for n := uint32(1); err == nil && n < version; n++ { // the caller meets any other error when it decodes the value
 		if !meanTheSame(values, wire.UpTo(stored, n), wire.UpTo(judged, n)) {
 			return errVersionsDiffer
 		}
 	}
+
 	return nil
 }
 
@@ -194,6 +209,7 @@ func meanTheSame(values *wire.VariableValues, a, b []byte) bool {
 	if bytes.Equal(a, b) {
 		return true
 	}
+
 	a, errA := values.Recode(a)
 	b, errB := values.Recode(b)
 	return errA == nil && errB == nil && bytes.Equal(wire.Newest(a), wire.Newest(b))

@@ -49,7 +49,9 @@ var guests = strings.Split("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ
 
 // writes returns the deltas of a variable that gets the values, each in place of the one before.
 func writes(t *testing.T, kind string, values ...[]byte) (deltas [][]byte) {
-	entries, register, list := crdt.NewRegisterMap(verbatim, verbatim), crdt.NewRegister(verbatim), crdt.NewList(verbatim)
+	entries := crdt.NewRegisterMap(verbatim, verbatim)
+	register := crdt.NewRegister(verbatim)
+	list := crdt.NewList(verbatim)
 	as := &crdt.Minter{Actor: 1}
 	for i, v := range values {
 		switch at := int64(i + 1); kind {
@@ -63,6 +65,7 @@ func writes(t *testing.T, kind string, values ...[]byte) (deltas [][]byte) {
 			deltas = append(deltas, delta.Append(nil))
 		}
 	}
+
 	return deltas
 }
 
@@ -81,7 +84,9 @@ func TestAMigrationThatReordersLeavesOneRow(t *testing.T) {
 	} {
 		for _, kind := range sourcesOf(codec) {
 			// A reader of this build decodes the rows. One of another build counts their bytes.
-			feed, decoded, opaque := kind.Variable().NewFeed(), flow.NewMaterialized(kind.Node().Bound.Boxed()), flow.NewMaterialized(verbatim)
+			feed := kind.Variable().NewFeed()
+			decoded := flow.NewMaterialized(kind.Node().Bound.Boxed())
+			opaque := flow.NewMaterialized(verbatim)
 			values := [][]byte{plainNames.Append(nil, guests), codec.Append(nil, guests[1:]), plainNames.Append(nil, guests[2:]), codec.Append(nil, guests[3:])}
 			for i, delta := range writes(t, kind.Name(), values...) {
 				batch, err := feed.Join("", delta)
@@ -100,15 +105,18 @@ func TestTheWayBackChangesNoFeed(t *testing.T) {
 	t.Parallel()
 	codec := migratedNames(sortedNames, reordering())
 	for _, kind := range sourcesOf(codec) {
-		one, other := kind.Variable().NewFeed(), kind.Variable().NewFeed()
+		one := kind.Variable().NewFeed()
+		other := kind.Variable().NewFeed()
 		view := flow.NewMaterialized(kind.Node().Bound.Boxed())
 		same := sortedNames(guests)
-		for i, delta := range writes(t, kind.Name(), plainNames.Append(nil, guests), codec.Append(nil, same), codec.Append(nil, same), plainNames.Append(nil, guests)) {
+		for i, delta := range writes(t, kind.Name(), plainNames.Append(nil, guests),
+			codec.Append(nil, same), codec.Append(nil, same), plainNames.Append(nil, guests)) {
 			batch, err := one.Join("", delta)
 			require.NoError(t, err)
 			again, err := other.Join("", delta)
 			require.NoError(t, err)
 			require.Equal(t, batch, again, "%s: two silos compare the hashes of their feeds", kind.Name())
+
 			born, died, err := view.Apply(batch)
 			require.NoError(t, err)
 			require.Empty(t, died, "%s: all writes have the same value", kind.Name())
@@ -119,11 +127,13 @@ func TestTheWayBackChangesNoFeed(t *testing.T) {
 
 func TestTheFeedOfAListForgetsOnlyRemovedValues(t *testing.T) {
 	t.Parallel()
+
 	feed := ListKind(List[names]("list"), migratedNames(reordering(), sortedNames)).Variable().NewFeed().(*migratingFeed)
 	values := make([][]byte, 1000)
 	for i := range values {
 		values[i] = plainNames.Append(nil, slices.Concat(guests, names{strconv.Itoa(i)}))
 	}
+
 	rows := flow.NewMaterialized(verbatim)
 	for i, delta := range writes(t, "list", values...) {
 		batch, err := feed.Join("", delta)
@@ -137,6 +147,7 @@ func TestTheFeedOfAListForgetsOnlyRemovedValues(t *testing.T) {
 
 func TestAnEarlierBuildReadsTheRowsOfAFeed(t *testing.T) {
 	t.Parallel()
+
 	codec := migratedNames(sortedNames, reordering())
 	feed := RegisterKind(Register[names]("register"), codec).Variable().NewFeed()
 	batch, err := feed.Join("", writes(t, "register", codec.Append(nil, guests))[0])
@@ -148,6 +159,7 @@ func TestAnEarlierBuildReadsTheRowsOfAFeed(t *testing.T) {
 
 func TestVersionsAgreeWhateverOrderTheWayBackHas(t *testing.T) {
 	t.Parallel()
+
 	codec := migratedNames(sortedNames, reordering())
 	values := RegisterKind(Register[names]("register"), codec).Variable().Values
 	stored := codec.Append(nil, guests)
@@ -157,7 +169,9 @@ func TestVersionsAgreeWhateverOrderTheWayBackHas(t *testing.T) {
 
 func TestAMoveFindsAMigratedValueAgain(t *testing.T) {
 	t.Parallel()
-	codec, c := migratedNames(sortedNames, reordering()), candidates{counts: map[encoding]candidate{}}
+
+	codec := migratedNames(sortedNames, reordering())
+	c := candidates{counts: map[encoding]candidate{}}
 	require.True(t, c.take(encode(codec, guests), +1, 1))
 	require.True(t, c.take(encode(codec, guests), -1, 2))
 	require.Empty(t, c.counts, "so the move removes the key")

@@ -78,21 +78,26 @@ func chosen(options []Option) (all Option) {
 			all.replicas = o.replicas
 		}
 	}
+
 	return all
 }
 
 // kind returns the kind of a variable with these options.
 func (o Option) kind(name string, k wire.VariableKind) wire.Kind {
-	if k.Replicas, k.Global = o.replicas, o.global; k.Global && k.Problem == nil {
+	k.Replicas = o.replicas
+	k.Global = o.global
+	if k.Global && k.Problem == nil {
 		k.Problem = whyNotGlobal(k.Lattice)
 	}
 	if m, ok := k.Lattice.(interface{ merges() bool }); o.mergeFields != (ok && m.merges()) && k.Problem == nil {
 		k.Problem = errMergeFields
 	}
+
 	return wire.NewVariable(name, k)
 }
 
-var errMergeFields = errors.New("its generated code does not agree with it about variable.MergeFields. Write that option in the declaration of a Map, and run grainc")
+var errMergeFields = errors.New("its generated code does not agree with it about variable.MergeFields. " +
+	"Write that option in the declaration of a Map, and run grainc")
 
 func whyNotGlobal(l wire.Lattice) error {
 	if _, lends := l.(wire.LendingLattice); lends {
@@ -101,6 +106,7 @@ func whyNotGlobal(l wire.Lattice) error {
 	if typed, ok := l.(interface{ lacksEffect() bool }); ok && typed.lacksEffect() {
 		return errors.New("its type cannot be global, because the ledger makes all global changes. Give the type a method Effect: see crdt.Operation")
 	}
+
 	return nil
 }
 
@@ -147,6 +153,7 @@ func keyTypeOf[K comparable]() *keyType[K] {
 		keys.Text = func(k K) string { return fmt.Sprint(k) }
 		keys.Parse = func(string) (none K, _ error) { return none, err }
 	}
+
 	return &keyType[K]{keys, err}
 }
 
@@ -173,19 +180,23 @@ func (f Family[K, H]) Keys(ctx context.Context, p Place) iter.Seq2[K, error] {
 func allKeys[K comparable](ctx context.Context, p Place, family string, keys *keyType[K]) iter.Seq2[K, error] {
 	return func(yield func(K, error) bool) {
 		var none K
-		texts, err := []string(nil), keys.problem
+		var texts []string
+		err := keys.problem
 		if err == nil {
 			texts, err = wire.Of(p).Keys(ctx, family)
 		}
+
 		if err != nil {
 			yield(none, err)
 			return
 		}
+
 		for _, text := range texts {
 			k, err := keys.Parse(text)
 			if err != nil {
 				err = fmt.Errorf("key %q of %s: %w", text, family, err)
 			}
+
 			if !yield(k, err) || err != nil {
 				return
 			}
@@ -223,6 +234,7 @@ func hostedLattice(h base) (wire.Lattice, error) {
 	if outer, wraps := k.Variable().Lattice.(interface{ inner() wire.Lattice }); wraps {
 		return outer.inner(), nil
 	}
+
 	return k.Variable().Lattice, nil
 }
 
@@ -234,6 +246,7 @@ func lattice[L wire.Lattice](h base) (L, error) {
 		wanted := reflect.New(reflect.TypeOf((*L)(nil)).Elem().Elem()).Interface()
 		err = &otherType{h.id, stateType(wanted), stateType(hosted)}
 	}
+
 	return l, err
 }
 
@@ -271,10 +284,12 @@ func read[L any](ctx context.Context, h base, use func(L)) error {
 			wrong = &otherType{h.id, fmt.Sprintf("%T", none), stateType(o)}
 			return
 		}
+
 		use(typed.state())
 	})
 	if err == nil {
 		err = wrong
 	}
+
 	return err
 }

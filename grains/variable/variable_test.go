@@ -16,7 +16,9 @@ import (
 // A node that was not given a variable, or given another of that name, says so and what to do.
 func TestDeclarationsThatTheNodeDoesNotShare(t *testing.T) {
 	t.Parallel()
-	n, ctx := newNode(1), t.Context()
+
+	n := newNode(1)
+	ctx := t.Context()
 	stranger := variable.Set[string]("test.stranger").On(n.place())
 	for _, err := range []error{
 		stranger.Add(ctx, "a"), stranger.Add(ctx), stranger.Assign(ctx, func(func(string) bool) {}),
@@ -26,6 +28,7 @@ func TestDeclarationsThatTheNodeDoesNotShare(t *testing.T) {
 		require.ErrorContains(t, err, "variable test.stranger: ")
 		require.ErrorContains(t, err, "add the Shared() of its package to this node's Config.Grains")
 	}
+
 	hidden := variable.Set[int64]("test.tags").On(n.place())
 	counter := variable.Counter("test.tags").On(n.place())
 	_, readOther := hidden.All(ctx)
@@ -39,12 +42,15 @@ func TestDeclarationsThatTheNodeDoesNotShare(t *testing.T) {
 
 func TestFamilies(t *testing.T) {
 	t.Parallel()
-	n, ctx := newNode(1), t.Context()
+
+	n := newNode(1)
+	ctx := t.Context()
 	require.Equal(t, wire.NewID("test.tags-by", "-4"), tagsBy.At(n.place(), -4).ID())
 	require.Equal(t, "test.tags-by/-4", tagsBy.At(n.place(), -4).String())
 	require.NoError(t, tagsBy.At(n.place(), -4).Add(ctx, "a"))
 	require.NoError(t, tagsBy.At(n.place(), 7).Add(ctx, "a"))
 	require.NoError(t, tagsBy.At(n.place(), 7).Remove(ctx, "a"))
+
 	keys := func() (all []int64, err error) {
 		for k, err := range tagsBy.Keys(ctx, n.place()) {
 			if err != nil {
@@ -52,11 +58,14 @@ func TestFamilies(t *testing.T) {
 			}
 			all = append(all, k)
 		}
+
 		return all, nil
 	}
+
 	all, err := keys()
 	require.NoError(t, err)
 	require.Equal(t, []int64{-4}, all, "what holds nothing is not there")
+
 	k, err := tagsBy.ParseKey("-4")
 	require.NoError(t, err)
 	require.Equal(t, int64(-4), k)
@@ -80,7 +89,8 @@ func TestFamiliesOfTypesThatAreNoKeys(t *testing.T) {
 	_, err := silo.Start(t.Context(), silo.Config{Grains: []grains.Kind{kind}, Logger: quiet})
 	var refused *silo.ConfigError
 	require.ErrorAs(t, err, &refused)
-	require.EqualError(t, err, `silo: Config.Grains: variable "test.wrong": float64 cannot be a key: a key is a string, an int64, a [16]byte, a type made of one of them, or a struct of them`)
+	require.EqualError(t, err,
+		`silo: Config.Grains: variable "test.wrong": float64 cannot be a key: a key is a string, an int64, a [16]byte, a type made of one of them, or a struct of them`)
 	_, err = cluster.Connect(t.Context(), cluster.Config{Silos: "127.0.0.1:1", Grains: []grains.Kind{kind}, Logger: quiet})
 	require.ErrorContains(t, err, "float64 cannot be a key")
 
@@ -99,6 +109,7 @@ func TestFamiliesOfTypesThatAreNoKeys(t *testing.T) {
 
 func TestDeclaredTwice(t *testing.T) {
 	t.Parallel()
+
 	both := []grains.Kind{variable.SetKind(tags, text), variable.CounterKind(variable.Counter("test.tags"))}
 	_, err := silo.Start(t.Context(), silo.Config{Grains: both, Logger: slog.New(slog.DiscardHandler)})
 	var refused *silo.ConfigError

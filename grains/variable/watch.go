@@ -52,6 +52,7 @@ func (c *Cursor) MarshalBinary() ([]byte, error) {
 	if c.copy != nil {
 		stored.encoded = c.copy.State()
 	}
+
 	return putCursor(nil, &stored), nil
 }
 
@@ -61,6 +62,7 @@ func (c *Cursor) UnmarshalBinary(b []byte) error {
 	if err := takeCursor(b, &next); err != nil {
 		return fmt.Errorf("variable: this is not a cursor: %w", err)
 	}
+
 	*c = next
 	return nil
 }
@@ -86,6 +88,7 @@ func open[L any](h base, c *Cursor) (l watchable[L], state L, err error) {
 	if err != nil {
 		return nil, state, err
 	}
+
 	l, ok := hosted.(watchable[L])
 	if !ok {
 		return nil, state, &otherType{h.id, fmt.Sprintf("%T", state), stateType(hosted)}
@@ -93,15 +96,20 @@ func open[L any](h base, c *Cursor) (l watchable[L], state L, err error) {
 	if c.variable.Kind() != "" && c.variable != h.id {
 		return nil, state, fmt.Errorf("variable %s: the cursor belongs to %s; use one for each variable", h.id, c.variable)
 	}
-	if c.variable = h.id; c.copy == nil {
+
+	c.variable = h.id
+	if c.copy == nil {
 		o := l.New()
 		if len(c.encoded) > 0 {
 			if _, err := o.Join(c.encoded); err != nil {
 				return nil, state, fmt.Errorf("variable %s: the state in the cursor: %w", h.id, err)
 			}
 		}
-		c.copy, c.encoded = o, nil
+
+		c.copy = o
+		c.encoded = nil
 	}
+
 	return l, c.copy.(interface{ state() L }).state(), nil
 }
 
@@ -111,16 +119,19 @@ func watch[L crdt.Lattice[L], V any](ctx context.Context, h base, at *Cursor, st
 }
 
 // watchWith is watch with another function in place of replace.
-func watchWith[L crdt.Lattice[L], V any](ctx context.Context, h base, at *Cursor, step func(state, delta L) (V, bool), reset func(watchable[L], *Cursor, L) (L, V, bool)) iter.Seq2[V, error] {
+func watchWith[L crdt.Lattice[L], V any](ctx context.Context, h base, at *Cursor,
+	step func(state, delta L) (V, bool), reset func(watchable[L], *Cursor, L) (L, V, bool)) iter.Seq2[V, error] {
 	return func(yield func(V, error) bool) {
 		c := cmp.Or(at, new(Cursor))
 		l, state, err := open[L](h, c)
 		for err == nil {
 			first := c.tail.Trail == 0
 			var delta L
-			if delta, err = nextDelta(ctx, h, l, c); err != nil {
+			delta, err = nextDelta(ctx, h, l, c)
+			if err != nil {
 				break
 			}
+
 			var v V
 			var changed bool
 			if c.tail.Reset {
@@ -129,10 +140,12 @@ func watchWith[L crdt.Lattice[L], V any](ctx context.Context, h base, at *Cursor
 			} else {
 				v, changed = step(state, delta)
 			}
+
 			if (changed || first) && !yield(v, nil) {
 				return
 			}
 		}
+
 		var none V
 		yield(none, err)
 	}
@@ -143,6 +156,7 @@ func watchWith[L crdt.Lattice[L], V any](ctx context.Context, h base, at *Cursor
 func replace[L crdt.Lattice[L], V any](l watchable[L], c *Cursor, whole L, step func(state, delta L) (V, bool)) (state L, v V, changed bool) {
 	stateOf := func(o wire.Object) L { return o.(interface{ state() L }).state() }
 	old := stateOf(c.copy)
+
 	// A step from the empty state gives the whole value, once of the old state and once of the new.
 	before, _ := step(stateOf(l.New()), old)
 	c.copy = l.New()
@@ -157,6 +171,7 @@ func replace[L crdt.Lattice[L], V any](l watchable[L], c *Cursor, whole L, step 
 	default:
 		changed = !old.Equal(state)
 	}
+
 	return state, v, changed
 }
 
@@ -165,24 +180,36 @@ func nextDelta[L crdt.Lattice[L]](ctx context.Context, h base, l watchable[L], c
 	if wire.BlockOf(ctx) != nil {
 		return delta, fmt.Errorf("variable %s: waiting in an atomic block: %w: wait before the block", h.id, wire.ErrUnsupported)
 	}
+
 	for answered := time.Now(); ctx.Err() == nil; {
 		if rest := c.tail.Novelties; len(rest) > 0 {
 			c.tail.Novelties = rest[1:]
 			return l.decode(rest[0])
 		}
-		tail, whole, asked := c.tail, false, time.Now()
+
+		tail := c.tail
+		whole := false
+		asked := time.Now()
 		err := withoutTurn(ctx, func(ctx context.Context) error {
 			ctx = wire.WithConsistency(ctx, func(c *wire.Consistency) { c.Tail = &tail })
-			err := read(ctx, h, func(state L) { delta, whole = state.Clone(), true })
+			err := read(ctx, h, func(state L) {
+				delta = state.Clone()
+				whole = true
+			})
+
 			// An answer without news may have come at once, from a replica that lets no more watchers wait.
 			if err == nil && !whole && len(tail.Novelties) == 0 {
 				backoff.Sleep(ctx, watchPoll-time.Since(asked))
 			}
+
 			return err
 		})
+
 		switch {
 		case err == nil:
-			if c.tail, answered = tail, time.Now(); whole {
+			c.tail = tail
+			answered = time.Now()
+			if whole {
 				return delta, nil
 			}
 		case ctx.Err() != nil: // the loop ends with that error
@@ -192,6 +219,7 @@ func nextDelta[L crdt.Lattice[L]](ctx context.Context, h base, l watchable[L], c
 			backoff.Sleep(ctx, watchPause)
 		}
 	}
+
 	return delta, ctx.Err()
 }
 
@@ -201,11 +229,14 @@ func withoutTurn(ctx context.Context, wait func(context.Context) error) (err err
 	if ctx.Value(wire.StreamKey{}) == nil {
 		return wait(ctx)
 	}
+
 	wire.AwaitNext(ctx, func(leaving <-chan struct{}) bool {
 		inner, cancel := context.WithCancel(context.WithValue(ctx, wire.StreamKey{}, nil))
 		defer cancel()
+
 		done := make(chan error, 1) // one: nobody waits to send it
 		go func() { done <- wait(inner) }()
+
 		select {
 		case err = <-done:
 			return false
@@ -216,5 +247,6 @@ func withoutTurn(ctx context.Context, wait func(context.Context) error) (err err
 			return true
 		}
 	})
+
 	return err
 }

@@ -49,27 +49,33 @@ func watched[V any](t *testing.T, watch watching[V], show func(V) any) func(want
 	next := func() bool {
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 		defer cancel()
+
 		if len(got)%2 == 0 {
 			b, err := at.MarshalBinary()
 			require.NoError(t, err)
 			at = new(variable.Cursor)
 			require.NoError(t, at.UnmarshalBinary(b))
 		}
+
 		for v, err := range watch(ctx, at) {
 			if err != nil {
 				require.ErrorIs(t, err, context.DeadlineExceeded)
 				continue
 			}
+
 			var printed any = v
 			if show != nil {
 				printed = show(v)
 			}
+
 			got = append(got, fmt.Sprint(printed))
 			return true
 		}
+
 		return false
 	}
 	require.True(t, next())
+
 	return func(want string, writes ...error) {
 		t.Helper()
 		require.NoError(t, errors.Join(writes...))
@@ -87,29 +93,40 @@ func TestAWatchYieldsEachChangeInOrder(t *testing.T) {
 
 func watchEveryType(t *testing.T, p variable.Place) {
 	ctx := t.Context()
-	n, g, b := hits.On(p), shown.On(p), stock.On(p)
+	n := hits.On(p)
+	g := shown.On(p)
+	b := stock.On(p)
 	watched(t, n.Watch, nil)("0, 2, 0, 5", n.Add(ctx, 2), n.Add(ctx, -2), n.Add(ctx, 5))
 	watched(t, g.Watch, nil)("0, 2, 5", g.Add(ctx, 2), g.Add(ctx, 0), g.AddOnce(ctx, new(variable.Once), 3))
 	require.ErrorContains(t, g.AddOnce(ctx, nil, 3), "the Once is nil")
 	watched(t, b.Watch, nil)("0, 5, 3", b.Add(ctx, 5), b.Give(ctx, 7, 1), b.Take(ctx, 2))
 
-	ew, dw := lights.On(p), alarm.On(p)
+	ew := lights.On(p)
+	dw := alarm.On(p)
 	watched(t, ew.Watch, nil)("false, true, false", ew.Enable(ctx), ew.Disable(ctx))
 	watched(t, dw.Watch, nil)("false, true, false", dw.Enable(ctx), dw.Disable(ctx))
 
-	r, mv, of := title.On(p), answers.On(p), release.On(p)
+	r := title.On(p)
+	mv := answers.On(p)
+	of := release.On(p)
 	watched(t, r.Watch, nil)(", b, a", r.Set(ctx, "b"), r.Set(ctx, "a"))
 	watched(t, mv.Watch, nil)("[], [b], [a]", mv.Set(ctx, "b"), mv.Set(ctx, "a"))
-	watched(t, of.Watch, func(r *crdt.MaxRegister[int64]) any { v, _ := r.Get(); return v })(
+	watched(t, of.Watch, func(r *crdt.MaxRegister[int64]) any {
+		v, _ := r.Get()
+		return v
+	})(
 		"0, 2, 3", of.Join(ctx, version(2)), of.Join(ctx, version(1)), of.Join(ctx, version(3)))
 
-	s, rw, gs := tags.On(p), banned.On(p), seen.On(p)
+	s := tags.On(p)
+	rw := banned.On(p)
+	gs := seen.On(p)
 	const changes = "{[] []}, {[a] []}, {[b] [a]}, {[a] []}"
 	watched(t, s.Watch, nil)(changes, s.Add(ctx, "a"), s.Add(ctx, "a"), s.Change(ctx, []string{"b"}, []string{"a"}), s.Add(ctx, "a"))
 	watched(t, rw.Watch, nil)(changes, rw.Add(ctx, "a"), rw.Add(ctx, "a"), rw.Change(ctx, []string{"b"}, []string{"a"}), rw.Add(ctx, "a"))
 	watched(t, gs.Watch, nil)("{[] []}, {[a] []}, {[b] []}", gs.Add(ctx, "a"), gs.Add(ctx, "a", "b"))
 
-	m, or := prices.On(p), carts.On(p)
+	m := prices.On(p)
+	or := carts.On(p)
 	watched(t, m.Watch, nil)("{[] []}, {[{a 1}] []}, {[{a 2}] [{a 1}]}, {[] [{a 2}]}", m.Set(ctx, "a", 1), m.Set(ctx, "a", 2), m.Remove(ctx, "a"))
 	one := func(n *crdt.CounterStore, as *crdt.Minter) crdt.Change[*crdt.CounterStore] { return n.Add(as, 1) }
 	watched(t, or.Watch, func(m *crdt.ORMap[string, *crdt.CounterStore]) any { return m.Len() })(
@@ -122,13 +139,16 @@ func TestAWatchOutlivesEachSilo(t *testing.T) {
 		values := make(chan uint64)
 		go func() {
 			defer close(values)
+
 			for n, err := range shown.On(c).Watch(t.Context(), nil) {
 				assert.NoError(t, err)
-				if values <- n; n == 3 {
+				values <- n
+				if n == 3 {
 					return
 				}
 			}
 		}()
+
 		require.Zero(t, <-values)
 		for i := range 3 {
 			synctest.Wait()

@@ -16,11 +16,13 @@ func RunOrAbandon(ctx context.Context, f func()) (returned bool) {
 		defer close(done)
 		f()
 	}()
+
 	select {
 	case <-done:
 		return true
 	case <-ctx.Done():
 	}
+
 	select {
 	case <-done:
 		return true

@@ -14,12 +14,14 @@ func (a Access) String() string {
 	if a.Principal != "" {
 		who = a.Principal
 	}
+
 	switch {
 	case !a.Variable.IsZero():
 		return who + " writing " + a.Variable.String()
 	case a.Method == "":
 		return who + " changing " + a.Grain.String() + " in an atomic block of its own"
 	}
+
 	return who + " calling " + a.Grain.String() + "." + a.Method
 }
 
@@ -37,11 +39,13 @@ func (r Reading) String() string {
 	if r.Principal != "" {
 		who = r.Principal
 	}
+
 	switch {
 	case r.View != "":
 		return who + " following " + r.View
 	case r.Keys:
 		return who + " listing the keys of " + r.Variable.Kind()
 	}
+
 	return who + " reading " + r.Variable.String()
 }

@@ -19,5 +19,6 @@ func DeleteAccount(ctx context.Context, e Engine, principal string) error {
 	case BlockOf(ctx) != nil:
 		return fmt.Errorf("a transaction cannot delete an account, because it could not undo that. Call a durable method that deletes it: %w", ErrUnsupported)
 	}
+
 	return d.DeleteAccount(ctx, principal)
 }

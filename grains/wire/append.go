@@ -80,6 +80,7 @@ func AppendMoment(b []byte, v time.Time) []byte {
 	if nano := v.Nanosecond(); nano != 0 {
 		b = AppendVarint(append(b, 2<<3), ZigZag(nano))
 	}
+
 	b[at] = byte(len(b) - at - 1)
 	return b
 }
@@ -101,6 +102,7 @@ func sealLong(b []byte, at int) []byte {
 	b = append(b, head[1:]...)
 	copy(b[at-1+len(head):], b[at:at+size])
 	copy(b[at-1:], head)
+
 	return b
 }
 
@@ -122,6 +124,7 @@ func PackBools[T ~bool](b []byte, v []T) []byte {
 			b = append(b, 0)
 		}
 	}
+
 	return b
 }
 

@@ -102,6 +102,7 @@ func (a *Asked) Value(key any) any {
 	case ValuesKey:
 		return ValuesOf(a.Context).Onward()
 	}
+
 	return a.Context.Value(key)
 }
 
@@ -133,20 +134,27 @@ type Carrier interface {
 // Arguments decodes the arguments of a call: one value, or a struct of several. For a request that stores a durable call, it
 // returns the arguments of the stored method. It sets Looked.
 func (a *Asked) Arguments() (any, error) {
-	if a.Looked.Store(true); a.Early {
+	a.Looked.Store(true)
+	if a.Early {
 		return nil, ErrNoArguments
 	}
-	called, args := a.Method, a.Args
+
+	called := a.Method
+	args := a.Args
 	if IsAboutReminders(called) {
 		c, err := decodeReminderChange(args)
 		if err != nil || !c.Post || c.clear {
 			return nil, ErrNoArguments
 		}
-		called, args = a.Kind.Grain().Method(c.Method), c.Args
+
+		called = a.Kind.Grain().Method(c.Method)
+		args = c.Args
 	}
+
 	if m, ok := called.(interface{ arguments([]byte) (any, error) }); ok {
 		return m.arguments(args)
 	}
+
 	return nil, ErrNoArguments
 }
 
@@ -163,12 +171,15 @@ func (m *StreamMethod[A, R]) arguments(b []byte) (any, error) {
 	if err == nil && !p.first() {
 		return nil, ErrNoArguments
 	}
+
 	var a A
 	if err == nil {
 		a, err = m.Args.Decode(p.args)
 	}
+
 	if err != nil {
 		return nil, &BadArguments{m.Name, err}
 	}
+
 	return a, nil
 }

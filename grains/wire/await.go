@@ -37,11 +37,13 @@ func Receive[T any](ctx context.Context, from <-chan T) (v T, ok bool) {
 	if ctx.Err() != nil {
 		return v, false
 	}
+
 	select {
 	case v, ok = <-from:
 		return v, ok
 	default:
 	}
+
 	await(ctx, func(leaving <-chan struct{}) (left bool) {
 		select {
 		case v, ok = <-from:
@@ -49,8 +51,10 @@ func Receive[T any](ctx context.Context, from <-chan T) (v T, ok bool) {
 		case <-leaving:
 			left = true
 		}
+
 		return left
 	})
+
 	return v, ok
 }
 
@@ -62,11 +66,13 @@ func await(ctx context.Context, wait func(leaving <-chan struct{}) (left bool)) 
 		_ = wait(nil)
 		return
 	}
+
 	left := false
 	stream, _ := ctx.Value(StreamKey{}).(waitingStream)
 	if stream != nil {
 		stream.beginWait()
 	}
+
 	host.Await(ctx, func(leaving <-chan struct{}) { left = wait(leaving) })
 	if stream != nil {
 		stream.endWait(left)
@@ -97,6 +103,7 @@ func (s *source[A, R]) beginWait() {
 func (s *source[A, R]) endWait(left bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.since = time.Now()
 	if left {
 		s.abort(errGone)

@@ -74,6 +74,7 @@ func (b Background) Limit() time.Duration {
 	case b.Timeout < 0:
 		return 50 * 365 * 24 * time.Hour
 	}
+
 	return b.Timeout
 }
 
@@ -105,6 +106,7 @@ type background struct {
 func (b background) Call(ctx context.Context, to ID, inv Invocation) error {
 	bounded, cancel := context.WithTimeout(WithCause(ctx, b.Position), b.Longest())
 	defer cancel()
+
 	var err error
 	returned := RunOrAbandon(bounded, func() {
 		err = callCheckingDepth(WithoutDeadline(bounded), b.Engine, to, &BackgroundCall{inv, b.Background, b.may})
@@ -117,6 +119,7 @@ func (b background) Call(ctx context.Context, to ID, inv Invocation) error {
 	case ctx.Err() != nil:
 		return &CallError{To: to, Method: inv.Method().Info().Name, Cause: ErrUnknown, Detail: "the silo has stopped waiting for it", Ended: ctx.Err()}
 	}
+
 	return fmt.Errorf("%s has not answered within the timeout of %v. Make the method and OnActivate return when their context ends: %w",
 		to, b.Limit(), context.DeadlineExceeded)
 }
@@ -164,6 +167,7 @@ func Interrupted(err error, lostSilo func(callee ID) bool) bool {
 	case call.Ended == nil && errors.Is(call, ErrUnknown): // the connection broke, or the called turn was fenced
 		return true
 	}
+
 	// A timeout or a refusal may just as well come from a grain that is slow or overloaded.
 	return lostSilo(call.To)
 }

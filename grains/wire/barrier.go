@@ -19,7 +19,9 @@ type Barrier struct {
 func (b *Barrier) Bar(why error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.why.Store(&why); why != nil {
+
+	b.why.Store(&why)
+	if why != nil {
 		for cancel := range b.waiting {
 			(*cancel)(why)
 		}
@@ -40,12 +42,14 @@ func (b *Barrier) UntilBarred(ctx context.Context) (_ context.Context, done func
 	ctx, cancel := context.WithCancelCause(ctx)
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	if err := b.Barred(); err != nil {
 		cancel(err)
 	}
 	if b.waiting == nil {
 		b.waiting = map[*context.CancelCauseFunc]struct{}{}
 	}
+
 	b.waiting[&cancel] = struct{}{}
 	return ctx, func() {
 		b.mu.Lock()

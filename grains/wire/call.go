@@ -62,14 +62,19 @@ func (t Traits) String() string {
 	for _, one := range []struct {
 		is   bool
 		name string
-	}{{t.ReadOnly, "readonly"}, {t.Reentrant, "reentrant"}, {t.OneWay, "oneway"}, {t.Idempotent, "idempotent"}, {t.Stream, "stream"}, {t.Reminder, "reminder"}, {t.Durable, "durable"}} {
+	}{
+		{t.ReadOnly, "readonly"}, {t.Reentrant, "reentrant"}, {t.OneWay, "oneway"}, {t.Idempotent,
+			"idempotent"}, {t.Stream, "stream"}, {t.Reminder, "reminder"}, {t.Durable, "durable"},
+	} {
 		if one.is {
 			set = append(set, one.name)
 		}
 	}
+
 	if set == nil {
 		return "none"
 	}
+
 	return strings.Join(set, ", ")
 }
 
@@ -163,13 +168,16 @@ func (m *Method[A, R]) Serve(ctx context.Context, impl any, args, b []byte) ([]b
 	if err != nil {
 		return nil, &BadArguments{m.Name, err}
 	}
+
 	if m.BindArgs != nil {
 		a = m.BindArgs(engineOf(impl), a)
 	}
+
 	r, err := m.Do(ctx, impl, a)
 	if err != nil {
 		return nil, insideBlock(ctx, err)
 	}
+
 	return encode(m.Result, b, r)
 }
 
@@ -195,19 +203,25 @@ func (c *call[A, R]) Run(ctx context.Context, impl any) error {
 	if err != nil {
 		return &unsendable{err}
 	}
+
 	if c.m.BindArgs != nil {
 		a = c.m.BindArgs(engineOf(impl), a)
 	}
+
 	r, err := c.m.Do(ctx, impl, a)
 	if err != nil {
 		return localError(ctx, insideBlock(ctx, err), c.m.Errors)
 	}
-	if c.result, err = duplicate(c.m.Result, r); err != nil {
+
+	c.result, err = duplicate(c.m.Result, r)
+	if err != nil {
 		return MethodError(err, c.m.Errors)
 	}
+
 	if kept := keptReplyOf(ctx); kept != nil {
 		kept.CompareReply(c.m.Result.Append(nil, c.result))
 	}
+
 	return nil
 }
 
@@ -248,6 +262,7 @@ func Describe(inv Invocation) (method string, traits *Traits) {
 		method, traits, _ = c.describe()
 		return method, traits
 	}
+
 	t := inv.Traits()
 	return inv.Method().Info().Name, &t
 }

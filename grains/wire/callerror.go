@@ -59,6 +59,7 @@ func (e *CallError) text(advice string) string {
 	if e.Method != "" {
 		b.WriteString("." + e.Method)
 	}
+
 	b.WriteString(": ")
 	detail := e.Detail
 	if errors.Is(e.Cause, ErrUnknown) || errors.Is(e.Cause, ErrNotExecuted) {
@@ -73,6 +74,7 @@ func (e *CallError) text(advice string) string {
 	if !e.Call.IsZero() {
 		fmt.Fprintf(&b, advice, e.Call)
 	}
+
 	return b.String()
 }
 
@@ -85,9 +87,11 @@ func WithoutFate(text string) string {
 		for _, fate := range []error{ErrNotExecuted, ErrUnknown} {
 			short = strings.TrimSuffix(strings.TrimSuffix(short, fate.Error()), ": ")
 		}
+
 		if short == text {
 			return text
 		}
+
 		text = short
 	}
 }
@@ -119,7 +123,12 @@ func MarkEnded(ctx context.Context, err error) error {
 // NotActivated returns the error of a call whose grain failed to activate with err. The call did not run, whatever err says
 // about calls that OnActivate made. It panics if a method of err does.
 func NotActivated(to ID, method string, err error, t *ErrorTable) *CallError {
-	return &CallError{To: to, Method: method, Cause: fmt.Errorf("%w: %w", ErrNotExecuted, errorForCaller(err, t, methodNotRun)), Detail: activating + to.String()}
+	return &CallError{
+		To:     to,
+		Method: method,
+		Cause:  fmt.Errorf("%w: %w", ErrNotExecuted, errorForCaller(err, t, methodNotRun)),
+		Detail: activating + to.String(),
+	}
 }
 
 // maxCallDepth bounds how deep CallErrors inside of CallErrors are encoded and decoded.
@@ -144,12 +153,14 @@ func (e *CallError) append(b []byte, own bool, t *ErrorTable, f fate, depth int)
 	if e.Cause != nil {
 		m.cause = appendErrorAt(nil, e.Cause, t, f, depth+1)
 	}
+
 	switch {
 	case errors.Is(e.Ended, context.Canceled):
 		m.ended = endedCanceled
 	case e.Ended != nil:
 		m.ended = endedDeadline
 	}
+
 	return putCallError(b, &m)
 }
 
@@ -161,11 +172,13 @@ func decodeCallError(f Field, t *ErrorTable, depth int) (*CallError, error) {
 	} else {
 		e.Cause = &RemoteError{"for a reason that is not known here"}
 	}
+
 	switch {
 	case m.ended == endedCanceled:
 		e.Ended = context.Canceled
 	case m.ended != 0:
 		e.Ended = context.DeadlineExceeded
 	}
+
 	return e, err
 }

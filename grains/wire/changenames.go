@@ -17,9 +17,11 @@ func (n *ChangeNames) Next(op []byte) uint64 {
 	if n.equal == nil {
 		n.equal = map[uint64]uint64{}
 	}
+
 	hash := xxh3.Hash(op)
 	before := n.equal[hash]
 	n.equal[hash]++
 	const names = 1<<62/crdt.BlockDots - 1
+
 	return (xxh3.HashSeed(op, before)%names + 1) * crdt.BlockDots
 }

@@ -99,7 +99,10 @@ func PutTime(b []byte, v time.Time) []byte { return AppendTime(b, 1, v) }
 
 // TakeBool decodes a boolean in field 1.
 func TakeBool[T ~bool](b []byte) (T, error) {
-	return take(b, varintFirst, func(r Reader) (T, Reader) { v := T(r.Bool()); return v, r })
+	return take(b, varintFirst, func(r Reader) (T, Reader) {
+		v := T(r.Bool())
+		return v, r
+	})
 }
 
 // TakeInt decodes a signed integer in field 1.
@@ -108,7 +111,11 @@ func TakeInt[T Signed](b []byte) (T, error) {
 	if v := protowire.DecodeZigZag(u); ok && int64(T(v)) == v {
 		return T(v), nil
 	}
-	return take(b, varintFirst, func(r Reader) (T, Reader) { v := ReadInt[T](&r); return v, r })
+
+	return take(b, varintFirst, func(r Reader) (T, Reader) {
+		v := ReadInt[T](&r)
+		return v, r
+	})
 }
 
 // TakeUint decodes an unsigned integer in field 1.
@@ -116,27 +123,43 @@ func TakeUint[T Unsigned](b []byte) (T, error) {
 	if v, ok := onlyVarint(b); ok && uint64(T(v)) == v {
 		return T(v), nil
 	}
-	return take(b, varintFirst, func(r Reader) (T, Reader) { v := ReadUint[T](&r); return v, r })
+
+	return take(b, varintFirst, func(r Reader) (T, Reader) {
+		v := ReadUint[T](&r)
+		return v, r
+	})
 }
 
 // TakeFloat32 decodes a float32 in field 1.
 func TakeFloat32[T ~float32](b []byte) (T, error) {
-	return take(b, fixed32First, func(r Reader) (T, Reader) { v := T(r.Float32()); return v, r })
+	return take(b, fixed32First, func(r Reader) (T, Reader) {
+		v := T(r.Float32())
+		return v, r
+	})
 }
 
 // TakeFloat64 decodes a float64 in field 1.
 func TakeFloat64[T ~float64](b []byte) (T, error) {
-	return take(b, fixed64First, func(r Reader) (T, Reader) { v := T(r.Float64()); return v, r })
+	return take(b, fixed64First, func(r Reader) (T, Reader) {
+		v := T(r.Float64())
+		return v, r
+	})
 }
 
 // TakeString decodes a string in field 1.
 func TakeString[T ~string](b []byte) (T, error) {
-	return take(b, bytesFirst, func(r Reader) (T, Reader) { v := T(r.Text()); return v, r })
+	return take(b, bytesFirst, func(r Reader) (T, Reader) {
+		v := T(r.Text())
+		return v, r
+	})
 }
 
 // TakeBytes decodes bytes in field 1.
 func TakeBytes[T ~[]byte](b []byte) (T, error) {
-	return take(b, bytesFirst, func(r Reader) (T, Reader) { v := T(r.Blob()); return v, r })
+	return take(b, bytesFirst, func(r Reader) (T, Reader) {
+		v := T(r.Blob())
+		return v, r
+	})
 }
 
 // TakeTime decodes a time in field 1.
@@ -297,14 +320,17 @@ func At(step string, err error) error {
 	if err == nil {
 		return nil
 	}
+
 	inner, ok := err.(*PathError)
 	if !ok {
 		return &PathError{step, err}
 	}
+
 	// A path that went through a recursive type is cut, so that hostile bytes do not make it long.
 	if strings.Count(inner.Path, ".") > 8 {
 		return inner
 	}
+
 	return &PathError{step + "." + inner.Path, inner.Err}
 }
 

@@ -36,6 +36,7 @@ func FillArray[T any](to, from []T) error {
 	if len(from) != len(to) {
 		return fmt.Errorf("%d elements where %d are expected", len(from), len(to))
 	}
+
 	copy(to, from)
 	return nil
 }
@@ -46,6 +47,7 @@ func AppendMap[K comparable, V any](b []byte, n protowire.Number, v map[K]V, key
 	if len(v) == 0 {
 		return b
 	}
+
 	if len(v) == 1 {
 		for k, e := range v {
 			b = append(protowire.AppendTag(b, n, protowire.BytesType), 0)
@@ -54,12 +56,15 @@ func AppendMap[K comparable, V any](b []byte, n protowire.Number, v map[K]V, key
 			b = Sealed(value(append(b, 2<<3|2, 0), e), len(b)+2)
 			b = Sealed(b, at)
 		}
+
 		return b
 	}
+
 	type entry struct {
 		key      K
 		from, to int // of the encoded key
 	}
+
 	s := NewScratch()
 	arena := s.Bytes()
 	entries := make([]entry, 0, len(v))
@@ -68,6 +73,7 @@ func AppendMap[K comparable, V any](b []byte, n protowire.Number, v map[K]V, key
 		arena = key(arena, k)
 		entries = append(entries, entry{k, from, len(arena)})
 	}
+
 	slices.SortFunc(entries, func(x, y entry) int { return bytes.Compare(arena[x.from:x.to], arena[y.from:y.to]) })
 	for _, e := range entries {
 		b = append(protowire.AppendTag(b, n, protowire.BytesType), 0)
@@ -76,6 +82,7 @@ func AppendMap[K comparable, V any](b []byte, n protowire.Number, v map[K]V, key
 		b = Sealed(value(append(b, 2<<3|2, 0), v[e.key]), len(b)+2)
 		b = Sealed(b, at)
 	}
+
 	s.release(arena)
 	return b
 }
@@ -86,6 +93,7 @@ func CloneSlice[S ~[]T, T any](v S, clone func(T) T) S {
 	if len(v) == 0 {
 		return nil
 	}
+
 	c := make(S, len(v))
 	copy(c, v)
 	if clone != nil {
@@ -93,6 +101,7 @@ func CloneSlice[S ~[]T, T any](v S, clone func(T) T) S {
 			c[i] = clone(c[i])
 		}
 	}
+
 	return c
 }
 
@@ -101,6 +110,7 @@ func CloneMap[M ~map[K]V, K comparable, V any](v M, clone func(V) V) M {
 	if len(v) == 0 {
 		return nil
 	}
+
 	c := make(M, len(v))
 	for k, e := range v {
 		if clone != nil {
@@ -108,6 +118,7 @@ func CloneMap[M ~map[K]V, K comparable, V any](v M, clone func(V) V) M {
 		}
 		c[k] = e
 	}
+
 	return c
 }
 
@@ -116,9 +127,11 @@ func ClonePointer[T any](v *T, clone func(T) T) *T {
 	if v == nil {
 		return nil
 	}
+
 	c := *v
 	if clone != nil {
 		c = clone(c)
 	}
+
 	return &c
 }

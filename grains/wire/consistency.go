@@ -28,6 +28,7 @@ func (l Level) Of(n int) int {
 	case Majority:
 		return n/2 + 1
 	}
+
 	return n
 }
 

@@ -43,5 +43,6 @@ func deleterOf(ctx context.Context, e Engine, variable ID) (VariableDeleter, err
 	case BlockOf(ctx) != nil:
 		return nil, fmt.Errorf("variable %v: an atomic block could not undo its deletion. Delete it after the block: %w", variable, ErrUnsupported)
 	}
+
 	return d, nil
 }

@@ -50,10 +50,12 @@ func DenialReason(err error) string {
 	if d, ok := errors.AsType[reasonedError](err); ok {
 		return d.DenialReason()
 	}
+
 	call, ok := errors.AsType[*CallError](err)
 	if !ok || call.Cause != ErrDenied {
 		return ""
 	}
+
 	// A silo answers a call with the text of its Denial. That has the grain, perhaps a method, and then the reason.
 	_, afterGrain, _ := strings.Cut(call.Detail, " "+call.To.String())
 	_, reason, _ := strings.Cut(afterGrain, ": ")

@@ -162,6 +162,7 @@ func (o Outcome) String() string {
 	case Forgotten:
 		return "forgotten"
 	}
+
 	return "none"
 }
 

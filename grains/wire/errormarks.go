@@ -111,6 +111,7 @@ func chainOf(err error) []error {
 			}
 		}
 	}
+
 	return chain
 }
 
@@ -134,13 +135,16 @@ func marksOf(err error, chain []error, t *ErrorTable) []errorMark {
 				add(mark)
 			}
 		}
+
 		if len(marks) == maxMarks || !needsMark(part, t) || !errors.Is(err, part) {
 			continue
 		}
+
 		if mark, ok := markOf(part); ok {
 			add(mark)
 		}
 	}
+
 	return marks
 }
 
@@ -341,11 +345,13 @@ func withoutMarks(encoded []byte) []byte {
 				}
 				call = append(call, raw...)
 			})
+
 			kept = appendMessage(kept, errCallError, call)
 		case f.Number < errMark || f.Number > errInvalid:
 			kept = append(kept, raw...)
 		}
 	})
+
 	return kept
 }
 

@@ -48,28 +48,33 @@ var (
 	// ErrOutsideBlock: a block is open in this turn, and the context that was passed is not the block's.
 	ErrOutsideBlock = errors.New("the context does not belong to the open atomic block. Pass the ctx that the block's function received")
 	// ErrNestedUpdate: a state was updated from inside of its own Update, which has taken nothing.
-	ErrNestedUpdate = errors.New("the state was updated within its own Update, which would undo that: make calls that may come back to the grain before Update or after it")
+	ErrNestedUpdate = errors.New("the state was updated within its own Update, which would undo that: " +
+		"make calls that may come back to the grain before Update or after it")
 	// ErrReadOnly: a method with //grain:readonly has tried to change its grain's state.
 	ErrReadOnly = errors.New("a readonly method changes no state: take the directive //grain:readonly off the method")
 	// ErrSaveInBlock: durable state was saved inside an atomic block.
-	ErrSaveInBlock = errors.New("durable state cannot be saved inside an atomic block, because it would stay if the block is undone: save it before or after the block, or use a txn.State")
+	ErrSaveInBlock = errors.New("durable state cannot be saved inside an atomic block, because it would stay if the block is undone: " +
+		"save it before or after the block, or use a txn.State")
 	// ErrAborted: the atomic block had no effect; trying again is safe.
 	ErrAborted = errors.New("the atomic block was aborted")
 	// ErrClientGone: the ledger no longer remembers the block's id, or the client number in that id. The coordinator that
 	// had the number gets another.
 	ErrClientGone = errors.New("the coordinator's client number has ended")
 	// ErrUnbound: a state field of a struct that no silo made.
-	ErrUnbound = errors.New("the grain was not made by a silo. Get a reference from the generated Get function; in tests, from a cluster of package graintest. If a state is new, run go generate. In a constructor, move this to OnActivate")
+	ErrUnbound = errors.New("the grain was not made by a silo. Get a reference from the generated Get function; in tests, " +
+		"from a cluster of package graintest. If a state is new, run go generate. In a constructor, move this to OnActivate")
 	// ErrDecode: bytes that are no encoding of what was expected.
 	ErrDecode = errors.New("cannot decode")
 	// ErrReplyLost: the atomic block of a retried call is committed, but its reply was not kept.
-	ErrReplyLost = errors.New("the call has committed, but its reply was not kept. A reply is kept if the method returns the result of its only writing transaction")
+	ErrReplyLost = errors.New("the call has committed, but its reply was not kept. " +
+		"A reply is kept if the method returns the result of its only writing transaction")
 	// ErrDenied: the silos' Config.Authorize refused it; it was not executed, and asking again does not
 	// help.
 	ErrDenied = errors.New("not authorized")
 	// ErrNoLease: the call did not run, because the silos that it reached have no lease: they are cut off
 	// from most of the others, and only those may serve grains. It is an ErrNotExecuted too.
-	ErrNoLease = fmt.Errorf("the silo does not reach a majority of the silos, which serving grains requires. Call from another silo, or later: %w", ErrNotExecuted)
+	ErrNoLease = fmt.Errorf("the silo does not reach a majority of the silos, which serving grains requires. Call from another silo, or later: %w",
+		ErrNotExecuted)
 	// ErrFenced: the silo may not run the turn any more: its lease has run out, or another silo has the grain. It never
 	// travels: the caller is told ErrUnknown.
 	ErrFenced = errors.New("the silo has lost the right to run this turn, which has no further effect. Return")
@@ -89,7 +94,8 @@ var (
 	// decided. It is an ErrNotExecuted too.
 	ErrOneWayInBlock = fmt.Errorf("a one-way call cannot be part of an atomic block. Make it after the block: %w", ErrNotExecuted)
 	// ErrUnfinishedCall: an atomic block, or a method in its transaction, returned while one of its calls was still running.
-	ErrUnfinishedCall = errors.New("an atomic block, or a method that it called, returned while one of its calls was still running. Wait for all goroutines, or use grains.Parallel")
+	ErrUnfinishedCall = errors.New("an atomic block, or a method that it called, returned while one of its calls was still running. " +
+		"Wait for all goroutines, or use grains.Parallel")
 	// ErrWrongRetry: the context of txn.Retry was used for something other than the call that its id names. Nothing has run.
 	ErrWrongRetry = errors.New("txn.Retry repeats only the call that its id names. Pass its context to that call alone")
 	// ErrUnsupported: this kind of node cannot serve the request.
@@ -167,6 +173,7 @@ func (t *ErrorTable) decode(number uint64, payload []byte) (cause, err error) {
 			return e.decode(payload)
 		}
 	}
+
 	return nil, nil
 }
 
@@ -251,6 +258,7 @@ func (f fate) allows(known error) bool {
 	case f == methodNotRun && known == ErrUnknown, f == methodChanged && known == ErrAborted:
 		return false
 	}
+
 	return !errors.Is(known, ErrNotExecuted)
 }
 
@@ -302,17 +310,21 @@ func unserved(err error) bool {
 	if err == nil {
 		return false
 	}
+
 	if hasTooManyParts(err) {
 		err = flatten(err)
 	}
+
 	if !errors.Is(err, ErrNotExecuted) && !errors.Is(err, errUnserved) || errors.Is(err, ErrAborted) {
 		return false
 	}
+
 	for _, lasting := range []error{ErrTooLarge, ErrNoSuchMethod, ErrOneWayInBlock, ErrNotActive} {
 		if errors.Is(err, lasting) {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -398,6 +410,7 @@ func decodeError(b []byte, t *ErrorTable, depth int) error {
 		if len(e.causes) > maxCauses {
 			return f.Errorf("more than %d causes", maxCauses)
 		}
+
 		switch f.Number {
 		case errText:
 			s, err := f.String()
@@ -408,9 +421,11 @@ func decodeError(b []byte, t *ErrorTable, depth int) error {
 				if len(e.causes) > maxCauses {
 					return f.Errorf("more than %d causes", maxCauses)
 				}
+
 				if n < uint64(len(frameworkErrors)) && frameworkErrors[n] != nil {
 					e.causes = append(e.causes, frameworkErrors[n])
 				}
+
 				return nil
 			})
 		case errDoubt:
@@ -427,9 +442,11 @@ func decodeError(b []byte, t *ErrorTable, depth int) error {
 			if call != nil || depth == maxCallDepth {
 				return nil
 			}
+
 			var err error
 			call, err = decodeCallError(f, t, depth)
 			e.causes = append(e.causes, call)
+
 			return err
 		case errQuota:
 			over, err := DecodeOverQuota(f)
@@ -450,11 +467,13 @@ func decodeError(b []byte, t *ErrorTable, depth int) error {
 		if t.isTransparent() {
 			return e.readMark(f)
 		}
+
 		return nil
 	})
 	if err != nil {
 		return fmt.Errorf("the error that a call returned: %w", &DecodeFailure{err})
 	}
+
 	if len(e.causes) == 0 {
 		remote := &RemoteError{e.text}
 		if e.marksAreIn(remote) {
@@ -470,11 +489,13 @@ func decodeError(b []byte, t *ErrorTable, depth int) error {
 	if call != nil && !call.PassedOn && call.isSentAs(e.text) {
 		return call
 	}
+
 	for _, cause := range e.causes {
 		if cause != error(call) && e.equivalentTo(cause) {
 			return cause
 		}
 	}
+
 	return t.attachStatus(e, b)
 }
 
@@ -485,11 +506,13 @@ func (e *receivedError) equivalentTo(cause error) (all bool) {
 		return false
 	}
 	defer func() { _ = recover() }()
+
 	for _, other := range e.causes {
 		if len(e.causes) > 1 && !errors.Is(cause, other) {
 			return false
 		}
 	}
+
 	return e.marksAreIn(cause)
 }
 
@@ -510,13 +533,16 @@ type numberedError struct {
 
 func decodeEntry(f Field, t *ErrorTable) (cause, err error) {
 	m, err := DecodeMessage(f, decodeNumbered)
-	number, payload := m.number, m.payload
+	number := m.number
+	payload := m.payload
+
 	if err != nil || t == nil {
 		return nil, err
 	}
 	if len(payload) > maxErrorStruct {
 		return nil, f.Errorf("an error struct of %d bytes, of %d at most", len(payload), maxErrorStruct)
 	}
+
 	return t.decode(number, payload)
 }
 

@@ -91,12 +91,14 @@ func TestErrorsArriveAsTheyWere(t *testing.T) {
 
 func TestErrorsOfStrangersKeepTheirText(t *testing.T) {
 	t.Parallel()
+
 	for _, err := range []error{errors.New("disk full"), errors.New(""), fmt.Errorf("reading: %w", errors.ErrUnsupported)} {
 		back := travel(err, table)
 		require.EqualError(t, back, err.Error())
 		var remote *wire.RemoteError
 		require.ErrorAs(t, back, &remote)
 	}
+
 	// Another interface's package, or an older version of this one: the text is all that is left.
 	for _, at := range []*wire.ErrorTable{nil, {}, {Errors: []wire.ErrorEntry{wire.Sentinel(9, errStock)}}} {
 		for _, err := range []error{errMoney, &tooFew{1}, fmt.Errorf("so: %w", errStock)} {
@@ -107,6 +109,7 @@ func TestErrorsOfStrangersKeepTheirText(t *testing.T) {
 			require.NotErrorIs(t, back, errStock)
 		}
 	}
+
 	// Of several, those that are known here keep their identity.
 	back := travel(errors.Join(errMoney, errStock), &wire.ErrorTable{Errors: []wire.ErrorEntry{wire.Sentinel(1, errMoney)}})
 	require.ErrorIs(t, back, errMoney)
@@ -116,8 +119,10 @@ func TestErrorsOfStrangersKeepTheirText(t *testing.T) {
 // What is in doubt stays in doubt, under its id, over any number of grains.
 func TestDoubtTravels(t *testing.T) {
 	t.Parallel()
+
 	id := wire.BlockID{Client: 1 << 60, Seq: 3}
 	to := wire.NewID("shop.User", "alice")
+
 	for _, err := range []error{&wire.InDoubt{ID: id}, fmt.Errorf("buying: %w", &wire.InDoubt{ID: id})} {
 		for range 3 {
 			err = travel(err, table)
@@ -127,21 +132,26 @@ func TestDoubtTravels(t *testing.T) {
 			require.ErrorIs(t, err, wire.ErrUnknown, "an InDoubt is an ErrUnknown too")
 		}
 	}
+
 	var err error = &wire.CallError{To: to, Method: "Buy", Cause: wire.ErrUnknown, Call: id, Detail: "the silo is gone"}
-	text := "shop.User/alice.Buy: the silo is gone: unknown whether the call was executed. If the method changes data only in transactions, ask txn.Outcome what became of call 1152921504606846976.3, or repeat it with txn.Retry"
+	text := "shop.User/alice.Buy: the silo is gone: unknown whether the call was executed. " +
+		"If the method changes data only in transactions, ask txn.Outcome what became of call 1152921504606846976.3, or repeat it with txn.Retry"
 	for range 3 {
 		require.EqualError(t, err, text)
 		require.ErrorIs(t, err, wire.ErrUnknown)
 		var call *wire.CallError
 		require.ErrorAs(t, err, &call)
 		require.Equal(t, id, call.Call)
+
 		err = travel(err, table)
 	}
+
 	// One that surely did not run has no id to ask about.
 	err = travel(&wire.CallError{To: to, Method: "Buy", Cause: wire.ErrNotExecuted, Detail: "no silo is up"}, table)
 	require.EqualError(t, err, "shop.User/alice.Buy: no silo is up: the call was not executed")
 	require.ErrorIs(t, err, wire.ErrNotExecuted)
 	require.NotErrorIs(t, err, wire.ErrUnknown)
+
 	var call *wire.CallError
 	require.ErrorAs(t, err, &call)
 	require.True(t, call.Call.IsZero())
@@ -150,6 +160,7 @@ func TestDoubtTravels(t *testing.T) {
 // An error says once what became of the call, whatever its reason says of other calls.
 func TestAnErrorDoesNotContradictItself(t *testing.T) {
 	t.Parallel()
+
 	to := wire.NewID("shop.User", "alice")
 	for _, reason := range []error{wire.ErrNotExecuted, wire.ErrNoLease, wire.ErrOverloaded, fmt.Errorf("%w: %w", wire.ErrUnknown, wire.ErrNotExecuted)} {
 		err := &wire.CallError{To: to, Method: "Buy", Cause: wire.ErrUnknown, Detail: "no leader: " + reason.Error()}
@@ -157,6 +168,7 @@ func TestAnErrorDoesNotContradictItself(t *testing.T) {
 		require.Contains(t, err.Error(), "no leader")
 		require.Equal(t, 1, strings.Count(err.Error(), "executed"), err.Error())
 	}
+
 	err := &wire.CallError{To: to, Method: "Buy", Cause: wire.ErrNotExecuted, Detail: "no silo is up: " + wire.ErrNotExecuted.Error()}
 	require.EqualError(t, err, "shop.User/alice.Buy: no silo is up: the call was not executed")
 }
@@ -165,16 +177,20 @@ func TestAnErrorDoesNotContradictItself(t *testing.T) {
 // arrives, whether it travels or not.
 func TestCallErrorsTravel(t *testing.T) {
 	t.Parallel()
-	to, none := wire.NewID("shop.User", "alice"), &wire.ErrorTable{}
+
+	to := wire.NewID("shop.User", "alice")
+	none := &wire.ErrorTable{}
 	for _, cause := range []error{wire.ErrPanic, wire.ErrOverloaded, wire.ErrNoLease, wire.ErrCycle, wire.ErrUnknown} {
 		sent := &wire.CallError{To: to, Method: "Buy", Cause: cause, Detail: "so", Ended: context.DeadlineExceeded, Call: wire.BlockID{Client: 3, Seq: 4}}
 		require.Equal(t, error(sent), travel(sent, none))
 		nested := &wire.CallError{To: wire.NewID("k", "b"), Method: "F", Cause: sent}
 		require.EqualError(t, travel(nested, none), nested.Error())
+
 		for _, seen := range []error{wire.MethodError(sent, none), wire.DecodeError(wire.AppendMethodError(nil, sent, none), none)} {
 			_, bare := seen.(*wire.CallError)
 			require.False(t, bare, "what a method passes on is no error of its own call")
 			require.EqualError(t, seen, sent.Error())
+
 			call, ok := errors.AsType[*wire.CallError](seen)
 			require.True(t, ok)
 			require.Equal(t, []any{to, "Buy", "so", sent.Call}, []any{call.To, call.Method, call.Detail, call.Call})
@@ -184,21 +200,26 @@ func TestCallErrorsTravel(t *testing.T) {
 			require.Equal(t, seen, wire.MethodError(seen, none), "it is the same however many methods pass it on")
 		}
 	}
+
 	deep := error(wire.ErrPanic)
 	for range 100 {
 		deep = &wire.CallError{To: to, Cause: deep}
 	}
+
 	require.EqualError(t, travel(deep, none), deep.Error())
 }
 
 // Every error of the framework has a number.
 func TestErrorsOfTheFrameworkTravel(t *testing.T) {
 	t.Parallel()
+
 	all := []error{
 		wire.ErrUnknown, wire.ErrNotExecuted, wire.ErrNoSuchKind, wire.ErrIncompatible, wire.ErrCycle, wire.ErrTooLarge,
 		wire.ErrPanic, wire.ErrNoBlock, wire.ErrOutsideBlock, wire.ErrAborted, wire.ErrUnbound, wire.ErrDecode,
-		wire.ErrReplyLost, wire.ErrClientGone, wire.ErrObserverGone, wire.ErrDeleted, wire.ErrUnsupported, wire.ErrNestedUpdate, wire.ErrReadOnly, context.Canceled, context.DeadlineExceeded,
+		wire.ErrReplyLost, wire.ErrClientGone, wire.ErrObserverGone, wire.ErrDeleted, wire.ErrUnsupported,
+		wire.ErrNestedUpdate, wire.ErrReadOnly, context.Canceled, context.DeadlineExceeded,
 	}
+
 	for _, err := range all {
 		require.Equal(t, err, travel(err, nil))
 		back := travel(fmt.Errorf("grain x: %w", err), nil)
@@ -206,6 +227,7 @@ func TestErrorsOfTheFrameworkTravel(t *testing.T) {
 			require.Equal(t, other == err, errors.Is(back, other), "%v as %v", err, other)
 		}
 	}
+
 	for _, err := range []error{wire.ErrNoLease, wire.ErrOverloaded, wire.ErrNoSuchMethod} { // each is an ErrNotExecuted besides
 		back := travel(err, nil)
 		require.ErrorIs(t, back, err)
@@ -226,6 +248,7 @@ func TestErrorsWithoutEnd(t *testing.T) {
 		l.cause = in(l)
 		return l
 	}
+
 	for name, err := range map[string]error{
 		"chain": around(func(l error) error { return fmt.Errorf("retried: %w", l) }),
 		"tree":  around(func(l error) error { return errors.Join(l, errMoney, l) }),
@@ -241,11 +264,13 @@ func TestErrorsWithoutEnd(t *testing.T) {
 // The text of an error is shortened where it travels; it stays that error.
 func TestLongErrors(t *testing.T) {
 	t.Parallel()
+
 	long := fmt.Errorf("%w: %s", errMoney, strings.Repeat("é", 2<<20))
 	back := travel(long, table)
 	require.ErrorIs(t, back, errMoney)
 	require.Less(t, len(back.Error()), 70<<10)
 	require.True(t, utf8.ValidString(back.Error()))
+
 	call := &wire.CallError{To: wire.NewID("k", "x"), Cause: wire.ErrUnknown, Detail: strings.Repeat("x", 2<<20)}
 	back = travel(call, table)
 	require.ErrorIs(t, back, wire.ErrUnknown)
@@ -272,6 +297,7 @@ func TestErrorsFromTheFuture(t *testing.T) {
 
 func TestErrorFields(t *testing.T) {
 	t.Parallel()
+
 	read := func(b []byte) (err, bad error) {
 		r := wire.NewReader(b, nil)
 		for r.Next() != 0 {
@@ -279,14 +305,17 @@ func TestErrorFields(t *testing.T) {
 		}
 		return err, r.Err()
 	}
+
 	require.Empty(t, wire.AppendErrorField(nil, 7, nil, table))
 	err, bad := read(wire.AppendErrorField(nil, 7, errMoney, table))
 	require.NoError(t, bad)
 	require.Equal(t, errMoney, err)
+
 	// An error that was one of decoding is a value like any other; bytes that are none are not.
 	err, bad = read(wire.AppendErrorField(nil, 7, &wire.DecodeFailure{Err: errors.New("x")}, table))
 	require.NoError(t, bad)
 	require.ErrorIs(t, err, wire.ErrDecode)
+
 	_, bad = read([]byte{7<<3 | 2, 1, 0xff})
 	var field *wire.FieldError
 	require.ErrorAs(t, bad, &field)
@@ -307,28 +336,34 @@ func becauseTable() *wire.ErrorTable {
 			for r.Next() != 0 {
 				e.Cause = wire.ReadError(&r, t)
 			}
+
 			if r.Err() != nil {
 				return nil, r.Err()
 			}
+
 			return e, nil
 		},
 	})}
+
 	return t
 }
 
 func TestErrorsInErrors(t *testing.T) {
 	t.Parallel()
+
 	table := becauseTable()
 	var err error = errMoney
 	for range 5 {
 		err = &because{err}
 	}
+
 	back := wire.DecodeError(wire.AppendError(nil, err, table), table)
 	for range 5 {
 		var b *because
 		require.ErrorAs(t, back, &b)
 		back = b.Cause
 	}
+
 	require.EqualError(t, back, errMoney.Error())
 }
 
@@ -343,11 +378,14 @@ func TestErrorsRoundTrip(t *testing.T) {
 			has = append(has, e)
 			err = fmt.Errorf("%s: %w: %w", rapid.String().Draw(t, "more"), err, e)
 		}
+
 		back := travel(travel(err, table), table)
 		require.EqualError(t, back, err.Error())
+
 		for _, e := range has {
 			require.ErrorIs(t, back, e)
 		}
+
 		for _, e := range known {
 			require.Equal(t, errors.Is(err, e), errors.Is(back, e))
 		}
@@ -359,6 +397,7 @@ func FuzzDecodeError(f *testing.F) {
 	for range 10 {
 		nested = &wire.CallError{To: wire.NewID("k", "b"), Method: "F", Cause: nested, Ended: context.Canceled, Call: wire.BlockID{Client: 1}}
 	}
+
 	f.Add(wire.AppendError(nil, nested, nil))
 	id := wire.BlockID{Client: 1, Seq: 2}
 	for _, err := range []error{
@@ -367,14 +406,17 @@ func FuzzDecodeError(f *testing.F) {
 	} {
 		f.Add(wire.AppendError(nil, err, table))
 	}
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		err := wire.DecodeError(b, table)
 		require.Error(t, err)
 		back := travel(err, table)
 		require.Equal(t, err.Error(), back.Error())
+
 		var few *tooFew
 		require.Equal(t, errors.As(err, &few), errors.As(back, &few))
 		require.Equal(t, errors.Is(err, wire.ErrUnknown), errors.Is(back, wire.ErrUnknown))
+
 		_ = wire.DecodeError(b, nil)
 	})
 }
@@ -385,6 +427,7 @@ func FuzzEachField(f *testing.F) {
 	f.Add(wire.AppendFloat64(wire.AppendFloat32(nil, 15, float32(1.5)), 16, 2.5))
 	f.Add([]byte{0x0b, 0x0c}) // a group
 	f.Add([]byte{0x0a, 0xff, 0xff, 0xff, 0xff, 0x0f})
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		last, sum := -1, 0
 		err := wire.EachField(b, func(f wire.Field) error {
@@ -392,17 +435,21 @@ func FuzzEachField(f *testing.F) {
 			require.Less(t, f.Offset, len(b))
 			last = f.Offset
 			require.Positive(t, f.Number)
+
 			wrong := 0
 			for _, err := range []error{second(f.Uint()), second(f.Fixed32()), second(f.Fixed64()), second(f.Bytes())} {
 				if err != nil {
 					wrong++
 				}
 			}
+
 			require.Equal(t, 3, wrong, "a field is of one type")
 			v, _ := f.Bytes()
 			sum += len(v)
+
 			return nil
 		})
+
 		require.LessOrEqual(t, sum, len(b))
 		if field := (*wire.FieldError)(nil); err != nil {
 			require.ErrorAs(t, err, &field)
@@ -421,18 +468,22 @@ func (o *outer) Error() string { return "outer: " + o.Inner.Error() }
 // Bytes decide what an error struct holds, so its Error method may have nothing to go on.
 func TestErrorStructsOfHostileBytes(t *testing.T) {
 	t.Parallel()
+
 	var made *outer
 	table := &wire.ErrorTable{Package: "shop", Errors: []wire.ErrorEntry{wire.ErrorStruct(1, wire.Codec[*outer]{
 		Append: func(b []byte, e *outer) []byte { return b },
 		Decode: func(b []byte) (*outer, error) { return made, nil },
 	})}}
+
 	b := wire.AppendError(nil, &outer{errMoney}, table)
 	made = &outer{}
 	err := wire.DecodeError(b, table)
 	require.EqualError(t, err, "outer: not enough money")
+
 	var got *outer
 	require.ErrorAs(t, err, &got)
 	require.Same(t, made, got)
+
 	made = nil
 	err = wire.DecodeError(b, table)
 	require.Equal(t, &wire.RemoteError{Text: "outer: not enough money"}, err)
@@ -441,6 +492,7 @@ func TestErrorStructsOfHostileBytes(t *testing.T) {
 // The numbers in an error may come one by one, as they are written, or packed.
 func TestPackedNumbersOfErrors(t *testing.T) {
 	t.Parallel()
+
 	one := wire.AppendError(nil, wire.ErrDenied, nil)
 	number := protowire.Number(0)
 	var value uint64
@@ -454,8 +506,10 @@ func TestPackedNumbersOfErrors(t *testing.T) {
 		} else {
 			rest = append(rest, b[:tag+size]...)
 		}
+
 		b = b[tag+size:]
 	}
+
 	require.NotZero(t, number)
 	packed := protowire.AppendBytes(protowire.AppendTag(rest, number, protowire.BytesType), protowire.AppendVarint(protowire.AppendVarint(nil, value), value))
 	require.ErrorIs(t, wire.DecodeError(packed, nil), wire.ErrDenied)

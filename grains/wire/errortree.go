@@ -27,10 +27,12 @@ func Cut(text string, most int) string {
 	if len(text) <= most {
 		return text
 	}
+
 	words := ": " + ErrPanic.Error()
 	if strings.Count(text[:most], words) == strings.Count(text, words) {
 		words = ""
 	}
+
 	return strings.ToValidUTF8(text[:most-len(words)], "") + words
 }
 
@@ -47,6 +49,7 @@ func appendParts(all []error, err error) (_ []error, more bool) {
 		if len(all) > mostErrors {
 			return all[:mostErrors], true
 		}
+
 		var causes []error
 		switch e := all[i].(type) {
 		case interface{ Unwrap() error }:
@@ -54,12 +57,14 @@ func appendParts(all []error, err error) (_ []error, more bool) {
 		case interface{ Unwrap() []error }:
 			causes = e.Unwrap()
 		}
+
 		for _, cause := range causes {
 			if cause != nil {
 				all = append(all, cause)
 			}
 		}
 	}
+
 	return all, false
 }
 
@@ -73,10 +78,13 @@ func hasTooManyParts(err error) bool {
 			}
 			break
 		}
-		if err = e.Unwrap(); err == nil {
+
+		err = e.Unwrap()
+		if err == nil {
 			return false
 		}
 	}
+
 	_, more := appendParts(make([]error, 0, 8), err)
 	return more
 }
@@ -106,6 +114,7 @@ func (c *flatError) Is(target error) bool {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -117,10 +126,12 @@ func (c *flatError) As(target any) bool {
 			to.Set(reflect.ValueOf(e))
 			return true
 		}
+
 		if e, ok := e.(interface{ As(any) bool }); ok && e.As(target) {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -130,6 +141,7 @@ func AsksAbout(err error, id BlockID) bool {
 	if err == nil || id.IsZero() {
 		return false
 	}
+
 	all, _ := appendParts(make([]error, 0, 8), err)
 	for _, e := range all {
 		switch e := e.(type) {
@@ -143,5 +155,6 @@ func AsksAbout(err error, id BlockID) bool {
 			}
 		}
 	}
+
 	return false
 }

@@ -59,12 +59,14 @@ func (e *expiry) keepsUnknown() bool {
 	if e.value == nil {
 		return false
 	}
+
 	t := reflect.TypeOf(e.value).Elem()
 	for i := 0; t.Kind() == reflect.Struct && i < t.NumField(); i++ {
 		if t.Field(i).Type == reflect.TypeOf(Unknown{}) {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -77,6 +79,7 @@ func (c *Core) expiryOf(number uint32) *expiry {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -121,6 +124,7 @@ func ExpireSlot[T any](field interface{ slot() *Slot[T] }, after time.Duration) 
 		_, err := changeReminders(ctx, g.id, g.activation, reminderChange{r, clear})
 		return err
 	}
+
 	e.expire = func(ctx context.Context) error {
 		deleted := false // set before the commit, whose outcome may stay unknown
 		defer func() {
@@ -128,6 +132,7 @@ func ExpireSlot[T any](field interface{ slot() *Slot[T] }, after time.Duration) 
 				g.activation.DeactivateFor(DeactivatedStateExpired)
 			}
 		}()
+
 		return g.activation.Atomic(ctx, Closure{
 			Run: func(ctx context.Context) error {
 				// The zero change only reads the reminders. That is in the block of the deletion, so no write can renew the
@@ -136,9 +141,11 @@ func ExpireSlot[T any](field interface{ slot() *Slot[T] }, after time.Duration) 
 				if err == nil {
 					err = all.due(r.Method)
 				}
+
 				if err != nil {
 					return err
 				}
+
 				deleted = true
 				return DeleteSlot(ctx, field)
 			},
@@ -146,6 +153,7 @@ func ExpireSlot[T any](field interface{ slot() *Slot[T] }, after time.Duration) 
 			Restore: func(any, []byte) error { return nil },
 		})
 	}
+
 	g.bound.expiries = append(g.bound.expiries, e)
 }
 
@@ -159,6 +167,7 @@ func ExpireField[T any](field interface{ keeper() *Keeper[T] }, after time.Durat
 		e.renew = func(context.Context, bool) error { return nil }
 		return
 	}
+
 	e.renew = func(ctx context.Context, clear bool) error {
 		return at.WriteReminders(ctx, saved[T]{k}, func(all Reminders) (_ Reminders, err error) {
 			if !clear {
@@ -167,6 +176,7 @@ func ExpireField[T any](field interface{ keeper() *Keeper[T] }, after time.Durat
 			return all.with(reminderChange{r, clear}, time.Now()), err
 		})
 	}
+
 	e.expire = func(ctx context.Context) error {
 		if due, err := e.isDue(ctx, at, saved[T]{k}, k.expires()); !due {
 			return err
@@ -185,14 +195,18 @@ func (e *expiry) isDue(ctx context.Context, at ReminderWriter, s Saved, end time
 	if least := at.Restored().Add(e.after); least.After(end) && s.Version() != "" && (end.IsZero() || e.keepsUnknown()) {
 		end = least
 	}
+
 	// Even a write that changes nothing proves that the reminder is current.
 	err := at.WriteReminders(ctx, s, func(all Reminders) (Reminders, error) {
 		err := all.due(expiryMethods + e.number)
-		if due = !time.Now().Before(end); !due {
+		due = !time.Now().Before(end)
+		if !due {
 			all, _ = Store{Number: e.number, Name: s.Name()}.WithExpiry(all, end, true)
 		}
+
 		return all, err
 	})
+
 	return due && err == nil, err
 }
 
@@ -213,7 +227,9 @@ const never = 7258118400 // the year 2200, in seconds since 1970
 // withoutExpiry returns r as the reminder of a value that no longer expires. Its Args say when the value would have expired, in
 // milliseconds since 1970.
 func withoutExpiry(r Reminder, id uint64) Reminder {
-	r.Args, r.Schedule.At, r.ID = binary.AppendVarint(nil, r.Schedule.At.UnixMilli()), time.Unix(never, 0), id
+	r.Args = binary.AppendVarint(nil, r.Schedule.At.UnixMilli())
+	r.Schedule.At = time.Unix(never, 0)
+	r.ID = id
 	return r
 }
 
@@ -251,13 +267,16 @@ func CutExpiry(stored []byte) (value []byte, end time.Time) {
 	if number, _, _ := protowire.ConsumeTag(stored[at:]); number != endField {
 		return stored, end
 	}
+
 	fields := stored[:at] // they parse, unless the seeming end field lies inside the value's last field
 	if at > 0 && fields[0] == noWayBack {
 		fields = fields[1:]
 	}
+
 	if EachField(fields, func(Field) error { return nil }) != nil {
 		return stored, end
 	}
+
 	return stored[:at:at], time.UnixMilli(int64(binary.LittleEndian.Uint64(stored[len(stored)-8:])))
 }
 
@@ -277,6 +296,7 @@ func expiryMethod(number uint32) Handler {
 			if errors.Is(err, errNotDue) { // the silo tries again, unless the reminder was replaced
 				err = fmt.Errorf("%w: it was written meanwhile, or the clock has gone back", err)
 			}
+
 			return none, err
 		},
 	}

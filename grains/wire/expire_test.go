@@ -9,10 +9,12 @@ import (
 
 // The ledger and the provider may be of different times.
 func TestAReminderGivesWayToTheTimeOfItsValue(t *testing.T) {
-	s, end := Store{Number: 1, Name: "user"}, time.Now().Add(time.Hour).Truncate(time.Millisecond)
+	s := Store{Number: 1, Name: "user"}
+	end := time.Now().Add(time.Hour).Truncate(time.Millisecond)
 	set, _ := s.WithExpiry(nil, end, false)
 	kept, err := ReminderCodec.Decode(ReminderCodec.Append(nil, set.with(reminderChange{set[0], true}, time.Now())))
 	require.NoError(t, err)
+
 	for name, c := range map[string]struct {
 		all      Reminders
 		later    time.Duration
@@ -31,6 +33,7 @@ func TestAReminderGivesWayToTheTimeOfItsValue(t *testing.T) {
 	s.keepsUnknown = true
 	_, changed := s.WithExpiry(set, end.Add(-time.Minute), false)
 	require.False(t, changed, "the stored time may be older than the last save")
+
 	_, changed = s.WithExpiry(kept, end.Add(time.Minute), false)
 	require.True(t, changed, "the value was saved again after it was kept")
 }

@@ -46,10 +46,12 @@ func (f Field) Errorf(format string, args ...any) error {
 func EachField(b []byte, do func(Field) error) (err error) {
 	var f Field
 	for off := 0; off < len(b) && err == nil; {
-		if off, err = f.Read(b, off); err == nil {
+		off, err = f.Read(b, off)
+		if err == nil {
 			err = do(f)
 		}
 	}
+
 	return err
 }
 
@@ -57,7 +59,8 @@ func EachField(b []byte, do func(Field) error) (err error) {
 func (f *Field) Read(b []byte, off int) (end int, _ error) {
 	*f = Field{Offset: off}
 	if rest := b[off:]; len(rest) >= 2 && rest[0]|rest[1] < 0x80 && rest[0] >= 8 { // most have a tag and a number or a length of one byte
-		f.Number, f.Type = protowire.Number(rest[0]>>3), protowire.Type(rest[0]&7)
+		f.Number = protowire.Number(rest[0] >> 3)
+		f.Type = protowire.Type(rest[0] & 7)
 		switch n := int(rest[1]); {
 		case f.Type == protowire.VarintType:
 			f.varint = uint64(n)
@@ -67,13 +70,19 @@ func (f *Field) Read(b []byte, off int) (end int, _ error) {
 			return off + 2 + n, nil
 		}
 	}
-	num, typ, n := protowire.Number(b[off]>>3), protowire.Type(b[off]&7), 1
+
+	num := protowire.Number(b[off] >> 3)
+	typ := protowire.Type(b[off] & 7)
+	n := 1
 	if num == 0 || num > 15 { // most tags have one byte
-		if num, typ, n = protowire.ConsumeTag(b[off:]); n < 0 {
+		num, typ, n = protowire.ConsumeTag(b[off:])
+		if n < 0 {
 			return 0, f.Errorf("bad tag: %v", protowire.ParseError(n))
 		}
 	}
-	f.Number, f.Type = num, typ
+
+	f.Number = num
+	f.Type = typ
 	off += n
 	switch typ {
 	case protowire.VarintType:
@@ -89,9 +98,11 @@ func (f *Field) Read(b []byte, off int) (end int, _ error) {
 	default:
 		return 0, f.Errorf("wire type %d is not used here", typ)
 	}
+
 	if n < 0 {
 		return 0, f.Errorf("bad value: %v", protowire.ParseError(n))
 	}
+
 	return off + n, nil
 }
 
@@ -113,13 +124,16 @@ func (f Field) rest(b []byte, size int64) (n int, _ error) {
 	var bytes int64
 	_ = EachField(b[f.Offset:], func(later Field) error { // the caller meets the error
 		if later.Number == f.Number {
-			n, bytes = n+1, bytes+2+int64(len(later.bytes))
+			n = n + 1
+			bytes = bytes + 2 + int64(len(later.bytes))
 		}
 		return nil
 	})
+
 	if int64(n)*size > perByte*bytes+spare {
 		return 0, f.Errorf("%d elements in %d bytes", n, bytes)
 	}
+
 	return n, nil
 }
 
@@ -143,6 +157,7 @@ func (f Field) eachUint(do func(uint64) error) error {
 		}
 		return do(v)
 	}
+
 	for b := f.bytes; len(b) > 0; {
 		v, n := protowire.ConsumeVarint(b)
 		if n < 0 {
@@ -151,8 +166,10 @@ func (f Field) eachUint(do func(uint64) error) error {
 		if err := do(v); err != nil {
 			return err
 		}
+
 		b = b[n:]
 	}
+
 	return nil
 }
 

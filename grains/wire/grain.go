@@ -159,9 +159,12 @@ func (g *Grain) Fields() ([]Cell, []Saved) {
 	if b == nil {
 		return nil, nil
 	}
-	if g.core.bound = nil; b.expiries != nil {
+
+	g.core.bound = nil
+	if b.expiries != nil {
 		g.core.bound = &fields{expiries: b.expiries}
 	}
+
 	return b.cells, b.saved
 }
 
@@ -196,10 +199,12 @@ func (c cell[T]) Load(b []byte) error {
 		}
 		return nil
 	}
+
 	v, err := c.codec.Decode(b)
 	if err != nil {
 		return At(c.name, err)
 	}
+
 	c.value = v
 	return nil
 }
@@ -235,6 +240,7 @@ func Bind[T any](g *Grain, number uint32, name string, field interface{ slot() *
 	if s.initial != nil {
 		codec = s.initial.wrap(codec)
 	}
+
 	*s = Slot[T]{grain: g.core, number: number, name: name, codec: codec, initial: s.initial}
 	g.core.fields().cells = append(g.core.fields().cells, cell[T]{s})
 }
@@ -244,9 +250,11 @@ func ReadSlot[T any](ctx context.Context, field interface{ slot() *Slot[T] }) (T
 	s := field.slot()
 	atomic.AddInt32(&s.users, 1)
 	defer atomic.AddInt32(&s.users, -1)
+
 	if err := touch(ctx, s, false); err != nil {
 		return given(s, err)
 	}
+
 	return s.codec.Copy(*current(s)), nil
 }
 
@@ -268,10 +276,12 @@ func given[T any](s *Slot[T], err error) (zero T, _ error) {
 	if g.Value == nil {
 		return zero, nil
 	}
+
 	v, err := s.codec.Decode(g.Value)
 	if err != nil {
 		return zero, &DecodeFailure{Err: At(s.name, err)}
 	}
+
 	return s.codec.Copy(v), nil // it may share the ledger's memory
 }
 
@@ -288,8 +298,11 @@ func (u *update[T]) Take() bool {
 	if s.updates != u.after {
 		return false
 	}
+
 	s.updates++
-	s.draft, s.drafted = u.made, true
+	s.draft = u.made
+	s.drafted = true
+
 	return true
 }
 
@@ -299,18 +312,23 @@ func UpdateSlot[T any](ctx context.Context, field interface{ slot() *Slot[T] }, 
 	s := field.slot()
 	atomic.AddInt32(&s.users, 1)
 	defer atomic.AddInt32(&s.users, -1)
+
 	if err := touch(ctx, s, true); err != nil {
 		return err
 	}
+
 	u := &update[T]{cell: cell[T]{s}, value: s.codec.Copy(*current(s)), after: s.updates}
 	if err := f(&u.value); err != nil {
 		return err
 	}
+
 	u.made = s.codec.Copy(u.value) // f may have kept what it was given
+
 	// If the field has a time to live, the same block sets its reminder anew (expire.go).
 	if err := s.grain.renew(ctx, s.number, false); err != nil {
 		return err
 	}
+
 	return s.grain.activation.Change(ctx, u)
 }
 
@@ -319,16 +337,20 @@ func DeleteSlot[T any](ctx context.Context, field interface{ slot() *Slot[T] }) 
 	s := field.slot()
 	atomic.AddInt32(&s.users, 1)
 	defer atomic.AddInt32(&s.users, -1)
+
 	if err := touch(ctx, s, true); err != nil {
 		return err
 	}
+
 	u := &update[T]{cell: cell[T]{s}, after: s.updates}
 	if s.initial != nil {
 		u.made = s.codec.Copy(s.initial.value)
 	}
+
 	if err := s.grain.activation.Change(ctx, Deletion{u}); err != nil {
 		return err
 	}
+
 	return s.grain.renew(ctx, s.number, true) // clears the reminder of its expiry, if it has one
 }
 

@@ -25,6 +25,7 @@ func SplitGroup(name string) (view string, key []byte) {
 	if !ok || err != nil {
 		return name, nil
 	}
+
 	return view, key
 }
 

@@ -26,20 +26,27 @@ func (g Grouping) Of(key string) string {
 	if g <= Ungrouped {
 		return key
 	}
-	field, begin, escaped := Grouping(1), 0, false
+
+	field := Grouping(1)
+	begin := 0
+	escaped := false
 	for at := 0; at <= len(key); at++ {
 		switch {
 		case at < len(key)-1 && key[at] == '\\':
-			at, escaped = at+1, true
+			at = at + 1
+			escaped = true
 		case at < len(key) && key[at] != ',': // inside a field; the cases below are at the end of one
 		case field < g:
-			field, begin, escaped = field+1, at+1, false
+			field = field + 1
+			begin = at + 1
+			escaped = false
 		case escaped:
 			return unescapeKey(key[begin:at])
 		default:
 			return key[begin:at]
 		}
 	}
+
 	return key
 }
 
@@ -51,6 +58,7 @@ func unescapeKey(field string) string {
 		}
 		b.WriteByte(field[at])
 	}
+
 	return b.String()
 }
 
@@ -62,5 +70,6 @@ func (g Grouping) String() string {
 	case ByWholeKey:
 		return "in groups by their whole key"
 	}
+
 	return "in groups by field " + strconv.Itoa(int(g)) + " of their key"
 }

@@ -9,8 +9,10 @@ import (
 
 func TestAFieldNamesTheGroupThatItsValueNamesAsAKey(t *testing.T) {
 	t.Parallel()
+
 	type key struct{ First, Second, Third string }
-	codec, text := MustKeyCodec[key](), rapid.StringOf(rapid.SampledFrom([]rune(`ab,\é`)))
+	codec := MustKeyCodec[key]()
+	text := rapid.StringOf(rapid.SampledFrom([]rune(`ab,\é`)))
 	rapid.Check(t, func(t *rapid.T) {
 		k := key{text.Draw(t, "first"), text.Draw(t, "second"), text.Draw(t, "third")}
 		for at, value := range []string{k.First, k.Second, k.Third} {

@@ -133,9 +133,11 @@ func (f *Failing) Report(to *Findings, t Trouble) {
 	if l == nil || l.single {
 		return
 	}
+
 	if t.Cause != "" {
 		t.Cause += ": "
 	}
+
 	t.Since, t.Cause = l.since, t.Cause+fmt.Sprint(l.err) // which survives a nil pointer
 	to.Trouble(t)
 }

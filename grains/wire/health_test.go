@@ -35,11 +35,13 @@ func TestRunsThatFailSlowly(t *testing.T) {
 		first := time.Now()
 		f.NoteRun(errors.New("no answer"), run, pause)
 		require.Empty(t, reported(&f), "one failure is no trouble")
+
 		for range 3 {
 			time.Sleep(pause + run)
 			f.NoteRun(errors.New("no answer"), run, pause)
 			require.Equal(t, first, reported(&f)[0].Since)
 		}
+
 		time.Sleep(3 * run)
 		require.Empty(t, reported(&f), "this run has lasted")
 	})

@@ -79,16 +79,21 @@ func (r *record) Load(version string, b []byte) error {
 	if version == "" {
 		b = nil
 	}
+
 	if err := r.load(b); err != nil {
 		return At(r.name, err)
 	}
+
 	r.Is(version)
 	return nil
 }
 
 func (r *record) Append(b []byte) []byte { return r.append(b) }
 
-func (r *record) Is(version string) { r.version, r.doubt = version, false }
+func (r *record) Is(version string) {
+	r.version = version
+	r.doubt = false
+}
 
 func (r *record) Doubt() bool { return r.doubt }
 
@@ -127,7 +132,8 @@ func (s *segment[E]) encode(b []byte) []byte {
 }
 
 func (s *segment[E]) decode(b []byte) error {
-	s.events, s.bytes = nil, len(b)
+	s.events = nil
+	s.bytes = len(b)
 	return takeSegment(b, s)
 }
 
@@ -165,6 +171,7 @@ func KeepJournal[S, E any](g *Grain, number uint32, name string, field interface
 	if number >= maxJournals {
 		panic(fmt.Sprintf("journal %s has number %d: an implementation may have %d fields of state in the course of time", name, number, maxJournals))
 	}
+
 	l := &journal[S, E]{states: states, events: events, fold: fold}
 	l.record = record{number: number, name: name, append: l.encode, load: l.decode}
 	*field.log() = Log[S, E]{g.core, l}
@@ -181,20 +188,28 @@ func (l *journal[S, E]) encode(b []byte) []byte {
 	if l.marked {
 		return AppendDeletionMark(b, l.left)
 	}
+
 	// A tail that is not full will still grow, so the snapshot ends before it.
-	state, count, next := l.state, l.count, l.next
+	state := l.state
+	count := l.count
+	next := l.next
 	if !l.tail.isFull() {
-		state, count, next = l.base, l.tail.from, l.next-1
+		state = l.base
+		count = l.tail.from
+		next = l.next - 1
 	}
+
 	l.savedNext = next
 	s := snapshot{count: count, next: next, state: l.states.Append(nil, state), hasState: true}
 	if l.fingerprint == 0 {
 		return putJournalSnapshot(b, &s)
 	}
+
 	own := putJournalSnapshot(nil, &s)
 	if len(l.plain)+len(own) <= maxBothSnapshots {
 		b = append(b, l.plain...)
 	}
+
 	return putJournalSnapshot(b, &snapshot{own: own, fingerprint: l.fingerprint})
 }
 
@@ -221,13 +236,16 @@ func (s *snapshot) readOwn(f Field) (err error) {
 // snapshot without a fingerprint, which comes first in the record, in l.plain.
 func (l *journal[S, E]) usable(record []byte) (own snapshot, err error) {
 	s := snapshot{plain: len(record)}
-	if err = takeJournalSnapshot(record, &s); err != nil || l.fingerprint == 0 {
+	err = takeJournalSnapshot(record, &s)
+	if err != nil || l.fingerprint == 0 {
 		return s, err
 	}
+
 	l.plain = slices.Clone(record[:s.plain])
 	if s.fingerprint == l.fingerprint {
 		err = takeJournalSnapshot(s.own, &own)
 	}
+
 	return own, err
 }
 
@@ -235,15 +253,23 @@ func (l *journal[S, E]) decode(record []byte) error {
 	if l.readMark(record) {
 		return nil
 	}
+
 	s, err := l.usable(record)
 	if err != nil {
 		return err
 	}
+
 	var none S
-	l.state, l.count, l.next, l.savedNext, l.tail = none, s.count, s.next, s.next, nil
+	l.state = none
+	l.count = s.count
+	l.next = s.next
+	l.savedNext = s.next
+	l.tail = nil
+
 	if s.hasState {
 		l.state, err = l.states.Decode(s.state)
 	}
+
 	return err
 }
 
@@ -261,6 +287,7 @@ func (l *journal[S, E]) Next() Saved {
 			return nil
 		}
 	}
+
 	l.grow()
 	return l.tail
 }
@@ -318,14 +345,17 @@ func (l *Log[S, E]) AppendEvents(ctx context.Context, events []E) error {
 	if len(events) == 0 {
 		return nil
 	}
+
 	at := l.grain.activation
 	if outlivesTurn(ctx, at) { // before the state is folded, which another turn may be using
 		return fmt.Errorf("journal %s of %s: %w", l.name, l.grain.id, ErrTurnOver)
 	}
+
 	// A deletion that was cut off must be finished or revoked first. Otherwise its mark would hide these events.
 	if err := l.settle(ctx, at); err != nil {
 		return err
 	}
+
 	if l.tail.isFull() {
 		if l.next == maxSegments {
 			return fmt.Errorf("journal %s of %s is full: %w", l.name, l.grain.id, ErrTooLarge)
@@ -345,7 +375,9 @@ func (l *Log[S, E]) AppendEvents(ctx context.Context, events []E) error {
 
 	// After an error or a panic the new events are taken back. A fold cannot be undone, so the state is folded again from
 	// base.
-	before, bytes, saved := l.tail.events, l.tail.bytes, false
+	before := l.tail.events
+	bytes := l.tail.bytes
+	saved := false
 	defer func() {
 		if !saved {
 			l.tail.events, l.tail.bytes = before, bytes
@@ -353,11 +385,13 @@ func (l *Log[S, E]) AppendEvents(ctx context.Context, events []E) error {
 			l.take(before)
 		}
 	}()
+
 	l.take(events) // first: an event that makes the fold panic must not be stored
 	l.tail.events = append(before[:len(before):len(before)], events...)
 	if err := at.Save(ctx, l.tail, false); err != nil {
 		return err
 	}
+
 	saved = true
 	if l.tail.isFull() {
 		_ = at.Save(ctx, l.journal, false) // without it the next activation has more to load, which the host reports
@@ -365,6 +399,7 @@ func (l *Log[S, E]) AppendEvents(ctx context.Context, events []E) error {
 			l.grow() // as an activation would
 		}
 	}
+
 	return nil
 }
 
@@ -381,46 +416,62 @@ func (l *Log[S, E]) Events(ctx context.Context, from uint64) iter.Seq2[E, error]
 			yield(none, ErrUnbound)
 			return
 		}
+
 		// The tail is read from memory, as it is now. The segments before it are full, so only a deletion changes them.
-		tail, last, end := l.tail.events, l.next-1, l.count
-		begin, deletions := end-uint64(len(tail)), l.deletions
+		tail := l.tail.events
+		last := l.next - 1
+		end := l.count
+		begin := end - uint64(len(tail))
+
+		deletions := l.deletions
 		read := func(n uint32) (s *segment[E], err error) {
 			if l.deletions != deletions {
 				return nil, fmt.Errorf("journal %s of %s was deleted while its events were read. Read it again", l.name, l.grain.id)
 			}
+
 			s = l.segment(n)
-			if err = l.grain.activation.Look(ctx, s); err == nil && len(s.events) == 0 {
+			err = l.grain.activation.Look(ctx, s)
+			if err == nil && len(s.events) == 0 {
 				err = fmt.Errorf("segment %d of journal %s of %s is missing", n, l.name, l.grain.id)
 			}
+
 			return s, err
 		}
+
 		if from < begin { // the segment that has it: the last one that does not begin behind it
 			var err error
 			n := uint32(sort.Search(int(last), func(n int) bool {
 				if err != nil {
 					return true
 				}
+
 				var s *segment[E]
 				s, err = read(uint32(n))
 				return err != nil || s.from > from
 			}))
+
 			for n = max(n, 1) - 1; n < last && err == nil; n++ {
 				var s *segment[E]
-				if s, err = read(n); err != nil {
+				s, err = read(n)
+				if err != nil {
 					break
 				}
+
 				for i, e := range s.events {
 					if s.from+uint64(i) >= from && !yield(e, nil) {
 						return
 					}
 				}
 			}
+
 			if err != nil {
 				yield(none, err)
 				return
 			}
+
 			from = begin
 		}
+
 		for i := from - begin; i < uint64(len(tail)); i++ {
 			if !yield(l.events.Copy(tail[i]), nil) {
 				return

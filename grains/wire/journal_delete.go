@@ -39,10 +39,12 @@ func AppendDeletionMark(b []byte, segments uint32) []byte {
 
 // readMark empties the journal if its first record is a mark.
 func (l *journal[S, E]) readMark(record []byte) bool {
-	if l.marked = len(record) == 5 && record[0] == 0; l.marked {
+	l.marked = len(record) == 5 && record[0] == 0
+	if l.marked {
 		l.left = min(binary.BigEndian.Uint32(record[1:]), maxSegments)
 		l.empty()
 	}
+
 	return l.marked
 }
 
@@ -59,21 +61,26 @@ func DeleteJournal[S, E any](ctx context.Context, field interface{ log() *Log[S,
 	if l.journal == nil {
 		return ErrUnbound
 	}
+
 	at := l.grain.activation
 	if d, ok := at.(Deleter); ok {
 		if err := d.MayDelete(); err != nil {
 			return fmt.Errorf("journal %s of %s: %w", l.name, l.grain.id, err)
 		}
 	}
+
 	if !l.marked && l.version == "" {
 		// A save whose answer was lost may arrive much later. A mark that expects no record could then hit a new journal,
 		// because a record can be absent again. A version never repeats. So an empty record is saved first, for the mark to replace.
 		blank := &record{number: l.number, name: l.name, doubt: l.doubt, append: func(b []byte) []byte { return b }}
 		err := at.Save(ctx, blank, false)
-		if l.version, l.doubt = blank.version, blank.doubt; err != nil {
+		l.version, l.doubt = blank.version, blank.doubt
+
+		if err != nil {
 			return err
 		}
 	}
+
 	if !l.marked {
 		before := l.version
 		l.marked, l.left = true, l.next // with marked set, the first record encodes as the mark
@@ -82,8 +89,10 @@ func DeleteJournal[S, E any](ctx context.Context, field interface{ log() *Log[S,
 			l.marked, l.unsure = false, l.unsure || l.doubt || l.version != before
 			return err
 		}
+
 		l.empty()
 	}
+
 	return l.settle(ctx, at)
 }
 
@@ -93,21 +102,26 @@ func (l *journal[S, E]) settle(ctx context.Context, at Activation) error {
 	if !l.marked && !l.unsure {
 		return nil
 	}
+
 	for ; l.marked && l.left > 0; l.left-- {
 		s := &record{number: segmentNumber(l.number, l.left-1), name: l.name, load: func([]byte) error { return nil }}
+
 		// The segment is loaded only for its version, which the removal requires.
 		err := at.Restore(ctx, s)
 		if err == nil && s.version != "" {
 			err = at.Save(ctx, s, true)
 		}
+
 		if err != nil {
 			return err
 		}
 	}
+
 	// This removes the mark, or else saves the snapshot.
 	if err := at.Save(ctx, l, l.marked); err != nil {
 		return err
 	}
+
 	l.marked, l.unsure = false, false
 	return nil
 }

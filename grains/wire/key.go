@@ -68,10 +68,12 @@ func KeyCodecFor[K comparable]() (KeyCodec[K], error) {
 			},
 		}, nil
 	}
+
 	parts, err := keyParts(t, nil)
 	if err != nil {
 		return KeyCodec[K]{}, err
 	}
+
 	if t.Kind() != reflect.Struct {
 		p := parts[0]
 		return KeyCodec[K]{
@@ -82,6 +84,7 @@ func KeyCodecFor[K comparable]() (KeyCodec[K], error) {
 			},
 		}, nil
 	}
+
 	return KeyCodec[K]{
 		func(k K) string {
 			v := reflect.ValueOf(k)
@@ -92,6 +95,7 @@ func KeyCodecFor[K comparable]() (KeyCodec[K], error) {
 				}
 				escapeKey(&b, p.text(v.FieldByIndex(p.index)))
 			}
+
 			return b.String()
 		},
 		func(s string) (k K, err error) {
@@ -99,6 +103,7 @@ func KeyCodecFor[K comparable]() (KeyCodec[K], error) {
 			if !ok {
 				return k, &KeyError{t.String(), s, fmt.Sprintf("it has not %d parts, or an escape is bad", len(parts))}
 			}
+
 			v := reflect.ValueOf(&k).Elem()
 			for i, p := range parts {
 				if err := p.parse(fields[i], v.FieldByIndex(p.index)); err != nil {
@@ -106,6 +111,7 @@ func KeyCodecFor[K comparable]() (KeyCodec[K], error) {
 					return none, err
 				}
 			}
+
 			return k, nil
 		},
 	}, nil
@@ -144,10 +150,12 @@ func BytesKey(k [16]byte) string { return hex.EncodeToString(k[:]) }
 // ParseBytesKey reads what BytesKey makes.
 func ParseBytesKey(s string) (k [16]byte, err error) {
 	if len(s) == 32 {
-		if _, err = hex.Decode(k[:], []byte(s)); err == nil && BytesKey(k) == s {
+		_, err = hex.Decode(k[:], []byte(s))
+		if err == nil && BytesKey(k) == s {
 			return k, nil
 		}
 	}
+
 	return [16]byte{}, &KeyError{"[16]byte", quoteEmpty(s), "it is not 32 digits of lower-case hex"}
 }
 
@@ -204,16 +212,20 @@ func keyParts(t reflect.Type, index []int) ([]keyPart, error) {
 			if !f.IsExported() {
 				return nil, &KeyError{Type: t.String(), Reason: "its field " + f.Name + " is not exported: export it"}
 			}
+
 			more, err := keyParts(f.Type, append(index[:len(index):len(index)], i))
 			if err != nil {
 				return nil, err
 			}
+
 			parts = append(parts, more...)
 		}
+
 		if len(parts) > 0 {
 			return parts, nil
 		}
 	}
+
 	return nil, &KeyError{Type: t.String(), Reason: "a key is a string, an int64, a [16]byte, a type made of one of them, or a struct of them"}
 }
 
@@ -222,6 +234,7 @@ func escapeKey(b *strings.Builder, s string) {
 		b.WriteString(s)
 		return
 	}
+
 	for i := range len(s) {
 		if s[i] == ',' || s[i] == '\\' {
 			b.WriteByte('\\')
@@ -252,6 +265,7 @@ func splitKey(s string, n int) ([]string, bool) {
 			part = append(part, s[i])
 		}
 	}
+
 	fields = append(fields, string(part))
 	return fields, len(fields) == n
 }

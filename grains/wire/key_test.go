@@ -35,8 +35,10 @@ func genCompound(t *rapid.T) (k compound) {
 
 func keyRoundTrip[K comparable](t *testing.T, draw func(*rapid.T) K) {
 	t.Helper()
+
 	c, err := wire.KeyCodecFor[K]()
 	require.NoError(t, err)
+
 	rapid.Check(t, func(t *rapid.T) {
 		a, b := draw(t), draw(t)
 		back, err := c.Parse(c.Text(a))
@@ -48,6 +50,7 @@ func keyRoundTrip[K comparable](t *testing.T, draw func(*rapid.T) K) {
 
 func TestKeysRoundTrip(t *testing.T) {
 	t.Parallel()
+
 	keyRoundTrip(t, func(t *rapid.T) string { return rapid.String().Draw(t, "s") })
 	keyRoundTrip(t, func(t *rapid.T) name { return name(rapid.String().Draw(t, "s")) })
 	keyRoundTrip(t, func(t *rapid.T) int64 { return rapid.Int64().Draw(t, "n") })
@@ -68,6 +71,7 @@ func TestKeyTexts(t *testing.T) {
 // A text that no key has is refused: it would be a second name for one key.
 func TestKeysThatAreNone(t *testing.T) {
 	t.Parallel()
+
 	var bad *wire.KeyError
 	for _, s := range []string{"", "07", "+7", "7 ", "9223372036854775808", "x", "-0"} {
 		_, err := wire.MustKeyCodec[number]().Parse(s)
@@ -75,10 +79,12 @@ func TestKeysThatAreNone(t *testing.T) {
 		_, err = wire.MustKeyCodec[int64]().Parse(s)
 		require.ErrorAs(t, err, &bad, s)
 	}
+
 	for _, s := range []string{"", "00", "000102000000000000000000000000FF", "000102000000000000000000000000fg"} {
 		_, err := wire.MustKeyCodec[hash]().Parse(s)
 		require.ErrorAs(t, err, &bad, s)
 	}
+
 	for _, s := range []string{"", "a", "a,b", "a,7,", `a\x,7`, `a,7\`, "a,07", ",,,,,,,,,,"} {
 		k, err := wire.MustKeyCodec[inner]().Parse(s)
 		require.ErrorAs(t, err, &bad, s)
@@ -99,10 +105,12 @@ func TestKeyParseOfNoise(t *testing.T) {
 
 func TestTypesThatAreNoKeys(t *testing.T) {
 	t.Parallel()
+
 	_, err := wire.KeyCodecFor[float64]()
 	require.ErrorContains(t, err, "float64 cannot be a key: a key is a string")
 	_, err = wire.KeyCodecFor[struct{ a string }]()
 	require.ErrorContains(t, err, "its field a is not exported")
+
 	_, err = wire.KeyCodecFor[struct{}]()
 	require.Error(t, err)
 	_, err = wire.KeyCodecFor[[8]byte]()

@@ -118,8 +118,10 @@ func (k *GrainKind) Method(number uint32) Handler {
 		if number == DeliverNumber && k.Delivery != nil {
 			return k.Delivery.Method
 		}
+
 		return k.applicationMethod(number)
 	}
+
 	return k.Methods[number]
 }
 
@@ -204,15 +206,18 @@ func NewKind[G interface{ attach(*Grain) }](name string, o KindOptions, build fu
 		impl.attach(g)
 		return impl
 	}}
+
 	for _, m := range methods {
 		info := m.Info()
 		if k.Of == nil {
 			k.Of = info.Of
 		}
+
 		n := int(info.Number)
 		for len(k.Methods) <= n {
 			k.Methods = append(k.Methods, nil)
 		}
+
 		k.Methods[n] = m
 		k.hasOrdered = k.hasOrdered || IsOrdered(m)
 		if slices.Contains(strings.Fields(o.Pipelined), info.Name) {
@@ -225,13 +230,16 @@ func NewKind[G interface{ attach(*Grain) }](name string, o KindOptions, build fu
 			k.reruns = append(k.reruns, info.Number)
 		}
 	}
+
 	if k.Of != nil && k.Of.Kind != "" {
 		name = k.Of.Kind
 	}
+
 	impl := reflect.TypeOf((*G)(nil)).Elem()
 	if impl.Kind() == reflect.Pointer {
 		impl = impl.Elem()
 	}
+
 	k.Impl = impl
 	return Kind{name: name, grain: k, pkg: impl.PkgPath()}
 }
@@ -349,12 +357,14 @@ func (k *NodeKind) Copy(elements any) any {
 	if codec.Clone == nil {
 		return elements
 	}
+
 	var copies []any
 	k.encode(elements, func(b []byte) bool {
 		e, _ := codec.Decode(b) // it has been decoded before
 		copies = append(copies, e)
 		return true
 	})
+
 	return k.typed(copies)
 }
 
@@ -391,11 +401,13 @@ func BindNode[E any](n flow.Node[E], codec Codec[E], fingerprint uint64) *NodeKi
 		var b []byte
 		all, _ := elements.([]E)
 		for _, e := range all {
-			if b = codec.Append(b[:0], e); !yield(b) {
+			b = codec.Append(b[:0], e)
+			if !yield(b) {
 				return
 			}
 		}
 	}
+
 	return newNodeKind(flow.Bind(n, codec, fingerprint), codec, encode, typedSlice[E])
 }
 
@@ -405,9 +417,11 @@ func typedSlice[E any](boxed []any) any {
 	if boxed != nil {
 		all = make([]E, len(boxed))
 	}
+
 	for i, e := range boxed {
 		all[i], _ = e.(E)
 	}
+
 	return all
 }
 
@@ -475,6 +489,7 @@ func NewProcess(name string, p ProcessKind) Kind {
 			return run(WithConsistency(ctx, func(c *Consistency) { c.Derived = true }), turn, key)
 		}
 	}
+
 	p.StartScheduler = ProcessScheduler.RunProcesses
 	return Kind{name: name, process: &p}
 }

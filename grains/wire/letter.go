@@ -44,10 +44,12 @@ func (l *Letter) Deliver(ctx context.Context, e Engine, h Handler) error {
 	if err := e.Call(WithValues(ctx, l.Values), l.Grain, call); err != nil {
 		return err
 	}
+
 	if codec, ok := h.ResultCodec().(Codec[bool]); ok {
 		if taken, err := codec.Decode(call.result); err != nil || !taken {
 			return fmt.Errorf("the build of the grain's silo lacks the method %s: restore it, or finish the upgrade", l.Method)
 		}
 	}
+
 	return nil
 }

@@ -38,19 +38,23 @@ func Migrated[Old, New any](version uint32, earlier Codec[Old], present Codec[Ne
 		if err != nil {
 			return v, err
 		}
+
 		defer func() {
 			if p := recover(); p != nil {
 				err = fmt.Errorf("the migration from version %d to %d panicked: %v", version-1, version, p)
 			}
 		}()
+
 		return up(old), nil
 	})
+
 	if back != nil {
 		c.Append = func(b []byte, v New) []byte {
 			// back gets a copy, so that it cannot change the caller's value.
 			return appendLayer(earlier.Append(b, back(present.Copy(v))), len(b), version, present, v)
 		}
 	}
+
 	return c
 }
 
@@ -71,8 +75,10 @@ func versioned[T any](version uint32, present Codec[T], older func([]byte) (T, e
 			case l.version == version:
 				return present.Decode(l.value)
 			case len(b) == 1 && b[0] == noWayBack: // all layers are of later versions
-				return none, fmt.Errorf("the value is stored in version %d, and this build reads versions up to %d: go back to the later build", VersionOf(stored), version)
+				return none, fmt.Errorf("the value is stored in version %d, and this build reads versions up to %d: go back to the later build",
+					VersionOf(stored), version)
 			}
+
 			return older(b)
 		},
 		Clone: present.Clone,
@@ -111,6 +117,7 @@ func WithEarlier(stored, other []byte) []byte {
 	if l.version == 0 {
 		return stored
 	}
+
 	_, earlier := newestLayer(other, l.version-1)
 	return appendLayer(slices.Clip(earlier), 0, l.version, EncodedCodec(nil), l.value)
 }
@@ -134,29 +141,35 @@ func newestLayer(b []byte, upTo uint32) (newest layer, through []byte) {
 	if len(b) > 0 && b[0] == noWayBack {
 		begin = 1
 	}
+
 	counts := true
 	err := EachField(b[begin:], func(f Field) error {
 		if f.Number != layerField {
 			return nil
 		}
+
 		at := begin + f.Offset
 		plain = min(plain, at)
 		version, n := protowire.ConsumeVarint(f.bytes)
 		rises := version > uint64(max(1, newest.version)) && version <= uint64(upTo)
+
 		// Each hash covers the layers before it, so nothing counts behind one that does not.
 		counts = counts && n > 0 && len(f.bytes) >= n+8 && rises && binary.LittleEndian.Uint64(f.bytes[n:]) == hashOf(b[:at])
 		if counts {
 			newest = layer{uint32(version), f.bytes[n+8:]}
 			through = b[:min(len(b), at+protowire.SizeTag(layerField)+protowire.SizeBytes(len(f.bytes)))]
 		}
+
 		return nil
 	})
+
 	switch {
 	case err != nil:
 		return layer{}, b // its decoder says what is wrong
 	case newest.version == 0:
 		return newest, b[:plain]
 	}
+
 	return newest, through
 }
 

@@ -10,9 +10,12 @@ import (
 
 // Three versions of an amount: euros, a text of cents, and cents. The way back to euros loses the cents.
 var (
-	euros      = IntCodec[int64]()
-	toText     = func(euros int64) string { return strconv.FormatInt(100*euros, 10) }
-	toCents    = func(text string) uint64 { n, _ := strconv.ParseUint(text, 10, 64); return n }
+	euros   = IntCodec[int64]()
+	toText  = func(euros int64) string { return strconv.FormatInt(100*euros, 10) }
+	toCents = func(text string) uint64 {
+		n, _ := strconv.ParseUint(text, 10, 64)
+		return n
+	}
 	text       = Migrated(2, euros, StringCodec[string](), toText, func(text string) int64 { return int64(toCents(text) / 100) })
 	oneWayText = Migrated(2, euros, StringCodec[string](), toText, nil)
 	backToText = func(cents uint64) string { return strconv.FormatUint(cents, 10) }
@@ -28,23 +31,30 @@ func decoded[T any](t *testing.T, c Codec[T], b []byte) T {
 
 func TestEachVersionReadsTheOthers(t *testing.T) {
 	t.Parallel()
-	first, second, third := euros.Append(nil, 5), text.Append(nil, "550"), cents.Append([]byte("prefix"), 550)[len("prefix"):]
+
+	first := euros.Append(nil, 5)
+	second := text.Append(nil, "550")
+	third := cents.Append([]byte("prefix"), 550)[len("prefix"):]
 	for version, b := range map[uint32][]byte{1: first, 2: second, 3: third} {
 		require.Equal(t, version, VersionOf(b))
 		require.EqualValues(t, 5, decoded(t, euros, b))
 	}
+
 	require.Equal(t, "500", decoded(t, text, first))
 	require.EqualValues(t, 500, decoded(t, cents, first))
+
 	for _, b := range [][]byte{second, third} {
 		require.Equal(t, "550", decoded(t, text, b), "the way back has lost nothing")
 		require.EqualValues(t, 550, decoded(t, cents, b))
 	}
+
 	require.Equal(t, "0", decoded(t, text, nil), "a zero of version 1")
 }
 
 // A build of version 1 with an Unknown keeps the layers behind a value that it changes.
 func TestALayerDoesNotOutliveAChange(t *testing.T) {
 	t.Parallel()
+
 	layers := cents.Append(nil, 550)[len(euros.Append(nil, 5)):]
 	changed := append(euros.Append(nil, 7), layers...)
 	require.EqualValues(t, 1, VersionOf(changed))
@@ -77,12 +87,15 @@ func TestAMigrationThatPanicsIsAnError(t *testing.T) {
 
 func TestConvertedValuesAreTheSameInAllZones(t *testing.T) {
 	t.Parallel()
-	rome, dates := time.FixedZone("Rome", 7200), StringCodec[string]()
+
+	rome := time.FixedZone("Rome", 7200)
+	dates := StringCodec[string]()
 	times := Codec[time.Time]{Append: PutTime, Decode: TakeTime}
 	up := func(date string) time.Time {
 		day, _ := time.ParseInLocation(time.DateOnly, date, rome)
 		return day
 	}
+
 	days := Converted(Migrated(2, dates, times, up, func(day time.Time) string { return day.Format(time.DateOnly) }))
 	night := time.Date(2026, 5, 2, 0, 0, 0, 0, rome)
 	require.Equal(t, days.Append(nil, night.UTC()), days.Append(nil, night))
@@ -92,6 +105,7 @@ func TestConvertedValuesAreTheSameInAllZones(t *testing.T) {
 func FuzzMigrated(f *testing.F) {
 	f.Add(cents.Append(nil, 550))
 	f.Add(oneWayText.Append(nil, "550"))
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if v, err := cents.Decode(b); err == nil {
 			require.Equal(t, v, decoded(t, cents, cents.Append(nil, v)))

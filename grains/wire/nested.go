@@ -53,12 +53,15 @@ func callCheckingDepth(ctx context.Context, e Engine, to ID, inv Invocation) err
 		defer nested(&deep)
 		return e.Call(ctx, to, inv)
 	}()
+
 	if own, ok := err.(*unsendable); ok {
 		deep = own.error
 	}
+
 	if deep != nil {
 		return notSent(to, inv.Method().Info().Name, deep)
 	}
+
 	return err
 }
 

@@ -84,9 +84,11 @@ func (m *ObserverMethod[A]) hear(ctx context.Context, e Engine, impl any, args [
 	if err != nil {
 		return &BadArguments{m.Name, err}
 	}
+
 	if m.BindArgs != nil {
 		a = m.BindArgs(e, a)
 	}
+
 	m.Do(ctx, impl, a)
 	return nil
 }
@@ -105,9 +107,11 @@ func Tell[A any](ctx context.Context, to ObserverRef, m *ObserverMethod[A], args
 	default:
 		err = host.Tell(ctx, to, Told{m.Number, m.Args.Append(nil, args), ValuesOf(ctx).ForObserver()})
 	}
+
 	if err != nil {
 		return fmt.Errorf("calling %s of %v: %w", m.Name, to, err)
 	}
+
 	return nil
 }
 
@@ -116,6 +120,7 @@ func Observe(c Caller, impl any, methods ...ObserverHandler) (ref ObserverRef, s
 	if impl == nil {
 		return ref, nil, &Invalid{What: "the observer", Value: "nil", Reason: "it could not be called", Example: "a struct with the methods of the interface"}
 	}
+
 	e := Of(c)
 	host, ok := e.(ObserverHost)
 	if !ok {
@@ -124,12 +129,14 @@ func Observe(c Caller, impl any, methods ...ObserverHandler) (ref ObserverRef, s
 		}
 		return ref, nil, fmt.Errorf("observing: %w", ErrUnsupported)
 	}
+
 	return host.Observe(func(ctx context.Context, t Told) error {
 		for _, m := range methods {
 			if m.number() == t.Method {
 				return m.hear(ctx, e, impl, t.Args)
 			}
 		}
+
 		return fmt.Errorf("the observer's build has no method number %d: %w", t.Method, ErrNoSuchMethod)
 	})
 }

@@ -19,8 +19,10 @@ type OperatorError struct {
 func (e *OperatorError) Error() string {
 	element, gone := "", "what it panics at"
 	if e.Element != "" {
-		element, gone = " at the element "+e.Element, "that element"
+		element = " at the element " + e.Element
+		gone = "that element"
 	}
+
 	return fmt.Sprintf("a function of operator %q (%s) panicked%s: %s. The view is complete again when %s is removed or changed, or the function is fixed",
 		e.Operator, e.Place, element, e.Panic, gone)
 }

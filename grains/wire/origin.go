@@ -56,21 +56,28 @@ func (v *Values) FromSession(o Origin, w Written) *Values {
 	if v.Origin() == o && v.Written() == w && v.Claims() == nil && v.workOrNil() == nil {
 		return v
 	}
+
 	both := new([2]Values) // one allocation
 	if v != nil {
-		both[0].all, both[0].size = v.all, v.size
+		both[0].all = v.all
+		both[0].size = v.size
 		both[0].cause = v.cause
 	}
+
 	if o == (Origin{}) && len(both[0].all) == 0 && both[0].cause == nil {
 		return nil
 	}
+
 	// both[0] is the result. both[1] is used only for a Direct origin, as the Onward values: the same texts and origin, but
 	// without Direct and without w.
 	both[0].origin, both[1] = o, both[0]
-	if both[0].written = w; o.Direct {
+	both[0].written = w
+	if o.Direct {
 		o.Direct = false
-		both[0].onward, both[1].origin = &both[1], o
+		both[0].onward = &both[1]
+		both[1].origin = o
 	}
+
 	return &both[0]
 }
 

@@ -18,12 +18,15 @@ func TestObserversLearnNoOrigin(t *testing.T) {
 // What a session has written concerns the hooks of its own call, and no call that a grain makes onward.
 func TestAnOriginTravelsWithValues(t *testing.T) {
 	t.Parallel()
-	origin, written := Origin{Principal: "ann", Client: true, Session: true, Direct: true}, WrittenOf(NewID("members", "b"))
+
+	origin := Origin{Principal: "ann", Client: true, Session: true, Direct: true}
+	written := WrittenOf(NewID("members", "b"))
 	var none, came *Values
 	require.NoError(t, EachField(none.FromSession(origin, written).Append(nil, 1), func(f Field) (err error) {
 		came, err = DecodeValues(f)
 		return err
 	}))
+
 	require.Equal(t, []any{origin, written}, []any{came.Origin(), came.Written()})
 	origin.Direct = false
 	require.Equal(t, none.From(origin), came.Onward())

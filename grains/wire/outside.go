@@ -34,12 +34,16 @@ func (k *GrainKind) Closed(method uint32, args []byte) error {
 		if k.Sealed && (m.Info().Reminder || m.Info().Durable) {
 			return errSealed
 		}
+
 		return nil
 	}
+
 	c, err := decodeReminderChange(args)
+
 	// The call is of remind, so c.Method is the method that it schedules, stores or clears. Of a sealed kind, a client may
 	// only store durable calls.
-	posts, s := c.Post && !c.clear && c.Method != 0, c.Schedule
+	posts := c.Post && !c.clear && c.Method != 0
+	s := c.Schedule
 	switch {
 	case err != nil: // the method says what is wrong with arguments
 	case isExpiry(c.Method):
@@ -49,6 +53,7 @@ func (k *GrainKind) Closed(method uint32, args []byte) error {
 	case posts && !c.IsDelayed() && (s.Cron != "" || s.Period != 0 || !s.At.IsZero() || s.In != 0 || s.Tries != 0 || s.Pause != 0):
 		return errPostSchedule
 	}
+
 	return nil
 }
 
@@ -61,10 +66,12 @@ func (k Kind) Renamed(method uint32, args []byte, rename func(string) string) []
 	if method != remind.Number {
 		return k.events.Renamed(method, args, rename)
 	}
+
 	c, err := decodeReminderChange(args)
 	if err != nil {
 		return args
 	}
+
 	c.Args = k.events.Renamed(c.Method, c.Args, rename)
 	return appendReminderChange(nil, c)
 }
@@ -75,13 +82,16 @@ func (v *Values) Renamed(rename func(string) string) (_ *Values, fits bool) {
 	if v == nil {
 		return nil, true
 	}
+
 	i, found := v.find(postKey)
 	if !found {
 		return v, true
 	}
+
 	next := *v
 	next.all = append([]value(nil), v.all...)
 	next.all[i].text = rename(v.all[i].text)
 	next.size += len(next.all[i].text) - len(v.all[i].text)
+
 	return &next, !next.over()
 }

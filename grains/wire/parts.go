@@ -19,14 +19,17 @@ func ReadPart[T any](r *Reader, v T, decode func([]byte) (T, error)) T {
 	if r.err != nil {
 		return v
 	}
+
 	next, err := decode(m)
 	if err != nil {
 		r.Fail(err)
 		return v
 	}
+
 	if !hasFirst(m) {
 		return v
 	}
+
 	return next
 }
 
@@ -36,12 +39,15 @@ func hasFirst(m []byte) bool {
 		if m[0] < 0x80 && m[0]>>3 == 1 {
 			return true
 		}
+
 		number, _, n := protowire.ConsumeField(m)
 		if n < 0 || number == 1 {
 			return n >= 0
 		}
+
 		m = m[n:]
 	}
+
 	return false
 }
 
@@ -51,6 +57,7 @@ func (r *Reader) TimePart(v time.Time) time.Time {
 	if r.err != nil {
 		return v
 	}
+
 	t, err := decodeMoment(m, v)
 	r.Fail(err)
 	return t
@@ -90,7 +97,8 @@ type entryPart struct {
 // add appends one more part. In protobuf, concatenating encodings merges their values.
 func (h *entryPart) add(r *Reader) {
 	m := r.Message()
-	switch h.parts++; {
+	h.parts++
+	switch {
 	case h.parts == 1:
 		h.b = m
 		return
@@ -101,5 +109,6 @@ func (h *entryPart) add(r *Reader) {
 		meter.Refuse(m) // a trial could not count what is decoded from the copy, so it fails
 		h.b = append(make([]byte, 0, 2*(len(h.b)+len(m))), h.b...)
 	}
+
 	h.b = append(h.b, m...)
 }

@@ -20,7 +20,8 @@ const (
 	maxPostBytes = 1 << 20
 )
 
-var errPosts = fmt.Errorf("%d calls of durable methods wait at one grain already, or calls with %d bytes of arguments: %w", maxPosts, maxPostBytes, ErrOverloaded)
+var errPosts = fmt.Errorf("%d calls of durable methods wait at one grain already, or calls with %d bytes of arguments: %w",
+	maxPosts, maxPostBytes, ErrOverloaded)
 
 var errPostSize = fmt.Errorf("%w to be stored: keep large things in a grain, and pass their key: %w", ErrTooLarge, ErrNotExecuted)
 
@@ -33,16 +34,20 @@ func (all Reminders) Admit(e Engine, grain ID, r Reminder, room int) error {
 	if r.Post {
 		room -= forSchedules
 	}
+
 	posts, args, size := 0, len(r.Args), r.size()
 	if size > room {
 		return fmt.Errorf("%s has %d bytes, more than Config.MaxMessage allows: %w", r.Name, size, errPostSize)
 	}
+
 	for i := range all {
-		if size += all[i].size(); all[i].Post {
+		size += all[i].size()
+		if all[i].Post {
 			posts++
 			args += len(all[i].Args)
 		}
 	}
+
 	// size and args include r, and posts does not. The first durable call of a grain may exceed maxPostBytes.
 	if size > room || r.Post && (posts >= maxPosts || posts > 0 && args > maxPostBytes) {
 		return errPosts
@@ -50,17 +55,21 @@ func (all Reminders) Admit(e Engine, grain ID, r Reminder, room int) error {
 	if !r.Post {
 		return nil
 	}
+
 	if !r.To.IsZero() {
 		grain = r.To
 	}
+
 	if err := roomForKey(WithValues(context.Background(), r.Values), grain, r.Name); err != nil {
 		return err
 	}
+
 	if k, _ := e.Hosted(grain.Kind()); k.Grain() != nil {
 		if m, ok := k.Grain().Method(r.Method).(admitter); ok {
 			return m.admit(e, grain, r.argsToAdmit(k))
 		}
 	}
+
 	return nil
 }
 
@@ -85,6 +94,7 @@ func (m *Method[A, R]) admit(e Engine, to ID, args []byte) error {
 	if m.Admit == nil {
 		return nil
 	}
+
 	return m.Admit(e, to, a)
 }
 
@@ -117,7 +127,9 @@ func Post[A any](ctx context.Context, r Ref, m *Method[A, struct{}], args A) err
 	if err := roomForKey(ctx, r.id, m.Name); err != nil {
 		return err
 	}
+
 	c := reminderChange{Reminder: Reminder{Method: numberAt(r.id, m.Info()), Name: m.Name, Post: true, Args: b, Values: ValuesOf(ctx).ForStorage()}}
+
 	// A grain that calls another from its own turn stores the call itself. The Waiter of ctx is the activation whose turn it
 	// is. If that grain cannot store the call, as in a readonly turn, the called grain does.
 	caller := TurnOf(ctx)
@@ -127,15 +139,19 @@ func Post[A any](ctx context.Context, r Ref, m *Method[A, struct{}], args A) err
 		if !errors.Is(err, ErrReadOnly) && !errors.Is(err, ErrUnsupported) && !errors.Is(err, ErrTurnOver) {
 			return err
 		}
+
 		c.To = ID{}
 	}
+
 	_, err = change(ctx, r, c)
+
 	// The error names the method that the caller knows, and not remind.
 	if call, ok := err.(*CallError); ok && call.Method == remind.Name {
 		named := *call
 		named.Method = m.Name
 		return &named
 	}
+
 	return err
 }
 
@@ -200,7 +216,8 @@ func (p *posted) DecodeResult(b []byte) error {
 }
 
 func (p *posted) Run(ctx context.Context, impl any) (err error) {
-	if p.result, err = p.h.Serve(ctx, impl, p.args, nil); err != nil {
+	p.result, err = p.h.Serve(ctx, impl, p.args, nil)
+	if err != nil {
 		return localError(ctx, err, p.h.ErrorTable())
 	}
 	return nil

@@ -26,18 +26,22 @@ func NewIndex[K, E comparable, T any](n flow.Node[E], rows Codec[E], fingerprint
 	if len(methods) > 0 && methods[0].Info().Of != nil {
 		x.Grain = cmp.Or(methods[0].Info().Of.Kind, x.Grain)
 	}
+
 	keys := MustKeyCodec[K]()
 	x.Row = func(key string, state []byte) ([]byte, error) {
 		k, err := keys.Parse(key)
 		if err != nil {
 			return nil, err
 		}
+
 		v, err := states.Decode(state)
 		if err != nil {
 			return nil, err
 		}
+
 		return rows.Append(nil, row(k, v)), nil
 	}
+
 	kind := NewNode(n, rows, fingerprint)
 	kind.node.Index = &x
 	return kind

@@ -61,8 +61,10 @@ func (r *Reader) Next() uint64 {
 			r.tag = uint64(c)
 			return uint64(c)
 		}
+
 		return r.next()
 	}
+
 	return 0
 }
 
@@ -72,6 +74,7 @@ func (r *Reader) next() uint64 {
 		r.end(&FieldError{r.start, 0, fmt.Sprintf("bad tag: %v", protowire.ParseError(n))})
 		return 0
 	}
+
 	r.off += n
 	r.tag = uint64(num)<<3 | uint64(typ)
 	return r.tag
@@ -99,6 +102,7 @@ func (r *Reader) fail(err error) {
 			break
 		}
 	}
+
 	r.end(err)
 }
 
@@ -106,7 +110,8 @@ func (r *Reader) end(err error) {
 	if r.err == nil {
 		r.err = err
 	}
-	r.b, r.off = nil, 0
+	r.b = nil
+	r.off = 0
 }
 
 const badValue = "bad value"
@@ -127,18 +132,21 @@ func (r *Reader) Skip() {
 	if r.start >= len(r.b) { // the message is over
 		return
 	}
+
 	var skipped Field
 	end, err := skipped.Read(r.b, r.start)
 	if err != nil {
 		r.end(err)
 		return
 	}
+
 	for _, f := range r.fields {
 		if f.Tag>>3 == uint64(skipped.Number) {
 			r.Refuse(fmt.Sprintf("wire type %d where %s expected", skipped.Type, expected[f.Tag&7]))
 			return
 		}
 	}
+
 	r.off = end
 }
 
@@ -150,6 +158,7 @@ func (r *Reader) Uvarint() uint64 {
 			return uint64(c)
 		}
 	}
+
 	return r.longVarint()
 }
 
@@ -161,6 +170,7 @@ func (r *Reader) longVarint() uint64 {
 		}
 		return 0
 	}
+
 	r.off += n
 	return v
 }
@@ -174,6 +184,7 @@ func (r *Reader) Message() []byte {
 		r.bad(n)
 		return nil
 	}
+
 	from := r.off
 	r.off += int(n)
 	return r.b[from:r.off]
@@ -191,10 +202,12 @@ func (r *Reader) ByteArray(to []byte) {
 	if r.err != nil {
 		return
 	}
+
 	if len(m) != len(to) {
 		r.Refuse(fmt.Sprintf("%d bytes where %d are expected", len(m), len(to)))
 		return
 	}
+
 	copy(to, m)
 }
 
@@ -205,6 +218,7 @@ func (r *Reader) Bool() bool {
 		r.Refuse(fmt.Sprintf("%d where a boolean is expected", v))
 		return false
 	}
+
 	return v == 1
 }
 
@@ -214,6 +228,7 @@ func (r *Reader) Fixed32() uint32 {
 		r.short()
 		return 0
 	}
+
 	v := binary.LittleEndian.Uint32(r.b[r.off:])
 	r.off += 4
 	return v
@@ -225,6 +240,7 @@ func (r *Reader) Fixed64() uint64 {
 		r.short()
 		return 0
 	}
+
 	v := binary.LittleEndian.Uint64(r.b[r.off:])
 	r.off += 8
 	return v
@@ -256,8 +272,10 @@ func (r *Reader) Time() time.Time { return r.TimePart(time.Time{}) }
 func decodeMoment(b []byte, v time.Time) (time.Time, error) {
 	var sec, nano int64
 	if !v.IsZero() {
-		sec, nano = v.Unix(), int64(v.Nanosecond())
+		sec = v.Unix()
+		nano = int64(v.Nanosecond())
 	}
+
 	for r := NewReader(b, timeFields); ; {
 		switch r.Next() {
 		case 0:
@@ -268,7 +286,8 @@ func decodeMoment(b []byte, v time.Time) (time.Time, error) {
 		case 1 << 3:
 			sec = protowire.DecodeZigZag(r.Uvarint())
 		case 2 << 3:
-			if nano = protowire.DecodeZigZag(r.Uvarint()); nano < 0 || nano >= 1e9 {
+			nano = protowire.DecodeZigZag(r.Uvarint())
+			if nano < 0 || nano >= 1e9 {
 				r.Refuse(fmt.Sprintf("%d nanoseconds are no part of a second", nano))
 			}
 		default:
@@ -282,11 +301,13 @@ func ReadInt[T Signed](r *Reader) T {
 	if meter.Counts(r.b) {
 		r.countNumber()
 	}
+
 	v := protowire.DecodeZigZag(r.Uvarint())
 	if int64(T(v)) != v {
 		r.Refuse(fmt.Sprintf("%d does not fit into %T", v, T(0)))
 		return 0
 	}
+
 	return T(v)
 }
 
@@ -295,11 +316,13 @@ func ReadUint[T Unsigned](r *Reader) T {
 	if meter.Counts(r.b) {
 		r.countNumber()
 	}
+
 	v := r.Uvarint()
 	if uint64(T(v)) != v {
 		r.Refuse(fmt.Sprintf("%d does not fit into %T", v, T(0)))
 		return 0
 	}
+
 	return T(v)
 }
 
@@ -322,6 +345,7 @@ func ReadBools[S ~[]T, T ~bool](r *Reader, s S) S {
 			s = append(s, T(v))
 		}
 	}
+
 	r.unpacked(p.err, len(s))
 	return s
 }
@@ -334,6 +358,7 @@ func ReadInts[S ~[]T, T Signed](r *Reader, s S) S {
 			s = append(s, v)
 		}
 	}
+
 	r.unpacked(p.err, len(s))
 	return s
 }
@@ -346,6 +371,7 @@ func ReadUints[S ~[]T, T Unsigned](r *Reader, s S) S {
 			s = append(s, v)
 		}
 	}
+
 	r.unpacked(p.err, len(s))
 	return s
 }
@@ -358,6 +384,7 @@ func ReadFloat32s[S ~[]T, T ~float32](r *Reader, s S) S {
 			s = append(s, T(v))
 		}
 	}
+
 	r.unpacked(p.err, len(s))
 	return s
 }
@@ -370,6 +397,7 @@ func ReadFloat64s[S ~[]T, T ~float64](r *Reader, s S) S {
 			s = append(s, T(v))
 		}
 	}
+
 	r.unpacked(p.err, len(s))
 	return s
 }
@@ -386,6 +414,7 @@ func unpack[S ~[]T, T any](r *Reader, s S, size int) (Reader, S) {
 			n += int(^c >> 7)
 		}
 	}
+
 	return Reader{b: m, start: r.start, tag: r.tag}, meter.Grow(m, s, n)
 }
 
@@ -394,9 +423,11 @@ func (r *Reader) unpacked(err error, n int) {
 	if err == nil {
 		return
 	}
+
 	if e := err.(*FieldError); strings.HasPrefix(e.Reason, badValue) {
 		e.Reason = fmt.Sprintf("packed value %d%s", n+1, strings.TrimPrefix(e.Reason, badValue))
 	}
+
 	r.fail(err)
 }
 
@@ -406,6 +437,7 @@ func ReadMessage[T any](r *Reader, decode func([]byte) (T, error)) (v T) {
 	if r.err != nil {
 		return v
 	}
+
 	v, err := decode(m)
 	r.Fail(err)
 	return v
@@ -426,6 +458,7 @@ func Room[S ~[]T, T any](r *Reader, s S) S {
 	if len(s) >= 8 {
 		return meter.Grow(r.b, s, r.rest())
 	}
+
 	var none T
 	limit := max(4, 4*(len(r.b)-r.start)/max(1, int(unsafe.Sizeof(none))))
 	return meter.Grow(r.b, s, r.countAdjacent(limit))
@@ -438,6 +471,7 @@ func More[S ~[]T, T any](r *Reader, s S) S {
 		element, _ := protowire.ConsumeBytes(r.b[r.off:])
 		meter.Pointers[T](element)
 	}
+
 	var none T
 	return append(Room(r, s), none)
 }
@@ -445,18 +479,22 @@ func More[S ~[]T, T any](r *Reader, s S) S {
 // countAdjacent counts the current field, which is length-delimited and not read yet, and the fields with the same tag that
 // follow it directly, up to limit.
 func (r *Reader) countAdjacent(limit int) int {
-	b, head := r.b[r.start:], r.off-r.start
+	b := r.b[r.start:]
+	head := r.off - r.start
 	for n := 1; n < limit; n++ {
 		size, used := binary.Uvarint(b[head:])
 		if used <= 0 || size > uint64(len(b)-head-used) {
 			return n
 		}
+
 		next := b[head+used+int(size):]
 		if len(next) < head || string(next[:head]) != string(b[:head]) {
 			return n
 		}
+
 		b = next
 	}
+
 	return max(1, limit)
 }
 
@@ -467,10 +505,13 @@ func (r *Reader) rest() (n int) {
 		if size < 0 {
 			break
 		}
-		if b = b[size:]; protowire.EncodeTag(number, typ) == r.tag {
+
+		b = b[size:]
+		if protowire.EncodeTag(number, typ) == r.tag {
 			n++
 		}
 	}
+
 	return max(1, n)
 }
 
@@ -480,6 +521,7 @@ func ReadMap[M ~map[K]V, K comparable, V any](r *Reader, m M, key func([]byte) (
 	if r.err != nil {
 		return m
 	}
+
 	var k, v entryPart
 	e := NewReader(entry, mapFields)
 	for tag := e.Next(); tag != 0; tag = e.Next() {
@@ -492,25 +534,30 @@ func ReadMap[M ~map[K]V, K comparable, V any](r *Reader, m M, key func([]byte) (
 			e.Skip()
 		}
 	}
+
 	if e.err != nil {
 		r.fail(e.err)
 		return m
 	}
+
 	dk, err := key(k.b)
 	if err != nil {
 		r.fail(At("[key]", err))
 		return m
 	}
+
 	meter.Pointers[V](v.b)
 	dv, err := value(v.b)
 	if err != nil {
 		r.fail(At("[value]", err))
 		return m
 	}
+
 	meter.Entry(entry, len(m), unsafe.Sizeof(dk), unsafe.Sizeof(dv))
 	if m == nil {
 		m = make(M)
 	}
+
 	m[dk] = dv
 	return m
 }

@@ -19,12 +19,14 @@ func FuzzReader(f *testing.F) {
 	f.Add([]byte{0x0a, 0xff, 0xff, 0xff, 0xff, 0x0f})
 	f.Add([]byte{0x8a, 0x00, 0x01, 'x'}) // a tag that is longer than it must be
 	f.Add(wire.AppendTime(nil, 1, time.Unix(-1, 5)))
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var tags []uint64
 		want := wire.EachField(b, func(f wire.Field) error {
 			tags = append(tags, uint64(f.Number)<<3|uint64(f.Type))
 			return nil
 		})
+
 		r := wire.NewReader(b, nil)
 		var got []uint64
 		for tag := r.Next(); tag != 0; tag = r.Next() {
@@ -33,6 +35,7 @@ func FuzzReader(f *testing.F) {
 				got = append(got, tag)
 			}
 		}
+
 		require.Equal(t, tags, got)
 		require.Equal(t, want, r.Err())
 
@@ -41,12 +44,14 @@ func FuzzReader(f *testing.F) {
 			for r.Next() != 0 {
 				read(&r, what)
 			}
+
 			if r.Err() != nil {
 				require.Zero(t, r.Next())
 				require.Empty(t, r.Text())
 				require.Zero(t, r.Fixed64())
 			}
 		}
+
 		_, _ = wire.TakeBytes[[]byte](b)
 		_, _ = wire.TakeInt[int8](b)
 		_, _ = wire.TakeFloat32[float32](b)
@@ -85,10 +90,12 @@ func read(r *wire.Reader, what int) {
 // Room is made at once for all that follow, and no more than in proportion to their bytes.
 func TestRoom(t *testing.T) {
 	t.Parallel()
+
 	var b []byte
 	for range 100 {
 		b = wire.AppendString(b, 1, "abcdefghijklmnop")
 	}
+
 	r := wire.NewReader(append(b, 1<<4, 1), nil)
 	var all []string
 	for range 100 {
@@ -102,6 +109,7 @@ func TestRoom(t *testing.T) {
 	for range 10 {
 		small = append(small, small...)
 	}
+
 	r = wire.NewReader(small, nil)
 	r.Next()
 	require.LessOrEqual(t, cap(wire.Room(&r, [][1 << 10]byte(nil))), 8, "elements that are large in memory and small on the wire")
@@ -114,10 +122,12 @@ func TestSealedLength(t *testing.T) {
 		for i := range want {
 			want[i] = byte(i)
 		}
+
 		b := wire.Sealed(append([]byte("ab\x0a\x00"), want...), 4)
 		got, used := protowire.ConsumeBytes(b[3:])
 		require.Equal(t, len(b)-3, used)
 		require.Equal(t, want, append([]byte{}, got...))
 	}
+
 	require.Equal(t, []byte("ab"), wire.SealedUnlessEmpty([]byte("ab\x0a\x00"), 2, 2))
 }

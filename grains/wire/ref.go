@@ -39,6 +39,7 @@ func (r Ref) at() Engine {
 	if early, ok := r.engine.(earlyEngine); ok {
 		return Of(early.grain)
 	}
+
 	return r.engine
 }
 
@@ -56,10 +57,12 @@ func ParseRef(c Caller, kind, text string) (Ref, error) {
 	if ok && rest == "" { // a grain whose key is empty prints as its kind
 		return NewRef(c, kind, ""), nil
 	}
+
 	key, slash := strings.CutPrefix(rest, "/")
 	if !ok || !slash {
 		return Ref{}, &RefError{kind, text, fmt.Sprintf("it must begin with %q, and the text of the key must follow", kind+"/")}
 	}
+
 	return NewRef(c, kind, key), nil
 }
 
@@ -173,11 +176,13 @@ func (t *RefType[T]) Parse(c Caller, text string) (T, error) {
 	if err != nil {
 		return none, err
 	}
+
 	if t.Check != nil {
 		if err := t.Check(r.id.key); err != nil {
 			return none, &RefError{t.Kind, text, err.Error()}
 		}
 	}
+
 	return t.Make(r), nil
 }
 

@@ -65,12 +65,14 @@ func TestReferencesTravel(t *testing.T) {
 
 func TestReferencesInFieldsAndSlices(t *testing.T) {
 	t.Parallel()
+
 	e := &engine{}
 	at := func(key string) friend { return friendRef{wire.NewRef(e.caller(), "test.Friend", key)} }
 	b := refFriend.Append(nil, 1, at("1"))
 	for _, f := range []friend{at("2"), nil, at("3")} {
 		b = wire.AppendElement(b, 2, f, refFriend.Put)
 	}
+
 	var one friend
 	var some []friend
 	r := wire.NewReader(b, nil)
@@ -82,19 +84,24 @@ func TestReferencesInFieldsAndSlices(t *testing.T) {
 			some = append(some, f)
 		}
 	}
+
 	require.NoError(t, r.Err())
 	require.Equal(t, at("1"), refFriend.Bind(e, one))
+
 	for i, f := range some {
 		some[i] = refFriend.Bind(e, f)
 	}
+
 	require.Equal(t, []friend{at("2"), nil, at("3")}, some)
 }
 
 func TestAKeyThatIsNoneIsRefused(t *testing.T) {
 	t.Parallel()
+
 	b := protowire.AppendString(protowire.AppendTag(nil, 1, protowire.BytesType), "seven")
 	_, err := refFriend.Take(b)
 	require.ErrorContains(t, err, "test.Friend")
+
 	_, err = refFriend.Parse((&engine{}).caller(), "test.Friend/seven")
 	var wrong *wire.RefError
 	require.ErrorAs(t, err, &wrong)
@@ -102,6 +109,7 @@ func TestAKeyThatIsNoneIsRefused(t *testing.T) {
 
 func TestReferencesParseAsTheyPrint(t *testing.T) {
 	t.Parallel()
+
 	c := (&engine{}).caller()
 	rapid.Check(t, func(t *rapid.T) {
 		r := wire.NewRef(c, "a.B", rapid.String().Draw(t, "key"))
@@ -109,6 +117,7 @@ func TestReferencesParseAsTheyPrint(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, r, got)
 	})
+
 	for _, text := range []string{"", "a", "a.Bc", "a.Bc/x", "a.C/x", "/x"} {
 		_, err := wire.ParseRef(c, "a.B", text)
 		var wrong *wire.RefError
@@ -124,6 +133,7 @@ func FuzzReference(f *testing.F) {
 		if err != nil || v == nil {
 			return
 		}
+
 		again, err := refFriend.Take(refFriend.Put(nil, v))
 		if err != nil || again.GrainID() != v.GrainID() || !slices.Equal(refFriend.Put(nil, again), refFriend.Put(nil, v)) {
 			t.Fatalf("%v became %v, %v", v, again, err)

@@ -33,7 +33,8 @@ type Schedule struct {
 
 // Retry returns the schedule for a method that is called again when it fails.
 func (s Schedule) Retry(tries int, pause time.Duration) Schedule {
-	s.Tries, s.Pause = tries, pause
+	s.Tries = tries
+	s.Pause = pause
 	return s
 }
 
@@ -130,6 +131,7 @@ var remind = Method[reminderChange, Reminders]{
 		} else {
 			c.Values = nil
 		}
+
 		g := impl.(Implementation).self()
 		return changeReminders(ctx, g.id, g.activation, c)
 	},
@@ -148,14 +150,17 @@ func (k *GrainKind) Subject(called Handler, args []byte) (name string, err error
 	if !IsAboutReminders(called) {
 		return called.Info().Name, nil
 	}
+
 	c, err := decodeReminderChange(args)
 	if err != nil || c.Method == 0 {
 		return "Reminders", nil // the method says what is wrong with arguments
 	}
+
 	m := k.Method(c.Method)
 	if c.Method >= embeddedMethods {
 		m = k.storedMethod(&c)
 	}
+
 	switch {
 	// Only a grain's own turn stores a call for another grain, and it does not come this way.
 	case !c.To.IsZero():
@@ -166,6 +171,7 @@ func (k *GrainKind) Subject(called Handler, args []byte) (name string, err error
 	case m == nil || !c.clear && (c.Post && !m.Info().Durable || !c.Post && !m.Info().Reminder):
 		return "", fmt.Errorf("method number %d is not called by silos", c.Method)
 	}
+
 	return m.Info().Name, nil
 }
 
@@ -218,11 +224,13 @@ func changeReminders(ctx context.Context, id ID, at Activation, c reminderChange
 	if err := c.toOwnMethod(at, id); err != nil {
 		return nil, err
 	}
+
 	if c.Method != 0 && !c.clear && !c.Post {
 		if err := at.Schedulable(c.Schedule); err != nil {
 			return nil, err
 		}
 	}
+
 	if !c.Post {
 		c.Args = unconfirmed(at, c.Schedule)
 	}
@@ -244,23 +252,28 @@ func changeReminders(ctx context.Context, id ID, at Activation, c reminderChange
 				all = slices.DeleteFunc(all.listed(), keeper.Finished)
 				return err
 			}
+
 			empty := false
 			err = UpdateSlot(ctx, held, func(r *Reminders) error {
 				if c.clear && len(*r) == 0 {
 					return errNothingToClear
 				}
+
 				*r = slices.DeleteFunc(*r, keeper.Finished).withoutReplaced(c)
 				if !c.clear {
 					err := keeper.Takes(*r, c.Reminder)
+
 					// The wait is inside the block, because only a call's first block is protected against repetition.
 					for w, waits := at.(roomWaiter); waits && err == errPosts && w.AwaitRoom(ctx, *r); {
 						*r = slices.DeleteFunc(*r, keeper.Finished)
 						err = keeper.Takes(*r, c.Reminder)
 					}
+
 					if err != nil {
 						return err
 					}
 				}
+
 				*r = r.with(c, time.Now())
 				empty = len(*r) == 0
 				return nil
@@ -274,6 +287,7 @@ func changeReminders(ctx context.Context, id ID, at Activation, c reminderChange
 			if err := DeleteSlot[Reminders](ctx, held); !errors.Is(err, ErrUnsupported) { // else the empty list is stored
 				return err
 			}
+
 			return nil
 		},
 		// The list is the reply of remind. The ledger keeps it for a retry of that call.
@@ -289,10 +303,12 @@ func changeReminders(ctx context.Context, id ID, at Activation, c reminderChange
 			if !ok {
 				return ErrReplyLost
 			}
+
 			all, err = c.Decode(b)
 			return err
 		},
 	})
+
 	return all, err
 }
 
@@ -318,22 +334,29 @@ func (all Reminders) with(c reminderChange, now time.Time) (after Reminders) {
 		if !c.clear && same && (r.Schedule.recurs() && r.Schedule == set.Schedule || r.IsAlwaysActive()) {
 			return all // a program that sets it whenever it starts does not put its ticks off
 		}
+
 		if c.clear && c.ID != 0 {
 			same = c.ID == r.ID && isExpiry(c.Method) == isExpiry(r.Method) // Closed looks only at c.Method, so the ID alone must not reach an expiry
 			if same && isExpiry(r.Method) {
-				r, same = withoutExpiry(r, set.ID), false
+				r = withoutExpiry(r, set.ID)
+				same = false
 			}
 		}
+
 		if !same {
 			after = append(after, r)
 		}
 	}
+
 	if c.clear {
 		return after
 	}
+
 	if in := set.Schedule.In; in > 0 {
-		set.Schedule.At, set.Schedule.In = now.Add(in), 0
+		set.Schedule.At = now.Add(in)
+		set.Schedule.In = 0
 	}
+
 	return append(after, set)
 }
 
@@ -341,7 +364,9 @@ func (all Reminders) with(c reminderChange, now time.Time) (after Reminders) {
 func (all Reminders) listed() Reminders {
 	told := slices.DeleteFunc(slices.Clone(all), neverExpires)
 	for i := range told {
-		told[i].Args, told[i].Values = nil, nil
+		told[i].Args = nil
+		told[i].Values = nil
+
 		switch { // silos note in the schedule that they have postponed a call
 		case told[i].IsDelayed():
 			told[i].Schedule = Schedule{At: told[i].Schedule.At}
@@ -349,6 +374,7 @@ func (all Reminders) listed() Reminders {
 			told[i].Schedule = Schedule{}
 		}
 	}
+
 	return told
 }
 
@@ -411,6 +437,7 @@ func ClearReminder(ctx context.Context, to Referrer, method Handler) error {
 	if cleared.Method >= embeddedMethods {
 		cleared.Name = info.Name
 	}
+
 	_, err := change(ctx, to, reminderChange{Reminder: cleared, clear: true})
 	return err
 }

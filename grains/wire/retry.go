@@ -109,12 +109,15 @@ func StillUnknown(refusal error, to ID, inv Invocation, id BlockID) error {
 	if !ok {
 		last = &CallError{Method: inv.Method().Info().Name, Cause: refusal}
 	}
+
 	detail := "it may have run at an earlier try, and the last one failed"
 	for _, why := range []string{last.Detail, last.Cause.Error()} {
-		if why = WithoutFate(why); why != "" {
+		why = WithoutFate(why)
+		if why != "" {
 			detail += ": " + why
 		}
 	}
+
 	return &CallError{To: to, Method: last.Method, Cause: ErrUnknown, Call: id, Detail: detail, Ended: last.Ended}
 }
 

@@ -17,7 +17,9 @@ func Revoke(ctx context.Context, e Engine, principal string) error {
 	case !may:
 		return fmt.Errorf("revoke %q: only silos, grains and actions end sessions. Call a grain that does: %w", principal, ErrDenied)
 	case BlockOf(ctx) != nil:
-		return fmt.Errorf("revoke %q: its devices would be back before the atomic block commits. Call a durable method that revokes: %w", principal, ErrUnsupported)
+		return fmt.Errorf("revoke %q: its devices would be back before the atomic block commits. Call a durable method that revokes: %w",
+			principal, ErrUnsupported)
 	}
+
 	return r.Revoke(ctx, principal)
 }

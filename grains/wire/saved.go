@@ -61,30 +61,36 @@ func (s saved[T]) Version() string { return s.version }
 func (s saved[T]) Load(version string, b []byte) error {
 	var v T
 	b, end := CutExpiry(b)
-	if s.end = 0; !end.IsZero() {
+	s.end = 0
+	if !end.IsZero() {
 		s.end = end.UnixMilli()
 	}
+
 	if version != "" {
 		var err error
-		if v, err = s.codec.Decode(b); err != nil {
+		v, err = s.codec.Decode(b)
+		if err != nil {
 			return At(s.name, err)
 		}
 	} else if s.initial != nil {
 		v = s.codec.Copy(s.initial.value)
 	}
+
 	*s.value, s.version, s.doubt = v, version, false
 	return nil
 }
 
 func (s saved[T]) Append(b []byte) []byte {
-	if b = s.codec.Append(b, *s.value); s.end != 0 {
+	b = s.codec.Append(b, *s.value)
+	if s.end != 0 {
 		b = AppendExpiry(b, time.UnixMilli(s.end))
 	}
 	return b
 }
 
 func (s saved[T]) Is(version string) {
-	if s.version, s.doubt = version, false; version == "" {
+	s.version, s.doubt = version, false
+	if version == "" {
 		var v T
 		if s.initial != nil {
 			v = s.codec.Copy(s.initial.value)
@@ -106,6 +112,7 @@ func Keep[T any](g *Grain, number uint32, name string, field interface{ keeper()
 	if k.initial != nil {
 		codec = k.initial.wrap(codec)
 	}
+
 	*k = Keeper[T]{grain: g.core, number: number, name: name, codec: codec, initial: k.initial, value: value}
 	g.core.fields().saved = append(g.core.fields().saved, saved[T]{k})
 }
@@ -116,12 +123,14 @@ func SaveField[T any](ctx context.Context, field interface{ keeper() *Keeper[T] 
 	if k.grain == nil {
 		return ErrUnbound
 	}
+
 	// For a field with a time to live, the reminder is set before the save, so that no stored value lacks one. The time of
 	// expiry that is stored with the value is taken first, so that the reminder does not come before it.
 	end := k.grain.endOf(k.number)
 	if err := k.grain.renew(ctx, k.number, false); err != nil {
 		return err
 	}
+
 	k.end = end
 	return k.grain.activation.Save(ctx, saved[T]{k}, false)
 }
@@ -135,6 +144,7 @@ func ClearField[T any](ctx context.Context, field interface{ keeper() *Keeper[T]
 	if err := k.grain.activation.Save(ctx, saved[T]{k}, true); err != nil {
 		return err
 	}
+
 	return k.grain.renew(ctx, k.number, true) // clears the reminder of its expiry, only after the value is gone
 }
 

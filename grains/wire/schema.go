@@ -164,9 +164,12 @@ func WithSchema(s *Schema, kinds []Kind) []Kind {
 	for i := range s.Kinds {
 		described[s.Kinds[i].Name] = &s.Kinds[i]
 	}
+
 	for i := range kinds {
-		kinds[i].table, kinds[i].schema = s, described[kinds[i].name]
+		kinds[i].table = s
+		kinds[i].schema = described[kinds[i].name]
 	}
+
 	return kinds
 }
 

@@ -74,6 +74,7 @@ func DecodeStamp(f Field, to []Stamp) ([]Stamp, error) {
 	if len(to) == maxStamps {
 		return nil, f.Errorf("more than %d stamps", maxStamps)
 	}
+
 	var s Stamp
 	err := decodeNumbers(f, &s.Silo, &s.Run, &s.Number, &s.View, &s.Hash)
 	return append(to, s), err
@@ -91,13 +92,17 @@ func decodeNumbers(f Field, all ...*uint64) error {
 	if err != nil {
 		return err
 	}
+
 	for _, to := range all {
 		var size int
-		if *to, size = protowire.ConsumeVarint(b); size < 0 {
+		*to, size = protowire.ConsumeVarint(b)
+		if size < 0 {
 			return f.Errorf("fewer than %d numbers", len(all))
 		}
+
 		b = b[size:]
 	}
+
 	return nil
 }
 
@@ -119,13 +124,16 @@ type Session struct {
 func (s *Session) Stamps(id ID) ([]Stamp, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	all, known := s.variables[id]
 	if !known && len(s.variables) >= SessionLimit {
 		return nil, fmt.Errorf("variable %v: %w: the session token has used %d variables; start a new one", id, ErrTooLarge, SessionLimit)
 	}
+
 	if regions := s.variables[ID{}]; len(regions) > 0 && id != (ID{}) {
 		all = slices.Concat(all, regions)
 	}
+
 	return all, nil
 }
 
@@ -134,8 +142,10 @@ func (s *Session) RegionStamps() []Stamp {
 	if s == nil {
 		return nil
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	return s.variables[ID{}]
 }
 
@@ -144,10 +154,13 @@ func (s *Session) RegionStamps() []Stamp {
 func (s *Session) Saw(id ID, before []Stamp, now Stamp) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	// A region's stamp counts for all global variables, and replaces only that of the same origin.
 	if now.OfRegion() {
-		id, before = ID{}, nil
+		id = ID{}
+		before = nil
 	}
+
 	var next []Stamp
 	for _, old := range s.variables[id] {
 		switch {
@@ -158,9 +171,11 @@ func (s *Session) Saw(id ID, before []Stamp, now Stamp) {
 			now = old
 		}
 	}
+
 	if s.variables == nil {
 		s.variables = map[ID][]Stamp{}
 	}
+
 	s.variables[id] = append(next, now)
 }
 
@@ -176,6 +191,7 @@ func (s *Session) View(name string) ViewStamp {
 func (s *Session) SawView(name string, now ViewStamp) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.views == nil {
 		s.views = map[string]ViewStamp{}
 	}
@@ -188,12 +204,15 @@ func (s *Session) SawView(name string, now ViewStamp) {
 func (s *Session) Append(b []byte) []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	for id, stamps := range s.variables {
 		b = AppendBytes(b, 1, AppendStamps(AppendString(AppendString(nil, 1, id.Kind()), 2, id.Key()), 3, stamps))
 	}
+
 	for name, v := range s.views {
 		b = AppendBytes(b, 1, AppendBytes(AppendString(nil, 1, name), 4, appendNumbers(v.Ingress, v.Number, v.Hash)))
 	}
+
 	return b
 }
 
@@ -204,6 +223,7 @@ func (s *Session) Merge(b []byte) error {
 		if err != nil {
 			return err
 		}
+
 		var name, key string
 		var stamps []Stamp
 		err = EachField(entry, func(f Field) (err error) {
@@ -216,21 +236,26 @@ func (s *Session) Merge(b []byte) error {
 				stamps, err = DecodeStamp(f, stamps)
 			case 4:
 				var v ViewStamp
-				if err = decodeNumbers(f, &v.Ingress, &v.Number, &v.Hash); err == nil {
+				err = decodeNumbers(f, &v.Ingress, &v.Number, &v.Hash)
+				if err == nil {
 					s.SawView(name, v)
 				}
 			}
+
 			return err
 		})
 		if err != nil {
 			return err
 		}
+
 		for _, stamp := range stamps {
 			s.Saw(NewID(name, key), nil, stamp)
 		}
+
 		if all, _ := s.Stamps(NewID(name, key)); len(all) > maxStamps { // entries may repeat a variable
 			return f.Errorf("more than %d stamps", maxStamps)
 		}
+
 		return nil
 	})
 }

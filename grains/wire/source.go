@@ -100,6 +100,7 @@ func (p *turnContext) Value(key any) any {
 	if ctx := p.turn.Load(); ctx != nil {
 		return (*ctx).Value(key)
 	}
+
 	return nil
 }
 
@@ -111,6 +112,7 @@ func (m *StreamMethod[A, R]) pull(ctx context.Context, impl any, p pull, encoded
 	if !ok {
 		return nil, ErrUnsupported
 	}
+
 	streams := host.Streams()
 	n := streams.read(p.id)
 	if n == nil && p.first() {
@@ -118,33 +120,41 @@ func (m *StreamMethod[A, R]) pull(ctx context.Context, impl any, p pull, encoded
 		if err != nil {
 			return nil, err
 		}
+
 		if m.BindArgs != nil {
 			a = m.BindArgs(engine, a)
 		}
+
 		from := OriginOf(ctx)
 		opened := m.open(host, impl, a, encoded)
 		opened.forSession = from.isSessionCall()
 		n = &stream{source: opened, reader: reader{from.Principal, from.Client}, reserved: int64(batchBytes + len(p.args))}
-		if n, ok = streams.add(p.id, n); !ok {
+		n, ok = streams.add(p.id, n)
+		if !ok {
 			return &batch[R]{status: batchOverloaded, detail: "too many iterators are open, of the grain or at its silo"}, nil
 		}
 	}
+
 	if n == nil {
 		return &batch[R]{status: batchLost, detail: "the grain does not know it: it has moved, was idle, or the reader has paused for too long"}, nil
 	}
+
 	s, ok := n.source.(*source[A, R])
 	// The id is that of a stream of another method, or of a reader of the other sort, local or remote. That stream stays.
 	if !ok || s.encoded != encoded || s.m != m {
 		streams.endCall(p.id, n, false, true, 0)
 		return &batch[R]{status: batchLost, detail: "it is another's"}, nil
 	}
+
 	if p.over {
 		s.end(ctx, context.Canceled)
 		// The stream is over, and nothing of it is kept.
 		streams.endCall(p.id, n, true, false, 0)
 		return &batch[R]{end: true}, nil
 	}
+
 	b, lost, err := s.answer(ctx, p, streams.forget.On())
+
 	// A stream that has ended is kept only for a remote reader that may repeat its last call. A first call is not repeated,
 	// unless the method may run again.
 	streams.endCall(p.id, n, b.end, !lost && !(b.end && (p.seq == 0 || !encoded)), len(b.encoded))
@@ -166,15 +176,19 @@ func (m *StreamMethod[A, R]) open(host StreamHost, impl any, a A, encoded bool) 
 				var none R
 				s.put(none, host.Panicked(m.Name, p, debug.Stack()), true)
 			}
+
 			s.finish()
 		}()
+
 		for v, err := range m.Do(s.own, impl, a) {
 			if !s.yield(v, err) {
 				break
 			}
 		}
+
 		returned = true
 	}
+
 	return s
 }
 
@@ -185,16 +199,19 @@ func (s *source[A, R]) answer(ctx context.Context, p pull, forget bool) (b *batc
 	if forget && s.current != nil {
 		s.seq = p.seq - 1
 	}
+
 	f, why := s.ask(p, BlockOf(ctx) != nil)
 	if f == nil {
 		defer s.mu.Unlock()
 		return &batch[R]{status: batchLost, detail: why}, s.lost != nil, nil
 	}
+
 	var stopped chan struct{} // set if this call has resumed the method in its own turn
 	if !f.ready && s.methodState != running {
 		stopped = s.resume(ctx)
 	}
 	s.mu.Unlock()
+
 	wait := func() error {
 		select {
 		case <-f.done:
@@ -203,11 +220,13 @@ func (s *source[A, R]) answer(ctx context.Context, p pull, forget bool) (b *batc
 			return ctx.Err()
 		}
 	}
+
 	if stopped == nil {
 		err = s.host.Aside(ctx, wait)
 	} else {
 		err = wait()
 	}
+
 	b = &f.batch
 	if ctx.Err() != nil { // the reader does not wait any more
 		why := context.Cause(ctx)
@@ -216,13 +235,18 @@ func (s *source[A, R]) answer(ctx context.Context, p pull, forget bool) (b *batc
 		} else {
 			s.end(ctx, why)
 		}
-		b, err = &batch[R]{status: batchCut, detail: "the context has ended of the call that asked for more: " + why.Error()}, nil
+
+		b = &batch[R]{status: batchCut, detail: "the context has ended of the call that asked for more: " + why.Error()}
+		err = nil
 	}
+
 	if stopped != nil {
 		s.holdTurn(ctx, stopped)
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	return b, s.lost != nil, err
 }
 
@@ -235,10 +259,12 @@ func (s *source[A, R]) holdTurn(ctx context.Context, stopped chan struct{}) {
 		return
 	default:
 	}
+
 	if BlockOf(ctx) != nil {
 		<-stopped
 		return
 	}
+
 	release := s.host.Keep(ctx, s.interrupt)
 	go func() {
 		<-stopped
@@ -257,12 +283,19 @@ func (s *source[A, R]) ask(p pull, inBlock bool) (f *pendingBatch[R], why string
 	case s.current == nil && p.seq != 0, s.current != nil && (p.seq != s.seq+1 || !s.current.ready):
 		return nil, "what is asked for does not follow what was asked for"
 	}
-	f, s.overflow = s.overflow, nil
+
+	f = s.overflow
+	s.overflow = nil
 	if f == nil {
 		f = &pendingBatch[R]{}
 	}
-	f.want, f.inBlock, f.done = p.want, inBlock, make(chan struct{})
-	s.seq, s.current = p.seq, f
+
+	f.want = p.want
+	f.inBlock = inBlock
+	f.done = make(chan struct{})
+	s.seq = p.seq
+	s.current = f
+
 	switch {
 	case s.methodState == methodReturned:
 		s.complete(f)
@@ -276,6 +309,7 @@ func (s *source[A, R]) ask(p pull, inBlock bool) (f *pendingBatch[R], why string
 		}
 		f.timer = time.AfterFunc(wait, func() { s.send(f) })
 	}
+
 	return f, ""
 }
 
@@ -284,9 +318,11 @@ func (s *source[A, R]) complete(f *pendingBatch[R]) {
 	if f.ready {
 		return
 	}
+
 	if f.timer != nil {
 		f.timer.Stop()
 	}
+
 	f.ready, f.end = true, s.methodState == methodReturned && s.overflow == nil
 	close(f.done)
 }
@@ -295,10 +331,13 @@ func (s *source[A, R]) complete(f *pendingBatch[R]) {
 func (s *source[A, R]) send(f *pendingBatch[R]) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if f.inBlock {
 		return
 	}
+
 	s.complete(f)
+
 	// A method that was suspended just as the timer fired needs a turn to return, so it is left to Streams.Close.
 	if s.leaving && s.methodState == running {
 		s.abort(errGone)
@@ -311,6 +350,7 @@ func (s *source[A, R]) send(f *pendingBatch[R]) {
 func (s *source[A, R]) joins(p pull) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	switch {
 	case s.lost != nil, s.methodState == methodReturned:
 		return true
@@ -323,6 +363,7 @@ func (s *source[A, R]) joins(p pull) bool {
 		_, _ = s.ask(p, false)
 		return true
 	}
+
 	return false
 }
 
@@ -330,13 +371,17 @@ func (s *source[A, R]) joins(p pull) bool {
 // again, or has returned.
 func (s *source[A, R]) resume(ctx context.Context) (stopped chan struct{}) {
 	begins := s.methodState == notStarted
-	s.methodState, s.since, s.stopped = running, time.Now(), make(chan struct{})
+	s.methodState = running
+	s.since = time.Now()
+	s.stopped = make(chan struct{})
 	s.turnContext.turn.Store(&ctx)
+
 	if begins {
 		go s.run()
 	} else {
 		s.wake <- struct{}{}
 	}
+
 	return s.stopped
 }
 
@@ -357,9 +402,11 @@ func (s *source[A, R]) yield(v R, err error) bool {
 		s.mu.Lock()
 		s.refused = true
 		s.mu.Unlock()
+
 		s.cancel(misplaced) // for the block, which this makes fail for good
 		return false
 	}
+
 	s.put(v, err, false)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -372,6 +419,7 @@ func (s *source[A, R]) yield(v R, err error) bool {
 	s.stop(suspended)
 	s.complete(s.current)
 	s.mu.Unlock()
+
 	<-s.wake
 	s.mu.Lock()
 	return !s.refused
@@ -390,25 +438,31 @@ func (s *source[A, R]) finish() {
 // clones the element at once, because the method may go on changing it. own says that err is the host's, and not the
 // method's.
 func (s *source[A, R]) put(v R, err error, own bool) {
-	i, size := item[R]{err: err}, 0
+	i := item[R]{err: err}
+	size := 0
 	switch {
 	case s.encoded:
 		table := s.m.Errors
 		if err != nil && s.forSession {
 			table = table.withoutTransparency()
 		}
+
 		s.scratch = appendItem(s.scratch[:0], v, err, own, s.m.Element, table)
 		size = len(s.scratch)
 	case err == nil:
-		i.value, size = s.m.Element.Copy(v), s.measure(v)
+		i.value = s.m.Element.Copy(v)
+		size = s.measure(v)
 	case !own:
 		i.err = MethodError(err, s.m.Errors)
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.refused {
 		return
 	}
+
 	f := s.current
 	// yield suspends the method while there is an overflow, and the next ask takes it. So there is only one.
 	if f.ready || s.encoded && f.count > 0 && len(f.encoded)+size > batchBytes {
@@ -417,11 +471,15 @@ func (s *source[A, R]) put(v R, err error, own bool) {
 	} else if f.count == 0 && f.timer != nil {
 		f.timer.Reset(batchTime)
 	}
-	if f.count, f.size = f.count+1, f.size+size; s.encoded {
+
+	f.count = f.count + 1
+	f.size = f.size + size
+	if s.encoded {
 		f.encoded = append(f.encoded, s.scratch...)
 	} else {
 		f.items = append(f.items, i)
 	}
+
 	if cap(s.scratch) > batchBytes {
 		s.scratch = nil
 	}
@@ -434,11 +492,13 @@ var scratch = sync.Pool{New: func() any { return new([]byte) }}
 func (s *source[A, R]) measure(v R) int {
 	b := scratch.Get().(*[]byte)
 	defer scratch.Put(b)
+
 	*b = s.m.Element.Append((*b)[:0], v)
 	size := len(*b)
 	if size > batchBytes {
 		*b = nil
 	}
+
 	return size
 }
 
@@ -448,11 +508,16 @@ func (s *source[A, R]) abort(why error) {
 	if s.lost != nil {
 		return
 	}
-	s.lost, s.refused, s.overflow = why, true, nil
+
+	s.lost = why
+	s.refused = true
+	s.overflow = nil
+
 	if s.current != nil && !s.current.ready {
 		s.current.batch = batch[R]{status: batchLost, detail: "it was ended: " + why.Error()}
 		s.complete(s.current)
 	}
+
 	s.cancel(why)
 }
 
@@ -474,6 +539,7 @@ func (s *source[A, R]) end(ctx context.Context, why error) {
 		stopped = s.resume(ctx)
 	}
 	s.mu.Unlock()
+
 	if stopped != nil {
 		<-stopped
 	}
@@ -483,6 +549,7 @@ func (s *source[A, R]) end(ctx context.Context, why error) {
 func (s *source[A, R]) leave() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.leaving = true
 	if s.methodState == running && s.current.ready {
 		s.abort(errGone)

@@ -48,23 +48,27 @@ func (k *GrainKind) Stores() (all []Store) {
 	if own, ok := k.New(g).(interface{ GrainStores() []Store }); ok {
 		return own.GrainStores()
 	}
+
 	add := func(s Store, name string) {
 		if e := g.core.expiryOf(s.Number); e != nil {
 			s.Name, s.Expires, s.keepsUnknown = name, e.after, e.keepsUnknown()
 		}
 		all = append(all, s)
 	}
+
 	cells, saved := g.Fields()
 	for _, c := range cells {
 		if s, ok := c.(stored); ok {
 			add(s.store(), c.Name())
 		}
 	}
+
 	for _, f := range saved {
 		if s, ok := f.(stored); ok {
 			add(s.store(), f.Name())
 		}
 	}
+
 	return all
 }
 
@@ -83,6 +87,7 @@ func storeOf[T any](is Sort, number uint32, codec Codec[T]) Store {
 			if err != nil {
 				return nil, err
 			}
+
 			return AppendExpiry(codec.Append(nil, v), end), nil
 		},
 	}
@@ -99,28 +104,36 @@ func (l *journal[S, E]) store() Store {
 			older = older || event.Older(b, version)
 			return nil, nil
 		}
+
 		return raw.decode(record) != nil || older
 	}
+
 	s.Convert = func(record []byte, version uint32) ([]byte, error) {
 		var raw segment[[]byte]
 		raw.codec.Append = func(b, e []byte) []byte { return append(b, e...) }
+
 		raw.codec.Decode = func(b []byte) ([]byte, error) {
 			if !event.Older(b, version) {
 				return b, nil
 			}
 			return event.Convert(b, version)
 		}
+
 		if err := raw.decode(record); err != nil {
 			return nil, err
 		}
+
 		full := raw.isFull()
 		converted := raw.encode(nil)
+
 		// Loading stops at the first segment that is not full. So one that has shrunk is padded, with a field that decoders
 		// skip.
 		if full && !raw.isFull() {
 			converted = AppendBytes(converted, 3, make([]byte, segmentBytes-len(converted)))
 		}
+
 		return converted, nil
 	}
+
 	return s
 }

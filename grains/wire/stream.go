@@ -80,6 +80,7 @@ func (m *StreamMethod[A, R]) Serve(ctx context.Context, impl any, args, b []byte
 	if err != nil {
 		return nil, &BadArguments{m.Name, err}
 	}
+
 	batch, err := m.pull(ctx, impl, p, true, func() (A, error) {
 		a, err := m.Args.Decode(p.args)
 		if err != nil {
@@ -90,6 +91,7 @@ func (m *StreamMethod[A, R]) Serve(ctx context.Context, impl any, args, b []byte
 	if err != nil {
 		return nil, err
 	}
+
 	return putBatch(b, batch), nil
 }
 
@@ -113,6 +115,7 @@ func Stream[A, R any](ctx context.Context, r Ref, m *StreamMethod[A, R], args A)
 			yield(none, notSent(r.id, m.Name, err))
 		}
 	}
+
 	return func(yield func(R, error) bool) {
 		var none R
 		e := r.at()
@@ -124,6 +127,7 @@ func Stream[A, R any](ctx context.Context, r Ref, m *StreamMethod[A, R], args A)
 		}
 
 		c := streamCall[A, R]{m: m, args: args, pull: pull{id: rand.Uint64()>>1 + 1, want: firstBatch}}
+
 		// open says that the grain may still keep the stream, and so has to be told when the reader stops.
 		open := true
 		defer func() { // the loop may have ended by a panic
@@ -131,14 +135,17 @@ func Stream[A, R any](ctx context.Context, r Ref, m *StreamMethod[A, R], args A)
 				c.close(ctx, e, r.id)
 			}
 		}()
+
 		for ; ; c.seq++ {
 			call := c // each call has its own copy, with its own batch
 			err := callCheckingDepth(ctx, e, r.id, &call)
 			if err == nil {
-				if err = call.batch.refused(r.id, m.Name); err != nil {
+				err = call.batch.refused(r.id, m.Name)
+				if err != nil {
 					open = false
 				}
 			}
+
 			if err != nil {
 				// A first call that was not executed has opened nothing.
 				open = open && (c.seq > 0 || !errors.Is(err, ErrNotExecuted))
@@ -146,6 +153,7 @@ func Stream[A, R any](ctx context.Context, r Ref, m *StreamMethod[A, R], args A)
 				yield(none, err)
 				return
 			}
+
 			open = !call.batch.end
 			for _, i := range call.batch.items {
 				if i.err == nil && m.ElementSize != nil {
@@ -159,13 +167,16 @@ func Stream[A, R any](ctx context.Context, r Ref, m *StreamMethod[A, R], args A)
 				if i.err == nil && m.BindElement != nil {
 					i.value = m.BindElement(e, i.value)
 				}
+
 				if !yield(i.value, i.err) {
 					return
 				}
 			}
+
 			if !open {
 				return
 			}
+
 			c.want = min(2*c.want, mostBatch)
 		}
 	}
@@ -189,6 +200,7 @@ func (c *streamCall[A, R]) ended(ctx context.Context, to ID, err error) error {
 	case call.Cause == ErrUnknown, call.Cause == ErrNotExecuted && c.seq > 0, call.Cause == ErrStreamLost:
 		return &CallError{To: to, Method: c.m.Name, Cause: ErrStreamLost, Detail: call.Detail, Ended: EndOf(ctx)}
 	}
+
 	return err
 }
 
@@ -233,6 +245,7 @@ func (c *streamCall[A, R]) Run(ctx context.Context, impl any) error {
 	if err != nil {
 		return MethodError(err, c.m.Errors)
 	}
+
 	c.batch = *got
 	return nil
 }
@@ -308,6 +321,7 @@ func (d itemDecoder[R]) add(b *batch[R], f Field) error {
 	default:
 		next.value, err = d.element(m)
 	}
+
 	b.items = append(b.items, next)
 	return err
 }
@@ -322,6 +336,7 @@ func (b *batch[R]) refused(to ID, method string) error {
 	case batchCut:
 		return &CallError{To: to, Method: method, Cause: ErrStreamLost, Detail: b.detail, Ended: context.DeadlineExceeded}
 	}
+
 	return &CallError{To: to, Method: method, Cause: ErrStreamLost, Detail: b.detail}
 }
 
@@ -334,5 +349,6 @@ func appendItem[R any](b []byte, v R, err error, own bool, element Codec[R], t *
 		}
 		return appendMessage(b, batchError, appendError(nil, err, t, f))
 	}
+
 	return AppendElement(b, batchElement, v, element.Append)
 }

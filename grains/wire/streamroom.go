@@ -25,14 +25,17 @@ type reader struct {
 func (r *StreamRoom) Readers() (principals []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if r.by == nil {
 		return nil
 	}
+
 	for one := range *r.by {
 		if one.client {
 			principals = append(principals, one.principal)
 		}
 	}
+
 	return principals
 }
 
@@ -42,9 +45,11 @@ func (r *StreamRoom) Readers() (principals []string) {
 func (r *StreamRoom) IsRead(principal string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if r.by == nil {
 		return false
 	}
+
 	_, has := (*r.by)[reader{principal, true}]
 	return has
 }
@@ -54,18 +59,24 @@ func (r *StreamRoom) take(who reader, n int64) bool {
 	if r == nil {
 		return true
 	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if r.by == nil {
 		r.by = &map[reader]int64{}
 	}
-	most, by := r.Bytes, *r.by
+
+	most := r.Bytes
+	by := *r.by
 	if by[who]+n <= r.Bytes/64 {
 		most += r.Bytes / 4
 	}
+
 	if r.taken+n > most {
 		return false
 	}
+
 	r.taken += n
 	by[who] += n
 	return true
@@ -75,11 +86,15 @@ func (r *StreamRoom) give(who reader, n int64) {
 	if r == nil {
 		return
 	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	r.taken -= n
 	by := *r.by
-	if by[who] -= n; by[who] == 0 {
+	by[who] -= n
+
+	if by[who] == 0 {
 		delete(by, who)
 	}
 }

@@ -115,10 +115,12 @@ func (s *Streams) Open() int {
 func (s *Streams) read(id uint64) *stream {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	n := s.all[id]
 	if n == nil || n.revoked {
 		return nil
 	}
+
 	n.reads++
 	return n
 }
@@ -137,18 +139,23 @@ func (s *Streams) joins(p pull) bool {
 func (s *Streams) add(id uint64, n *stream) (*stream, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if had := s.all[id]; had != nil && had.revoked {
 		return nil, false
 	} else if had != nil {
 		had.reads++
 		return had, true
 	}
+
 	if s.full(n.reader) || !s.Room.take(n.reader, n.reserved) {
 		return nil, false
 	}
-	n.reads, n.used = 1, time.Now()
+
+	n.reads = 1
+	n.used = time.Now()
 	s.all[id] = n
 	s.armTimer()
+
 	return n, true
 }
 
@@ -158,11 +165,13 @@ func (s *Streams) full(who reader) bool {
 	if open < mostStreams {
 		return false
 	}
+
 	for _, n := range s.all {
 		if n.reader == who && !n.over {
 			own++
 		}
 	}
+
 	return own >= fewStreams || open >= 2*mostStreams
 }
 
@@ -172,11 +181,13 @@ func (s *Streams) full(who reader) bool {
 func (s *Streams) endCall(id uint64, n *stream, over, keep bool, size int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	n.reads--
 	n.used = time.Now()
 	if s.all[id] != n {
 		return
 	}
+
 	if over && !n.over {
 		n.over = true
 		s.ended = append(s.ended, id)
@@ -184,9 +195,11 @@ func (s *Streams) endCall(id uint64, n *stream, over, keep bool, size int) {
 		n.reserved = int64(size)
 		keep = keep && s.Room.plenty()
 	}
+
 	if !keep {
 		s.remove(id)
 	}
+
 	for len(s.ended) > mostEnded {
 		s.remove(s.ended[0])
 	}
@@ -196,6 +209,7 @@ func (s *Streams) endCall(id uint64, n *stream, over, keep bool, size int) {
 func (s *Streams) remove(id uint64) {
 	s.Room.give(s.all[id].reader, s.all[id].reserved)
 	delete(s.all, id)
+
 	for i, e := range s.ended {
 		if e == id {
 			s.ended = append(s.ended[:i], s.ended[i+1:]...)
@@ -230,13 +244,16 @@ func (s *Streams) checkIdle() {
 			lost = append(lost, n)
 		}
 	}
+
 	if len(s.all) > 0 {
 		s.timer = time.AfterFunc(waits, s.checkIdle)
 	}
 	s.mu.Unlock()
+
 	for _, n := range lost {
 		n.source.interrupt(errPaused)
 	}
+
 	if len(lost) > 0 {
 		s.expire()
 	}
@@ -258,9 +275,11 @@ func (s *Streams) Revoke(principal string) {
 		}
 	}
 	s.mu.Unlock()
+
 	for _, n := range lost {
 		n.source.interrupt(errRevoked)
 	}
+
 	if len(lost) > 0 {
 		go s.expire() // it waits for a turn
 	}
@@ -277,6 +296,7 @@ func (s *Streams) Expire(ctx context.Context) {
 		}
 	}
 	s.mu.Unlock()
+
 	for _, n := range lost {
 		n.source.end(ctx, errPaused)
 	}
@@ -291,6 +311,7 @@ func (s *Streams) Leave() {
 		all = append(all, n)
 	}
 	s.mu.Unlock()
+
 	for _, n := range all {
 		n.source.leave()
 	}
@@ -300,12 +321,14 @@ func (s *Streams) Leave() {
 func (s *Streams) Close() {
 	s.mu.Lock()
 	all := s.all
-	s.all, s.ended = map[uint64]*stream{}, nil
+	s.all = map[uint64]*stream{}
+	s.ended = nil
 	if s.timer != nil {
 		s.timer.Stop()
 		s.timer = nil
 	}
 	s.mu.Unlock()
+
 	for _, n := range all {
 		s.Room.give(n.reader, n.reserved)
 		n.source.end(context.Background(), errGone)

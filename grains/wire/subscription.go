@@ -65,6 +65,7 @@ var redeliver = Method[Redelivery, struct{}]{
 				return struct{}{}, (*f.(*func(context.Context, Redelivery) error))(ctx, r)
 			}
 		}
+
 		return struct{}{}, fmt.Errorf("%s is not subscribed to %s now. Have the grain subscribe, and retry", r.Function, r.Topic)
 	},
 }

@@ -18,19 +18,23 @@ type Unknown struct{ fields string }
 
 // Keep adds the field at hand of a reader, as it is written there. It is for generated decoders.
 func (u *Unknown) Keep(r *Reader) {
-	if r.Skip(); r.err != nil {
+	r.Skip()
+	if r.err != nil {
 		return
 	}
+
 	// So that many fields take linear time, the string's memory has room up to the next power of two. If n is above half of
 	// room, the memory has that size already, and the field is appended in place. That changes no byte of an existing
 	// string. Only the decoder of this value writes there.
-	field, n := r.b[r.start:r.off], len(u.fields)
+	field := r.b[r.start:r.off]
+	n := len(u.fields)
 	var b []byte
 	if room := 1 << bits.Len(uint(n+len(field)-1)); n > room/2 {
 		b = unsafe.Slice(unsafe.StringData(u.fields), room)[:n]
 	} else {
 		b = append(make([]byte, 0, room), u.fields...)
 	}
+
 	b = append(b, field...)
 	u.fields = unsafe.String(&b[0], len(b))
 }

@@ -11,6 +11,7 @@ func TestUnknownKeepsManyFieldsWithFewAllocations(t *testing.T) {
 	for i := range 10_000 {
 		message = AppendUint(message, 7, uint64(i+1))
 	}
+
 	keep := func() (u Unknown) {
 		for r := NewReader(message, nil); r.Next() != 0; {
 			u.Keep(&r)
@@ -18,6 +19,7 @@ func TestUnknownKeepsManyFieldsWithFewAllocations(t *testing.T) {
 		return u
 	}
 	require.Equal(t, message, keep().Append(nil))
+
 	one, other := keep(), keep()
 	require.True(t, one == other)
 	require.Less(t, testing.AllocsPerRun(1, func() { keep() }), 20.0)

@@ -69,6 +69,7 @@ func (c *valuesContext) Value(key any) any {
 	case OriginKey:
 		return c.came
 	}
+
 	return c.Context.Value(key)
 }
 
@@ -99,9 +100,11 @@ func WithValues(ctx context.Context, v *Values) context.Context {
 func WithValue(ctx context.Context, name, text string) context.Context {
 	next, had := &Values{}, ValuesOf(ctx)
 	if had != nil {
-		next.all, next.size = slices.Clone(had.all), had.size
+		next.all = slices.Clone(had.all)
+		next.size = had.size
 		next.cause = had.cause
 	}
+
 	i, found := next.find(name)
 	if found {
 		next.size += len(text) - len(next.all[i].text)
@@ -110,11 +113,13 @@ func WithValue(ctx context.Context, name, text string) context.Context {
 		next.size += len(name) + len(text)
 		next.all = slices.Insert(next.all, i, value{name, text})
 	}
+
 	if next.over() {
 		ctx, cancel := context.WithCancelCause(ctx)
 		cancel(&ValuesError{name, len(next.all), next.size})
 		return ctx
 	}
+
 	return context.WithValue(ctx, ValuesKey{}, next.From(had.Origin()).WithClaims(had.Claims()).withWork(had.workOrNil()))
 }
 
@@ -124,10 +129,12 @@ func ValueOf(ctx context.Context, name string) (text string, ok bool) {
 	if v == nil {
 		return "", false
 	}
+
 	i, ok := v.find(name)
 	if !ok {
 		return "", false
 	}
+
 	return v.all[i].text, true
 }
 
@@ -184,14 +191,18 @@ func (v *Values) add(f Field) error {
 	if err != nil {
 		return err
 	}
+
 	i, twice := v.find(one.name)
 	if twice {
 		return f.Errorf("two values of one name, %q", one.name)
 	}
+
 	v.all = slices.Insert(v.all, i, one)
-	if v.size += len(one.name) + len(one.text); v.over() {
+	v.size += len(one.name) + len(one.text)
+	if v.over() {
 		return f.Errorf("more than %d values, or %d bytes of them", MaxValues, MaxValueBytes)
 	}
+
 	return nil
 }
 
@@ -200,7 +211,10 @@ func Ended(ctx context.Context, to ID, method string) error {
 	why := context.Cause(ctx)
 	e := &CallError{To: to, Method: method, Cause: ErrNotExecuted, Detail: "the context had ended before the call was made: " + why.Error(), Ended: ctx.Err()}
 	if over := (*ValuesError)(nil); errors.As(why, &over) {
-		e.Cause, e.Detail, e.Ended = fmt.Errorf("%w: %w", over, ErrNotExecuted), "", nil
+		e.Cause = fmt.Errorf("%w: %w", over, ErrNotExecuted)
+		e.Detail = ""
+		e.Ended = nil
 	}
+
 	return e
 }

@@ -37,25 +37,31 @@ func Converted[T any](migrated Codec[T]) Codec[T] {
 		}
 		return migrated.Append(b, v)
 	}
+
 	c.Decode = func(b []byte) (v T, err error) {
 		err = converting(b, func() error {
 			decoded, err := migrated.Decode(b)
 			if err != nil {
 				return err
 			}
+
 			// A migration may have made the value. It then passes through its encoding too. The last Append only finds out
 			// whether the way back panics for the result.
 			if again := migrated.Append(nil, decoded); !bytes.Equal(again, b) {
-				if decoded, err = migrated.Decode(again); err != nil {
+				decoded, err = migrated.Decode(again)
+				if err != nil {
 					return err
 				}
 				migrated.Append(nil, decoded)
 			}
+
 			v = decoded
 			return nil
 		})
+
 		return v, err
 	}
+
 	return c
 }
 
@@ -68,9 +74,11 @@ func converting(stored []byte, convert func() error) (err error) {
 		}
 		err = At("value", err)
 	}()
+
 	if len(stored) > 0 && stored[0] == noWayBack { // earlier builds would refuse the whole state
 		return errors.New("it has no way back")
 	}
+
 	return convert()
 }
 
@@ -88,14 +96,19 @@ func WithoutNaN[T any](codec Codec[T]) Codec[T] {
 		if err != nil {
 			return none, err
 		}
-		if err = findNaN(reflect.ValueOf(&v).Elem()); err == nil {
+
+		err = findNaN(reflect.ValueOf(&v).Elem())
+		if err == nil {
 			return v, nil
 		}
+
 		if VersionOf(b) != VersionOf(codec.Append(nil, v)) {
 			err = errMigratedNaN
 		}
+
 		return none, At("value", err)
 	}
+
 	return c
 }
 
@@ -103,6 +116,7 @@ func findNaN(v reflect.Value) (err error) {
 	if !v.IsValid() || !v.CanInterface() { // nil, or the inside of a time
 		return nil
 	}
+
 	switch v.Kind() {
 	case reflect.Float32, reflect.Float64:
 		if math.IsNaN(v.Float()) {
@@ -125,5 +139,6 @@ func findNaN(v reflect.Value) (err error) {
 			}
 		}
 	}
+
 	return err
 }

@@ -18,10 +18,12 @@ func AppendInterface(b []byte, i Interface) []byte {
 	if i.Version == 0 && i.Lineage == i.Fingerprint {
 		return b
 	}
+
 	b = binary.LittleEndian.AppendUint64(b, i.Lineage)
 	if i.Version == 0 {
 		return b
 	}
+
 	return protowire.AppendVarint(b, uint64(i.Version))
 }
 
@@ -34,22 +36,28 @@ func DecodeInterface(f Field) (i Interface, err error) {
 	if len(b) < 8 {
 		return i, f.Errorf("a fingerprint of %d bytes, of 8", len(b))
 	}
+
 	i.Fingerprint = binary.LittleEndian.Uint64(b)
 	i.Lineage = i.Fingerprint
-	if b = b[8:]; len(b) == 0 {
+	b = b[8:]
+	if len(b) == 0 {
 		return i, nil
 	}
 	if len(b) < 8 {
 		return i, f.Errorf("a lineage of %d bytes, of 8", len(b))
 	}
+
 	i.Lineage = binary.LittleEndian.Uint64(b)
-	if b = b[8:]; len(b) == 0 {
+	b = b[8:]
+	if len(b) == 0 {
 		return i, nil
 	}
+
 	v, n := protowire.ConsumeVarint(b)
 	if n < 0 || v > 1<<32-1 {
 		return i, f.Errorf("no version of 32 bits")
 	}
+
 	i.Version = uint32(v)
 	return i, nil
 }
@@ -71,6 +79,7 @@ func (i Interface) String() string {
 	case i.Version == 0:
 		return fmt.Sprintf("fingerprint %016x", i.Fingerprint)
 	}
+
 	return fmt.Sprintf("version %d (fingerprint %016x)", i.Version, i.Fingerprint)
 }
 

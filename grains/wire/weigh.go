@@ -21,13 +21,17 @@ func WeighCall(k Kind, method uint32, args []byte, s meter.Scale) error {
 		if err != nil {
 			return nil // the method says what is wrong with arguments
 		}
-		m, args = k.grain.Method(c.Method), c.Args
+
+		m = k.grain.Method(c.Method)
+		args = c.Args
 	}
+
 	if m, ok := m.(interface {
 		weigh(Kind, []byte, meter.Scale) error
 	}); ok {
 		return tooMuch("the argument", m.weigh(k, args, s))
 	}
+
 	return nil
 }
 
@@ -38,14 +42,17 @@ func (m *Method[A, R]) weigh(k Kind, b []byte, s meter.Scale) error {
 	if _, carries := any((*A)(nil)).(Carrier); !carries {
 		return s.WeighValue(b, reflect.TypeOf((*A)(nil)).Elem(), func(b []byte) { _, _ = m.Args.Decode(b) })
 	}
+
 	a, err := m.Args.Decode(b)
 	if err != nil {
 		return nil
 	}
+
 	b, codec := any(&a).(Carrier).Carried(k)
 	if codec == nil {
 		return nil
 	}
+
 	decode := reflect.ValueOf(codec).FieldByName("Decode")
 	return s.WeighValue(b, decode.Type().Out(0), func(b []byte) { decode.Call([]reflect.Value{reflect.ValueOf(b)}) })
 }

@@ -70,13 +70,16 @@ func Publish(ctx context.Context, at variable.Place, o Offer, impressions uint64
 	if err := Ordered.At(at, ad).Set(ctx, impressions); err != nil {
 		return err
 	}
+
 	if o.Contract.Bounded {
 		if err := Budget.At(at, ad).Add(ctx, impressions); err != nil {
 			return err
 		}
 	}
+
 	if err := Ads.On(at).Set(ctx, ad, o.Banner); err != nil {
 		return err
 	}
+
 	return Contracts.On(at).Add(ctx, o.Contract)
 }

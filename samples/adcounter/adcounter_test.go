@@ -101,10 +101,12 @@ func TestWithdrawalFollowsARaisedOrder(t *testing.T) {
 		require.Equal(t, 9, p.show(t, 9))
 		p.synchronise(t)
 		require.NoError(t, adcounter.Ordered.At(c, "tea").Set(variable.WithLevel(t.Context(), variable.Majority), 12))
+
 		for range 3 {
 			require.Len(t, p.page(t), 1)
 			p.synchronise(t)
 		}
+
 		require.Empty(t, p.page(t))
 	})
 }
@@ -112,30 +114,38 @@ func TestWithdrawalFollowsARaisedOrder(t *testing.T) {
 // Phones run side by side, go offline and lose replies, while silos die and lose each other.
 func TestEveryImpressionCountsOnce(t *testing.T) {
 	t.Parallel()
+
 	const ordered = 150
 	var mu sync.Mutex
 	var shown map[adcounter.Offer]int
 	var phones []*phone
+
 	use := func(ctx context.Context, p *phone) error {
 		ctx, cancel := context.WithTimeout(ctx, 300*time.Millisecond) // a slower reply is lost
 		defer cancel()
+
 		page, err := p.Show(ctx)
 		mu.Lock()
 		for _, o := range page {
 			shown[o]++
 		}
 		mu.Unlock()
+
 		return errors.Join(err, p.Refill(ctx), p.Flush(ctx))
 	}
+
 	program := func(ctx context.Context, c *graintest.Cluster, _ *rand.Rand) {
-		shown, phones = map[adcounter.Offer]int{}, nil
+		shown = map[adcounter.Offer]int{}
+		phones = nil
 		if err := errors.Join(adcounter.Book(ctx, c, plain, ordered), adcounter.Book(ctx, c, bounded, ordered)); err != nil {
 			t.Error(err)
 		}
+
 		var all sync.WaitGroup
 		for range 4 {
 			p := newPhone(c, 3)
 			phones = append(phones, p)
+
 			all.Go(func() {
 				for i := range 50 {
 					[]func(){p.Connect, p.Connect, p.LoseAnswers, p.Connect, p.Disconnect, p.Connect}[i%6]()
@@ -143,33 +153,41 @@ func TestEveryImpressionCountsOnce(t *testing.T) {
 					if err != nil && !errors.Is(err, grains.ErrUnknown) && !errors.Is(err, grains.ErrNotExecuted) && !errors.Is(err, context.DeadlineExceeded) {
 						t.Errorf("an error of no known type: %v", err)
 					}
+
 					time.Sleep(250 * time.Millisecond) // simulated: faults need time to happen
 				}
 			})
 		}
+
 		all.Wait()
 	}
+
 	complete := func(ctx context.Context, c *graintest.Cluster) error {
 		offers, err := dataflow.On(c, adcounter.Offers).Len(ctx)
 		for _, p := range phones {
 			err = errors.Join(err, use(ctx, p))
 		}
+
 		for _, o := range []adcounter.Offer{plain, bounded} {
 			n, unread := counted(ctx, c, o)
 			if offers > 0 || n != shown[o] || n < ordered || o.Contract.Bounded && n > ordered {
 				err = errors.Join(err, unread, fmt.Errorf("%v: %d shown, %d counted, %d offers left", o, shown[o], n, offers))
 			}
 		}
+
 		return err
 	}
+
 	graintest.Explore(t, graintest.Config{Silos: 3, Grains: adcounter.Grains()}, *seeds, graintest.AllFaults, program,
 		func(ctx context.Context, c *graintest.Cluster) (err error) {
 			for range ordered { // the phones show the rest
-				if err = complete(ctx, c); err == nil {
+				err = complete(ctx, c)
+				if err == nil {
 					break
 				}
 				time.Sleep(250 * time.Millisecond)
 			}
+
 			return err
 		})
 }

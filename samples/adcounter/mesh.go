@@ -31,14 +31,17 @@ func Show(ctx context.Context, node variable.Place) ([]Offer, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	page, err := query.View(node, Offers).Page(ctx, selection)
 	if err != nil {
 		return nil, err
 	}
+
 	for i, o := range page.Items {
 		if err := Counted.At(node, o.Contract.Ad).Add(ctx, 1); err != nil {
 			return page.Items[:i], err
 		}
 	}
+
 	return page.Items, nil
 }

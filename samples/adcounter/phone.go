@@ -42,10 +42,12 @@ func (p *Phone) offers(ctx context.Context) ([]Offer, error) {
 	if err := p.node.Hold(ctx, Ads.On(p.node), Contracts.On(p.node)); err != nil {
 		return nil, err
 	}
+
 	all, err := dataflow.On(p.node, Offers).All(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	return slices.SortedFunc(all, func(a, b Offer) int { return cmp.Compare(a.Contract.Ad, b.Contract.Ad) }), nil
 }
 
@@ -56,6 +58,7 @@ func (p *Phone) Show(ctx context.Context) (page []Offer, err error) {
 	if err != nil {
 		return nil, err
 	}
+
 	for _, o := range offers {
 		c := o.Contract
 		if c.Bounded && p.allowance(c.Ad).left == 0 {
@@ -64,11 +67,14 @@ func (p *Phone) Show(ctx context.Context) (page []Offer, err error) {
 		if err := Counted.At(p.node, c.Ad).Add(ctx, 1); err != nil {
 			return page, err // a write at a node that fails has no effect
 		}
+
 		if c.Bounded {
 			p.allowance(c.Ad).left--
 		}
+
 		page = append(page, o)
 	}
+
 	return page, nil
 }
 
@@ -79,6 +85,7 @@ func (p *Phone) Refill(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	// With a level the silos answer, and the phone need not follow what all other phones take.
 	ctx = variable.WithLevel(ctx, variable.Majority)
 	for _, o := range offers {
@@ -86,6 +93,7 @@ func (p *Phone) Refill(ctx context.Context) error {
 			err = errors.Join(err, p.allowance(c.Ad).fill(ctx, Budget.At(p.node, c.Ad), p.most))
 		}
 	}
+
 	return err
 }
 
@@ -100,6 +108,7 @@ func (a *allowance) fill(ctx context.Context, budget *variable.BoundedCounterHan
 	if a.left == most {
 		return nil
 	}
+
 	if a.asked == 0 {
 		rest, err := budget.Count(ctx)
 		if err != nil || rest == 0 {
@@ -107,6 +116,7 @@ func (a *allowance) fill(ctx context.Context, budget *variable.BoundedCounterHan
 		}
 		a.asked = min(most-a.left, rest)
 	}
+
 	var refused *crdt.NoRights
 	switch err := budget.TakeOnce(ctx, &a.once, a.asked); {
 	case err == nil:
@@ -116,6 +126,7 @@ func (a *allowance) fill(ctx context.Context, budget *variable.BoundedCounterHan
 	default:
 		return err
 	}
+
 	*a = allowance{left: a.left}
 	return nil
 }

@@ -31,14 +31,17 @@ func TestImpressionsSurviveCrashesAndLostAnswers(t *testing.T) {
 		require.Equal(t, 3, p.show(t, 3))
 		p.restart()
 		require.Equal(t, 2, p.show(t, 2), "it computes the offers from what it has stored")
+
 		requireCounted(t, c, plain, 0)
 		p.Connect()
 		p.synchronise(t)
 		p.LoseAnswers()
 		require.Equal(t, 1, p.show(t, 1))
+
 		requireCounted(t, c, plain, 6)
 		p.restart()
 		require.Equal(t, 1, p.Status().Pending)
+
 		p.Connect()
 		p.synchronise(t)
 		requireCounted(t, c, plain, 6)
@@ -60,14 +63,17 @@ func TestAnAllowanceRequiresAConnection(t *testing.T) {
 		require.Equal(t, 4, p.show(t, 20))
 		require.ErrorIs(t, p.Refill(t.Context()), edge.ErrOffline)
 		require.Zero(t, p.show(t, 20))
+
 		p.Connect()
 		p.synchronise(t)
 		require.Equal(t, 1, p.show(t, 1))
+
 		p.restart() // the other three are never shown
 		for _, allowed := range []int{2, 0} {
 			p.synchronise(t)
 			require.Equal(t, allowed, p.show(t, 20))
 		}
+
 		requireCounted(t, c, bounded, 7)
 	})
 }
@@ -84,21 +90,26 @@ func inDoubt(t *testing.T, meanwhile func(*testing.T, *graintest.Cluster), test 
 					(*f)()
 				}
 			}
+
 			return nil
 		}})
+
 		p := newPhone(c, 4)
 		require.NoError(t, adcounter.Book(t.Context(), c, bounded, 10))
 		p.synchronise(t)
 		require.Equal(t, 3, p.show(t, 3))
+
 		atTake.Store(new(func() {
 			meanwhile(t, c)
 			c.Delay(0, 1, 100*time.Millisecond) // the answer waits for a majority
 			c.Delay(0, 2, 100*time.Millisecond)
 			time.AfterFunc(50*time.Millisecond, p.LoseAnswers)
 		}))
+
 		require.ErrorIs(t, p.Refill(t.Context()), grains.ErrUnknown)
 		c.Heal()
 		require.Equal(t, 1, p.show(t, 20), "an unconfirmed allowance is not used")
+
 		test(t, c, p)
 	})
 }
@@ -120,6 +131,7 @@ func TestALostAnswerAndRestartsOfSilosLoseNoAllowance(t *testing.T) {
 			c.Restart(i)
 			c.Settle()
 		}
+
 		p.Connect()
 		p.requireAllowances(t, 3, 3, 0)
 		requireCounted(t, c, bounded, 10)
@@ -132,6 +144,7 @@ func TestARefusedPhoneTakesTheRest(t *testing.T) {
 			t.Error(err)
 		}
 	}
+
 	inDoubt(t, overtake, func(t *testing.T, _ *graintest.Cluster, p *phone) {
 		p.Connect()
 		p.requireAllowances(t, 0, 1, 0)
@@ -143,11 +156,13 @@ func TestAPhoneGoesOnAfterAnHourInDoubt(t *testing.T) {
 		for i := range 3 {
 			c.Kill(i) // an hour of running silos is slow to simulate
 		}
+
 		time.Sleep(time.Hour + time.Minute)
 		var all sync.WaitGroup
 		for i := range 3 {
 			all.Go(func() { c.Restart(i) }) // each waits for a majority
 		}
+
 		all.Wait()
 		c.Settle()
 		time.Sleep(time.Minute) // the client connects again

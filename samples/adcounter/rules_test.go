@@ -16,9 +16,12 @@ func TestWhatPhonesMay(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := graintest.StartWith(t, graintest.Config{Silos: 3, Grains: adcounter.Grains(), Rules: adcounter.Rules(4)})
-		ctx, p, jam := t.Context(), newPhone(c, 4), bounded.Contract.Ad
+		ctx := t.Context()
+		p := newPhone(c, 4)
+		jam := bounded.Contract.Ad
 		require.Error(t, adcounter.Book(ctx, c, adcounter.Offer{}, 10))
 		require.NoError(t, adcounter.Book(ctx, c, bounded, 10))
+
 		p.synchronise(t)
 		require.Equal(t, 4, p.show(t, 5))
 		p.synchronise(t)

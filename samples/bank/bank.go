@@ -49,6 +49,7 @@ func checkNames(names ...string) error {
 			return ErrName
 		}
 	}
+
 	return nil
 }
 
@@ -106,9 +107,11 @@ type book struct {
 }
 
 func (b *book) add(with string, amount Cents) error {
-	if b.Balance += amount; b.Balance < 0 {
+	b.Balance += amount
+	if b.Balance < 0 {
 		return ErrBalance
 	}
+
 	b.Entries = append([]Entry{{time.Now(), with, amount}}, b.Entries[:min(len(b.Entries), kept-1)]...)
 	return nil
 }
@@ -148,6 +151,7 @@ func (a *account) Pay(ctx context.Context, to string, amount Cents) error {
 	if to == a.Key() {
 		return ErrSelf
 	}
+
 	return txn.Atomic(ctx, a, func(ctx context.Context) error {
 		if err := a.change(ctx, to, -amount); err != nil {
 			return err
@@ -163,6 +167,7 @@ func (a *account) Receive(ctx context.Context, from string, amount Cents) error 
 	if err := amount.check(); err != nil {
 		return err
 	}
+
 	return a.change(ctx, from, amount)
 }
 
@@ -184,8 +189,12 @@ func (s *standingOrder) Set(ctx context.Context, o Order) error {
 	if o.From == o.To {
 		return ErrSelf
 	}
+
 	return txn.Atomic(ctx, s, func(ctx context.Context) error {
-		return s.order.Update(ctx, func(to *Order) error { *to = o; return nil })
+		return s.order.Update(ctx, func(to *Order) error {
+			*to = o
+			return nil
+		})
 	})
 }
 
@@ -196,13 +205,19 @@ func (s *standingOrder) Pay(ctx context.Context, t grains.Tick) error {
 		if err != nil || !t.Due.After(paid) {
 			return err
 		}
-		if err := s.paid.Update(ctx, func(p *time.Time) error { *p = t.Due; return nil }); err != nil {
+
+		if err := s.paid.Update(ctx, func(p *time.Time) error {
+			*p = t.Due
+			return nil
+		}); err != nil {
 			return err
 		}
+
 		o, err := s.order.Read(ctx)
 		if err != nil {
 			return err
 		}
+
 		return GetAccount(s, o.From).Pay(ctx, o.To, o.Amount)
 	})
 }

@@ -22,12 +22,15 @@ func TestWhatCustomersMay(t *testing.T) {
 			require.NoError(t, err)
 			return online
 		}
+
 		ada, bob := as("ada"), as("bob")
 		require.NoError(t, bank.GetAccount(c, "ada").Deposit(ctx, 100))
 		require.NoError(t, bank.GetAccount(ada, "ada").Pay(ctx, "bob", 10))
-		rent, order := bank.GetStandingOrder(ada, "ada/rent"), bank.Order{From: "ada", To: "bob", Amount: 5}
+		rent := bank.GetStandingOrder(ada, "ada/rent")
+		order := bank.Order{From: "ada", To: "bob", Amount: 5}
 		require.NoError(t, rent.Set(ctx, order))
 		require.NoError(t, bank.SetStandingOrderPay(ctx, rent, grains.Each(10*time.Second)))
+
 		time.Sleep(15 * time.Second)
 		require.NoError(t, bank.ClearStandingOrderPay(ctx, rent))
 
@@ -42,6 +45,7 @@ func TestWhatCustomersMay(t *testing.T) {
 		} {
 			require.ErrorIs(t, err, grains.ErrDenied, what)
 		}
+
 		require.ErrorIs(t, bank.GetAccount(c, "bob").Receive(ctx, "ada", 1), bank.ErrNoPayer, "not even a teller")
 		s, err := bank.GetAccount(bob, "bob").Statement(ctx)
 		require.NoError(t, err)

@@ -66,10 +66,12 @@ func (a *account) Check(ctx context.Context) error {
 	if err := CheckName(a.Key()); err != nil {
 		return err
 	}
+
 	erased, err := txn.AtomicValue(ctx, a, a.erased.Read)
 	if err == nil && erased {
 		return ErrErased
 	}
+
 	return err
 }
 
@@ -80,6 +82,7 @@ func (a *account) Export(ctx context.Context) (Export, error) {
 	if err := errors.Join(errBoards, errNotices, errOffers); err != nil {
 		return Export{}, err
 	}
+
 	all := Export{User: a.Key(), Notices: slices.Collect(notices), Offers: offers}
 	for _, id := range slices.Sorted(maps.Keys(boards)) {
 		role, _, errRole := Roles.At(a, id).Get(ctx, a.Key())
@@ -89,6 +92,7 @@ func (a *account) Export(ctx context.Context) (Export, error) {
 		if err := errors.Join(errRole, errCards, errComments, errAttached); err != nil {
 			return Export{}, err
 		}
+
 		maps.DeleteFunc(cards, func(_ string, c Card) bool { return c.Assignee != a.Key() })
 		own := slices.DeleteFunc(slices.Collect(comments), func(c Comment) bool { return c.Author != a.Key() })
 		board := BoardExport{ID: id, Name: boards[id].Name, Role: role, Cards: cards, Comments: own}
@@ -97,8 +101,10 @@ func (a *account) Export(ctx context.Context) (Export, error) {
 				board.Files = append(board.Files, id+"/"+key)
 			}
 		}
+
 		all.Boards = append(all.Boards, board)
 	}
+
 	return all, nil
 }
 
@@ -107,17 +113,23 @@ func (a *account) Erase(ctx context.Context) error {
 		if erased, err := a.erased.Read(ctx); erased || err != nil {
 			return err
 		}
+
 		// A board that admits the user or makes an offer at this moment is either in these lists, or fails at Check.
 		boards, errBoards := entries(txn.Validate(ctx), Boards.At(a, a.Key()))
 		offers, errOffers := entries(txn.Validate(ctx), Offers.At(a, a.Key()))
 		if err := errors.Join(errBoards, errOffers); err != nil {
 			return err
 		}
+
 		for id := range offers {
 			boards[id] = Membership{}
 		}
+
 		return errors.Join(
-			a.erased.Update(ctx, func(erased *bool) error { *erased = true; return nil }),
+			a.erased.Update(ctx, func(erased *bool) error {
+				*erased = true
+				return nil
+			}),
 			Erasure.At(a, a.Key()).Start(ctx, Leaver{User: a.Key(), Boards: slices.Sorted(maps.Keys(boards))}),
 		)
 	})
@@ -143,10 +155,12 @@ func leave(ctx context.Context, c grains.Caller, l *Leaver) error {
 		if err != nil {
 			return err
 		}
+
 		if closed {
 			l.Closed = append(l.Closed, id)
 		}
 	}
+
 	return grains.Revoke(ctx, c, l.User)
 }
 
@@ -158,10 +172,12 @@ func scrub(ctx context.Context, c grains.Caller, l *Leaver) error {
 		} else {
 			err = removeTraces(ctx, c, id, l.User)
 		}
+
 		if err != nil && !errors.Is(err, variable.ErrDeleted) { // the erasure of the last member may have been quicker
 			return err
 		}
 	}
+
 	return errors.Join(Inbox.Delete(ctx, c, l.User), Boards.Delete(ctx, c, l.User), Offers.Delete(ctx, c, l.User))
 }
 
@@ -171,6 +187,7 @@ func removeTraces(ctx context.Context, c grains.Caller, id, user string) error {
 	if err != nil {
 		return err
 	}
+
 	maps.DeleteFunc(cards, func(_, assignee string) bool { return assignee != user })
 	if err := Assignees.At(c, id).Remove(ctx, slices.Collect(maps.Keys(cards))...); err != nil {
 		return err
@@ -178,6 +195,7 @@ func removeTraces(ctx context.Context, c grains.Caller, id, user string) error {
 	if err := eraseAttachments(ctx, c, id, user+"/"); err != nil {
 		return err
 	}
+
 	return Comments.At(c, id).RemoveFunc(ctx, func(c Comment) bool { return c.Author == user })
 }
 
@@ -185,6 +203,7 @@ func deleteBoard(ctx context.Context, c grains.Caller, id string) error {
 	if err := eraseAttachments(ctx, c, id, ""); err != nil {
 		return err
 	}
+
 	return errors.Join(
 		Descriptions.DeletePrefix(ctx, c, id+"/"), Candidates.Delete(ctx, c, id), Attachments.Delete(ctx, c, id),
 		Layout.Delete(ctx, c, id), Titles.Delete(ctx, c, id), Assignees.Delete(ctx, c, id), Due.Delete(ctx, c, id),

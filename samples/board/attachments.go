@@ -56,6 +56,7 @@ func ownUpload(who rules.Who[string]) rules.Who[string] {
 		if allowed, err := who(ctx, r); !allowed || err != nil || !strings.HasPrefix(key, r.Principal+"/") {
 			return false, err
 		}
+
 		entry, _, err := Attachments.At(r, id).Get(ctx, key)
 		return entry != Attachment{}, err
 	}
@@ -70,6 +71,7 @@ func (b *board) Detach(ctx context.Context, key string) error {
 	if err := Uploads.At(b, b.Key()+"/"+key).Delete(ctx); err != nil {
 		return err
 	}
+
 	return all.Set(ctx, key, Attachment{})
 }
 
@@ -78,10 +80,12 @@ func eraseAttachments(ctx context.Context, c grains.Caller, id, prefix string) e
 	all, err := entries(variable.WithLevel(ctx, variable.All), Attachments.At(c, id))
 	for key := range all {
 		if err == nil && strings.HasPrefix(key, prefix) {
-			if err = Uploads.At(c, id+"/"+key).Delete(ctx); err == nil {
+			err = Uploads.At(c, id+"/"+key).Delete(ctx)
+			if err == nil {
 				err = Attachments.At(c, id).Remove(ctx, key)
 			}
 		}
 	}
+
 	return err
 }

@@ -55,8 +55,10 @@ func TestFriendsWorkWithoutSilos(t *testing.T) {
 			require.NoError(t, d.Share(ctx, wholeBoard(d)...))
 			d.Disconnect()
 		}
+
 		part := must(o.ada.Pipe(o.bob.Node))(t)
 		defer part()
+
 		require.NoError(t, addCard(ctx, o.ada, "wine", "bob"))
 		require.NoError(t, board.Descriptions.At(o.ada, id+"/wine").Append(ctx, "Buy wine"))
 		time.Sleep(3 * time.Second)
@@ -65,6 +67,7 @@ func TestFriendsWorkWithoutSilos(t *testing.T) {
 
 		o.bob.Connect() // he hands in her changes too
 		o.flush(ctx, o.bob)
+
 		for _, p := range []variable.Place{o.Silo(0), o.ada} {
 			require.Contains(t, layout(t, p), "wine")
 			require.Equal(t, "Buy red wine", must(board.Descriptions.At(p, id+"/wine").Value(ctx))(t))
@@ -98,7 +101,9 @@ func TestMembers(t *testing.T) {
 func TestAMembershipBeginsWhenTheUserAccepts(t *testing.T) {
 	inOffice(t, func(ctx context.Context, t *testing.T, o *office) {
 		device := o.device("cy")
-		ada, bob, cy := o.boardAs(o.ada), o.boardAs(o.bob), o.boardAs(device)
+		ada := o.boardAs(o.ada)
+		bob := o.boardAs(o.bob)
+		cy := o.boardAs(device)
 		export := func() board.Export {
 			o.flush(ctx)
 			return must(board.GetAccount(o.as(device), "cy").Export(ctx))(t)
@@ -143,7 +148,8 @@ func TestAMembershipBeginsWhenTheUserAccepts(t *testing.T) {
 
 func TestRules(t *testing.T) {
 	inOffice(t, func(ctx context.Context, t *testing.T, o *office) {
-		viewer, stranger := o.join(ctx, "cy", board.Viewer), o.device("eve")
+		viewer := o.join(ctx, "cy", board.Viewer)
+		stranger := o.device("eve")
 		hers := board.Comment{Card: "wine", Author: "ada", Text: "Red?"}
 		require.NoError(t, board.Comments.At(o.ada, id).Append(ctx, hers))
 		o.flush(ctx, o.ada)
@@ -202,12 +208,15 @@ func TestOpenCards(t *testing.T) {
 
 func TestEachDueDateRemindsOnce(t *testing.T) {
 	inOffice(t, func(ctx context.Context, t *testing.T, o *office) {
-		now, inbox := time.Now().Unix(), board.Inbox.At(o.Silo(0), "bob")
+		now := time.Now().Unix()
+		inbox := board.Inbox.At(o.Silo(0), "bob")
 		o.ada.Disconnect()
+
 		for _, card := range []string{"wine", "finished", "postponed"} {
 			require.NoError(t, addCard(ctx, o.ada, card, "bob"))
 			require.NoError(t, board.Due.At(o.ada, id).Set(ctx, card, now+60))
 		}
+
 		o.ada.Connect()
 		o.flush(ctx, o.ada)
 		require.NoError(t, board.Done.At(o.ada, id).Add(ctx, "finished"))
@@ -221,6 +230,7 @@ func TestEachDueDateRemindsOnce(t *testing.T) {
 		require.Equal(t, []board.Notice{first}, all(t, inbox.All))
 		require.NoError(t, inbox.Remove(ctx, first))
 		require.NoError(t, board.Done.At(o.ada, id).Add(ctx, "wine"))
+
 		o.flush(ctx, o.ada)
 		require.NoError(t, board.Done.At(o.ada, id).Remove(ctx, "wine")) // what was dismissed stays so
 		o.flush(ctx, o.ada)
@@ -236,9 +246,11 @@ func TestALateCardAndAMemberWhoReturnsAreReminded(t *testing.T) {
 		require.NoError(t, board.Assignees.At(o.ada, id).Set(ctx, "tent", "ada"))
 		o.flush(ctx, o.ada)
 		require.NoError(t, o.boardAs(o.ada).Remove(ctx, "bob"))
+
 		for _, card := range []string{"wine", "tent"} {
 			require.NoError(t, board.Due.At(o.ada, id).Set(ctx, card, time.Now().Unix()+1))
 		}
+
 		o.flush(ctx, o.ada)
 		require.Contains(t, must(board.GetAccount(s, "bob").Export(ctx))(t).Boards[0].Cards, "wine", "the board still has his name")
 
@@ -246,6 +258,7 @@ func TestALateCardAndAMemberWhoReturnsAreReminded(t *testing.T) {
 		o.flush(ctx, o.ada)
 		require.Len(t, all(t, board.Inbox.At(s, "ada").All), 1)
 		require.Empty(t, all(t, board.Inbox.At(s, "bob").All))
+
 		o.join(ctx, "bob", board.Editor)
 		o.flush(ctx)
 		require.Len(t, all(t, board.Inbox.At(s, "bob").All), 1)
@@ -262,6 +275,7 @@ func TestABoardIsPaidForOnce(t *testing.T) {
 			_, err := board.Purchase.At(o.as(o.ada), id+"/"+token).Wait(ctx)
 			return err
 		}
+
 		require.ErrorIs(t, start(o.bob, "his"), grains.ErrDenied)
 		require.ErrorIs(t, board.Purchase.At(o.as(o.ada), id+"/x").Start(ctx, board.Order{Board: "other"}), grains.ErrDenied)
 		require.ErrorIs(t, buy("empty"), board.ErrDeclined)
@@ -274,6 +288,7 @@ func TestABoardIsPaidForOnce(t *testing.T) {
 		for o.bank.total() == 0 && ctx.Err() == nil {
 			time.Sleep(100 * time.Millisecond)
 		}
+
 		require.NoError(t, start(o.ada, "second"))
 		o.Kill(2)
 		o.Settle()
@@ -304,7 +319,9 @@ func TestExportAndErasure(t *testing.T) {
 		emptied := board.Descriptions.At(s, id+"/tent")
 		require.NoError(t, emptied.Append(ctx, "Ask Cy"))
 		require.NoError(t, emptied.Set(ctx, ""))
-		adas, bobs, cys := say(o.ada, "ada"), say(o.bob, "bob"), say(o.join(ctx, "cy", board.Editor), "cy")
+		adas := say(o.ada, "ada")
+		bobs := say(o.bob, "bob")
+		cys := say(o.join(ctx, "cy", board.Editor), "cy")
 		require.NoError(t, o.boardAs(o.ada).Remove(ctx, "cy"))
 
 		cards := map[string]board.Card{"wine": {Title: "wine", Assignee: "ada"}}
@@ -354,12 +371,14 @@ func TestUpgradeFromTheFirstVersion(t *testing.T) {
 		c := graintest.Start(t, 3, v1.Grains())
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 		defer cancel()
+
 		ada := c.Device("ada")
 		old := v1.GetBoard(must(ada.Online(ctx))(t), id)
 		require.NoError(t, old.Found(ctx, "Wine fair"))
 		require.NoError(t, old.Invite(ctx, "bob"))
 		time.Sleep(time.Second)
 		require.NoError(t, ada.Hold(ctx, v1.Layout.At(ada, id)))
+
 		ada.Disconnect()
 		require.NoError(t, v1.Layout.At(ada, id).Insert(ctx, 0, v1.Item{ID: "wine"}))
 
@@ -371,6 +390,7 @@ func TestUpgradeFromTheFirstVersion(t *testing.T) {
 		s := c.Silo(0)
 		require.Equal(t, []string{"wine"}, layout(t, s))
 		require.ErrorIs(t, board.GetBoard(must(c.Device("bob").Online(ctx))(t), id).Remove(ctx, "ada"), grains.ErrDenied)
+
 		fair := board.GetBoard(s, id)
 		require.ErrorIs(t, fair.Remove(ctx, "ada"), board.ErrLastOwner)
 		require.NoError(t, fair.Offer(ctx, "cy", board.Viewer))

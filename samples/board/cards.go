@@ -82,12 +82,15 @@ func readCards(ctx context.Context, p variable.Place, id string) (map[string]Car
 	if err := errors.Join(errItems, errDone, errTitles, errAssignees, errDue); err != nil {
 		return nil, err
 	}
-	cards, finished := map[string]Card{}, setOf(done)
+
+	cards := map[string]Card{}
+	finished := setOf(done)
 	for item := range items {
 		if !item.Column {
 			cards[item.ID] = Card{titles[item.ID], assignees[item.ID], due[item.ID], finished[item.ID]}
 		}
 	}
+
 	return cards, nil
 }
 

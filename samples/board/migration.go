@@ -19,5 +19,6 @@ func giveRoles(old TeamV1) Team {
 			t.Roles[user] = Owner
 		}
 	}
+
 	return t
 }

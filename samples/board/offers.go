@@ -22,6 +22,7 @@ func (b *board) Offer(ctx context.Context, user string, role Role) error {
 	if err := checkRole(role); err != nil {
 		return err
 	}
+
 	return b.change(ctx, func(ctx context.Context, t *Team) error {
 		candidates, err := entries(txn.Validate(ctx), Candidates.At(b, b.Key()))
 		switch {
@@ -34,9 +35,11 @@ func (b *board) Offer(ctx context.Context, user string, role Role) error {
 		case t.Plan != Paid && len(t.Roles)+len(candidates) >= freeMembers:
 			return ErrFull
 		}
+
 		if err := GetAccount(b, user).Check(ctx); err != nil {
 			return err
 		}
+
 		return errors.Join(Candidates.At(b, b.Key()).Set(ctx, user, role), Offers.At(b, user).Set(ctx, b.Key(), t.Name))
 	})
 }
@@ -51,6 +54,7 @@ func (b *board) Accept(ctx context.Context) error {
 		case !isOpen:
 			return ErrNoOffer
 		}
+
 		return errors.Join(b.endOffer(ctx, user), b.admit(ctx, t, user, role))
 	})
 }

@@ -43,6 +43,7 @@ func inOffice(t *testing.T, test func(ctx context.Context, t *testing.T, o *offi
 		o.Cluster = graintest.StartWith(t, config)
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 		defer cancel()
+
 		o.ada = o.device("ada")
 		require.NoError(t, o.boardAs(o.ada).Found(ctx, "Wine fair"))
 		require.NoError(t, o.ada.Hold(ctx, wholeBoard(o.ada)...))
@@ -141,18 +142,22 @@ func (b *bank) Charge(ctx context.Context, key, token string, cents int64) error
 	if token == "empty" {
 		return board.ErrDeclined
 	}
+
 	b.mu.Lock()
 	if _, known := b.taken[key]; !known {
 		b.taken[key] = cents
 	}
 	b.mu.Unlock()
+
 	if token == "mute" {
 		return errors.New("the answer was lost")
 	}
+
 	select {
 	case <-time.After(2 * time.Second):
 	case <-ctx.Done():
 	}
+
 	return ctx.Err()
 }
 
@@ -166,8 +171,10 @@ func (b *bank) Refund(_ context.Context, key string) error {
 func (b *bank) total() (cents int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	for _, c := range b.taken {
 		cents += c
 	}
+
 	return cents
 }

@@ -86,6 +86,7 @@ func (b *board) ChangePlan(ctx context.Context, from, to Plan) error {
 		case t.Plan != from:
 			return ErrBought
 		}
+
 		t.Plan = to
 		return Plans.At(b, b.Key()).Set(ctx, to)
 	})

@@ -62,6 +62,7 @@ func (a *alarm) Rearm(ctx context.Context) error {
 	if err := errors.Join(errCards, errRoles); err != nil {
 		return err
 	}
+
 	var overdue []duty
 	var coming []int64
 	for id, card := range cards {
@@ -73,6 +74,7 @@ func (a *alarm) Rearm(ctx context.Context) error {
 			overdue = append(overdue, duty{id, card.Assignee, card.Due})
 		}
 	}
+
 	return txn.Atomic(ctx, a, func(ctx context.Context) error {
 		if err := a.tell(ctx, overdue, cards); err != nil {
 			return err
@@ -80,6 +82,7 @@ func (a *alarm) Rearm(ctx context.Context) error {
 		if len(coming) == 0 {
 			return ClearAlarmRing(ctx, a)
 		}
+
 		return SetAlarmRing(ctx, a, grains.At(time.Unix(slices.Min(coming), 0)))
 	})
 }
@@ -96,8 +99,10 @@ func (a *alarm) tell(ctx context.Context, overdue []duty, cards map[string]Card)
 			if err := Inbox.At(a, d.User).Add(ctx, Notice{a.Key(), d.Card, cards[d.Card].Title, d.Due}); err != nil {
 				return err
 			}
+
 			*told = append(*told, d)
 		}
+
 		return nil
 	})
 }

@@ -15,7 +15,9 @@ type request = rules.Request[string]
 
 // Rules says what users may do. The silos deny all else.
 func Rules() []rules.Rule {
-	member, editor, owner := has(Viewer, Editor, Owner), has(Editor, Owner), has(Owner)
+	member := has(Viewer, Editor, Owner)
+	editor := has(Editor, Owner)
+	owner := has(Owner)
 	return append(attachmentRules(member, editor, owner),
 		rules.Read(Layout, member), rules.Write(Layout, editor),
 		rules.Read(Titles, member), rules.Put(Titles, editor, validTitle), rules.Delete(Titles, editor),

@@ -130,10 +130,12 @@ func (b *board) Found(ctx context.Context, name string) error {
 	if err := errors.Join(CheckName(b.Key()), checkTitle(name)); err != nil {
 		return err
 	}
+
 	return b.change(ctx, func(ctx context.Context, t *Team) error {
 		if t.hasOwner() || t.Closed {
 			return ErrTaken
 		}
+
 		*t = Team{Name: name, Roles: map[string]Role{}, Plan: Free}
 		titles := Titles.At(b, b.Key())
 		return errors.Join(
@@ -149,6 +151,7 @@ func (b *board) SetRole(ctx context.Context, user string, role Role) error {
 	if err := checkRole(role); err != nil {
 		return err
 	}
+
 	return b.change(ctx, func(ctx context.Context, t *Team) error {
 		before := t.Roles[user]
 		if before == "" {
@@ -163,6 +166,7 @@ func (b *board) SetRole(ctx context.Context, user string, role Role) error {
 		if role == Viewer && (before == Editor || before == Owner) { // friends would go on showing this user's changes
 			return GetAccount(b, user).EndSessions(ctx)
 		}
+
 		return nil
 	})
 }
@@ -178,6 +182,7 @@ func (b *board) Remove(ctx context.Context, user string) error {
 		if !t.hasOwner() {
 			return ErrLastOwner
 		}
+
 		return GetAccount(b, user).EndSessions(ctx)
 	})
 }
@@ -187,11 +192,13 @@ func (b *board) Forget(ctx context.Context, user string) (closed bool, err error
 		if err := b.endOffer(ctx, user); err != nil {
 			return err
 		}
+
 		if t.Roles[user] != "" {
 			if err := b.expel(ctx, t, user); err != nil {
 				return err
 			}
 		}
+
 		closed = len(t.Roles) == 0
 		switch {
 		case closed:
@@ -202,8 +209,10 @@ func (b *board) Forget(ctx context.Context, user string) (closed bool, err error
 			t.Roles[heir] = Owner
 			return Roles.At(b, b.Key()).Set(ctx, heir, Owner)
 		}
+
 		return nil
 	})
+
 	return closed, err
 }
 

@@ -33,11 +33,13 @@ func Find() (string, error) {
 	if name := os.Getenv(PathVariable); name != "" {
 		names = []string{name}
 	}
+
 	for _, name := range names {
 		if path, err := exec.LookPath(name); err == nil {
 			return path, nil
 		}
 	}
+
 	return "", ErrNotFound
 }
 
@@ -77,10 +79,12 @@ func Start(ctx context.Context, config Config) (*Browser, error) {
 	if config.Profile == "" {
 		return nil, errors.New("browser: Config.Profile is empty: give a directory")
 	}
+
 	b := &Browser{config: config}
 	if err := b.start(ctx); err != nil {
 		return nil, err
 	}
+
 	return b, nil
 }
 
@@ -92,15 +96,18 @@ func (b *Browser) start(ctx context.Context) error {
 	if err := os.MkdirAll(b.config.Profile, 0o700); err != nil {
 		return err
 	}
+
 	log, err := os.Create(filepath.Join(b.config.Profile, "chromium.log"))
 	if err != nil {
 		return err
 	}
 	defer log.Close()
+
 	commands, toBrowser, err := os.Pipe()
 	if err != nil {
 		return err
 	}
+
 	fromBrowser, answers, err := os.Pipe()
 	if err != nil {
 		return errors.Join(err, commands.Close(), toBrowser.Close())
@@ -110,26 +117,35 @@ func (b *Browser) start(ctx context.Context) error {
 	if os.Geteuid() == 0 { // Chromium does not start as root with its sandbox
 		cmd.Args = append(cmd.Args, "--no-sandbox")
 	}
+
 	cmd.Args = append(append(cmd.Args, b.config.Flags...), "about:blank")
-	cmd.Stdout, cmd.Stderr, cmd.ExtraFiles = log, log, []*os.File{commands, answers}
+	cmd.Stdout = log
+	cmd.Stderr = log
+	cmd.ExtraFiles = []*os.File{commands, answers}
 	err = startGroup(cmd)
-	_, _ = commands.Close(), answers.Close()
+	_ = commands.Close()
+	_ = answers.Close()
+
 	if err != nil {
 		return errors.Join(fmt.Errorf("start %s: %w", path, err), toBrowser.Close(), fromBrowser.Close())
 	}
+
 	exited := make(chan struct{})
 	b.process, b.exited, b.tools = cmd.Process, exited, newDevtools(fromBrowser, toBrowser)
+
 	go func() {
 		defer close(exited)
 		_ = cmd.Wait()
 		killGroup(cmd.Process) // its helpers would go on writing to the profile
 	}()
+
 	// Only pages that may use the microphone see the loopback interface in WebRTC. The microphone is a fake.
 	if err := b.Call(ctx, "Browser.grantPermissions", map[string]any{"permissions": []string{"audioCapture"}}, nil); err != nil {
 		b.Kill()
 		said, _ := os.ReadFile(log.Name())
 		return fmt.Errorf("start %s: %w\n%s", path, err, said)
 	}
+
 	return nil
 }
 
@@ -146,6 +162,7 @@ func (b *Browser) Kill() {
 		killGroup(b.process)
 		<-b.exited
 	}
+
 	b.tools.close()
 }
 
@@ -159,10 +176,12 @@ func (b *Browser) Restart(ctx context.Context) error {
 func (b *Browser) Close() {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
+
 	_ = b.Call(ctx, "Browser.close", nil, nil) // it may end before it answers
 	select {
 	case <-b.exited:
 	case <-ctx.Done():
 	}
+
 	b.Kill()
 }

@@ -31,7 +31,9 @@ const form = `<!doctype html>
 <button style="margin-top: 3000px" onclick="out.innerText = 'clicked ' + event.isTrusted">far down</button>`
 
 func TestPage(t *testing.T) {
-	ctx, b, dir := browser.Need(t), browser.New(t), t.TempDir()
+	ctx := browser.Need(t)
+	b := browser.New(t)
+	dir := t.TempDir()
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "index.html"), []byte(form), 0o600))
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "note"), []byte("a note"), 0o600))
 	server := httptest.NewServer(browser.Handler(dir))
@@ -78,10 +80,12 @@ func TestPage(t *testing.T) {
 }
 
 func TestProgram(t *testing.T) {
-	ctx, dir := browser.Need(t), t.TempDir()
+	ctx := browser.Need(t)
+	dir := t.TempDir()
 	require.NoError(t, wasm.Build(ctx, "./testdata/echo", dir))
 	server := httptest.NewServer(browser.Handler(dir))
 	defer server.Close()
+
 	p, err := browser.New(t).Open(ctx, browser.WithArgs(server.URL, "a b", "c&d"))
 	require.NoError(t, err)
 	var code int

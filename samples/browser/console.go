@@ -29,9 +29,11 @@ func (p *Page) event(m message) {
 		Args             []remote
 		ExceptionDetails exception
 	}
+
 	_ = json.Unmarshal(m.Params, &e) // other events have other fields
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	switch m.Method {
 	case "Page.loadEventFired":
 		close(p.loaded)
@@ -41,6 +43,7 @@ func (p *Page) event(m message) {
 		for i, arg := range e.Args {
 			words[i] = arg.String()
 		}
+
 		line := strings.Join(words, " ")
 		p.print(line, e.Type == "error" || e.Type == "assert" || strings.HasPrefix(line, "panic: ") || strings.HasPrefix(line, "fatal error: "))
 	case "Runtime.exceptionThrown":

@@ -47,15 +47,19 @@ func newDevtools(in io.ReadCloser, out io.WriteCloser) *devtools {
 
 func (d *devtools) read() {
 	defer close(d.gone)
+
 	for r := bufio.NewReader(d.in); ; {
 		b, err := r.ReadBytes(0)
 		var m message
 		if err != nil || json.Unmarshal(b[:len(b)-1], &m) != nil {
 			return
 		}
+
 		d.mu.Lock()
-		answer, listener := d.waiting[m.ID], d.listeners[m.SessionID]
+		answer := d.waiting[m.ID]
+		listener := d.listeners[m.SessionID]
 		d.mu.Unlock()
+
 		if answer != nil {
 			answer <- m
 		} else if listener != nil {
@@ -77,6 +81,7 @@ func (d *devtools) call(ctx context.Context, session, method string, params map[
 	id := d.last
 	d.waiting[id] = answer
 	d.mu.Unlock()
+
 	defer func() {
 		d.mu.Lock()
 		defer d.mu.Unlock()
@@ -90,6 +95,7 @@ func (d *devtools) call(ctx context.Context, session, method string, params map[
 	if session != "" {
 		command["sessionId"] = session
 	}
+
 	b, err := json.Marshal(command)
 	if err != nil {
 		return fmt.Errorf("%s: %w", method, err)
@@ -97,6 +103,7 @@ func (d *devtools) call(ctx context.Context, session, method string, params map[
 	if _, err := d.out.Write(append(b, 0)); err != nil { // a file takes one Write at a time
 		return fmt.Errorf("%s: %w", method, ErrGone)
 	}
+
 	select {
 	case m := <-answer:
 		if m.Error != nil {
@@ -105,6 +112,7 @@ func (d *devtools) call(ctx context.Context, session, method string, params map[
 		if result == nil {
 			return nil
 		}
+
 		return json.Unmarshal(m.Result, result)
 	case <-d.gone:
 		return fmt.Errorf("%s: %w", method, ErrGone)
@@ -114,6 +122,7 @@ func (d *devtools) call(ctx context.Context, session, method string, params map[
 }
 
 func (d *devtools) close() {
-	_, _ = d.out.Close(), d.in.Close()
+	_ = d.out.Close()
+	_ = d.in.Close()
 	<-d.gone
 }

@@ -46,8 +46,10 @@ func (b *Browser) Open(ctx context.Context, url string) (*Page, error) {
 	if err := b.Call(ctx, "Target.attachToTarget", map[string]any{"targetId": ids.TargetID, "flatten": true}, &ids); err != nil {
 		return nil, err
 	}
+
 	p := &Page{tools: b.tools, target: ids.TargetID, session: ids.SessionID, loaded: make(chan struct{})}
 	b.tools.listen(p.session, p.event)
+
 	// The blank page must have loaded, or its event would be taken for that of the next.
 	err := p.Wait(ctx, `document.readyState == "complete"`)
 	for _, method := range []string{"Page.enable", "Runtime.enable", "Inspector.enable"} {
@@ -55,16 +57,19 @@ func (b *Browser) Open(ctx context.Context, url string) (*Page, error) {
 			err = p.Call(ctx, method, nil, nil)
 		}
 	}
+
 	if err == nil {
 		err = p.Call(ctx, "Page.addScriptToEvaluateOnNewDocument", map[string]any{"source": loopbackOnly}, nil)
 	}
 	if err == nil {
 		err = p.Navigate(ctx, url)
 	}
+
 	if err != nil {
 		_ = p.Close(ctx)
 		return nil, err
 	}
+
 	return p, nil
 }
 
@@ -85,6 +90,7 @@ func (p *Page) load(ctx context.Context, method string, params map[string]any) e
 	p.mu.Lock()
 	loaded := p.loaded
 	p.mu.Unlock()
+
 	var result struct{ FrameID, LoaderID, ErrorText string }
 	if err := p.Call(ctx, method, params, &result); err != nil {
 		return err
@@ -95,6 +101,7 @@ func (p *Page) load(ctx context.Context, method string, params map[string]any) e
 	if result.FrameID != "" && result.LoaderID == "" { // only the fragment has changed
 		return nil
 	}
+
 	select {
 	case <-loaded:
 		return nil
@@ -125,10 +132,12 @@ func (p *Page) evaluate(ctx context.Context, expression string, byValue bool) (r
 		Result           remote
 		ExceptionDetails *exception
 	}
+
 	err := p.Call(ctx, "Runtime.evaluate", map[string]any{"expression": expression, "awaitPromise": true, "returnByValue": byValue}, &answer)
 	if err == nil && answer.ExceptionDetails != nil {
 		err = &ScriptError{answer.ExceptionDetails.String()}
 	}
+
 	return answer.Result, err
 }
 
@@ -137,6 +146,7 @@ func (p *Page) evaluate(ctx context.Context, expression string, byValue bool) (r
 func (p *Page) Wait(ctx context.Context, condition string) error {
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
+
 	var last error
 	for {
 		var met bool
@@ -144,9 +154,11 @@ func (p *Page) Wait(ctx context.Context, condition string) error {
 		if met || errors.Is(err, ErrGone) {
 			return err
 		}
+
 		if ctx.Err() == nil {
 			last = err
 		}
+
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
@@ -163,7 +175,8 @@ func element(selector string) string {
 
 // Text returns the text of an element, as it is shown.
 func (p *Page) Text(ctx context.Context, selector string) (text string, err error) {
-	if err = p.Wait(ctx, element(selector)); err == nil {
+	err = p.Wait(ctx, element(selector))
+	if err == nil {
 		err = p.Eval(ctx, element(selector)+".innerText", &text)
 	}
 	return text, err
@@ -176,9 +189,11 @@ func (p *Page) Click(ctx context.Context, selector string) error {
 		const r = e.getBoundingClientRect(), x = r.x + r.width/2, y = r.y + r.height/2;
 		return !e.disabled && e.contains(document.elementFromPoint(x, y)) ? {x, y} : null;
 	})(` + element(selector) + `)`
+
 	if err := p.Call(ctx, "Page.bringToFront", nil, nil); err != nil {
 		return err
 	}
+
 	var at *struct{ X, Y float64 }
 	for at == nil {
 		if err := p.Wait(ctx, middle); err != nil {
@@ -188,12 +203,14 @@ func (p *Page) Click(ctx context.Context, selector string) error {
 			return err
 		}
 	}
+
 	for _, kind := range []string{"mousePressed", "mouseReleased"} {
 		event := map[string]any{"type": kind, "x": at.X, "y": at.Y, "button": "left", "clickCount": 1}
 		if err := p.Call(ctx, "Input.dispatchMouseEvent", event, nil); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -202,11 +219,13 @@ func (p *Page) Type(ctx context.Context, selector, text string) error {
 	if err := p.Wait(ctx, "(e => (e.focus(), document.activeElement == e))("+element(selector)+")"); err != nil {
 		return err
 	}
+
 	for _, char := range text {
 		event := map[string]any{"key": string(char), "text": string(char)}
 		if char == '\n' {
 			event = map[string]any{"key": "Enter", "text": "\r", "windowsVirtualKeyCode": 13}
 		}
+
 		for _, kind := range []string{"keyDown", "keyUp"} {
 			event["type"] = kind
 			if err := p.Call(ctx, "Input.dispatchKeyEvent", event, nil); err != nil {
@@ -214,6 +233,7 @@ func (p *Page) Type(ctx context.Context, selector, text string) error {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -225,17 +245,21 @@ func (p *Page) SetFiles(ctx context.Context, selector string, paths ...string) e
 		if err == nil {
 			files[i], err = filepath.Abs(path)
 		}
+
 		if err != nil {
 			return err
 		}
 	}
+
 	if err := p.Wait(ctx, element(selector)); err != nil {
 		return err
 	}
+
 	input, err := p.evaluate(ctx, element(selector), false)
 	if err != nil {
 		return err
 	}
+
 	return p.Call(ctx, "DOM.setFileInputFiles", map[string]any{"objectId": input.ObjectID, "files": files}, nil)
 }
 
@@ -244,6 +268,7 @@ func (p *Page) Screenshot(ctx context.Context) ([]byte, error) {
 	if err := p.Call(ctx, "Page.bringToFront", nil, nil); err != nil {
 		return nil, err
 	}
+
 	var shot struct{ Data []byte }
 	err := p.Call(ctx, "Page.captureScreenshot", nil, &shot)
 	return shot.Data, err

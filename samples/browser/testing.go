@@ -26,9 +26,11 @@ type T interface {
 // Need skips the test unless [TestVariable] is 1. It returns a context that ends with the test, or after five minutes.
 func Need(t T) context.Context {
 	t.Helper()
+
 	if os.Getenv(TestVariable) != "1" {
 		t.Skip("this test needs Chromium: set " + TestVariable + "=1")
 	}
+
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	t.Cleanup(cancel)
 	return ctx
@@ -37,11 +39,13 @@ func Need(t T) context.Context {
 // New starts a browser on a new profile, until the test ends. It calls [Need].
 func New(t T, flags ...string) *Browser {
 	t.Helper()
+
 	b, err := Start(Need(t), Config{Profile: t.TempDir(), Flags: flags})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(b.Close)
+
 	return b
 }
 
@@ -49,10 +53,12 @@ func New(t T, flags ...string) *Browser {
 // ends. It returns the address of the page that runs them. It calls [Need].
 func ServeTests(t T, pkg string) string {
 	t.Helper()
+
 	dir := t.TempDir()
 	if err := BuildTests(Need(t), pkg, dir); err != nil {
 		t.Fatal(err)
 	}
+
 	server := httptest.NewServer(Handler(dir))
 	t.Cleanup(server.Close)
 	return server.URL + "/"
@@ -67,15 +73,18 @@ func WithArgs(page string, args ...string) string {
 // with 0.
 func (b *Browser) Run(t T, page string, args ...string) {
 	t.Helper()
+
 	ctx := Need(t)
 	p, err := b.Open(ctx, WithArgs(page, args...))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer p.Close(ctx)
+
 	code := -1
 	err = p.Eval(ctx, "exited", &code)
 	t.Log("in the browser:\n" + strings.Join(p.Console(), "\n"))
+
 	if err != nil {
 		t.Fatal(err)
 	}

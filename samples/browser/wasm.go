@@ -17,19 +17,24 @@ func BuildTests(ctx context.Context, pkg, dir string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
+
 	file := filepath.Join(dir, wasm.Program)
 	cmd := exec.CommandContext(ctx, "go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-o", file, pkg)
 	cmd.Env = append(os.Environ(), "GOOS=js", "GOARCH=wasm")
+
 	if said, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("compile %s for browsers: %w\n%s", pkg, err, said)
 	}
+
 	module, err := os.ReadFile(file)
 	if err == nil {
 		module, err = wasm.Optimize(module)
 	}
+
 	if err != nil {
 		return err
 	}
+
 	return errors.Join(os.WriteFile(file, module, 0o644), wasm.WriteLoader(ctx, dir))
 }
 
@@ -57,6 +62,7 @@ func Handler(dir string) http.Handler {
 			files.ServeHTTP(w, r)
 			return
 		}
+
 		w.Header().Set("Content-Type", "text/html; charset=utf-8")
 		_, _ = w.Write([]byte(runner))
 	})

@@ -55,6 +55,7 @@ func (m Message) check() error {
 	if !fits(m.Text, 2000) {
 		return ErrText
 	}
+
 	return nil
 }
 
@@ -115,10 +116,12 @@ func (l log) past() Past {
 	if len(l.Positions) == 0 {
 		return Past{}
 	}
+
 	p := Past{Last: l.Positions[len(l.Positions)-1]}
 	if len(l.Positions) > shown {
 		p.Recent = l.Positions[0]
 	}
+
 	return p
 }
 
@@ -153,6 +156,7 @@ func (r *room) Say(ctx context.Context, m Message) error {
 	if err := m.check(); err != nil {
 		return err
 	}
+
 	m.Sent = time.Now()
 	return Messages.At(r, r.Key()).Publish(ctx, m)
 }
@@ -165,6 +169,7 @@ func (r *room) OnMessage(ctx context.Context, m Message, at stream.Position) err
 	if at <= last {
 		return nil
 	}
+
 	before := r.log.Value.Positions
 	all := append(before, at)
 	r.log.Value.Positions = all[max(0, len(all)-shown-1):]
@@ -172,6 +177,7 @@ func (r *room) OnMessage(ctx context.Context, m Message, at stream.Position) err
 		r.log.Value.Positions = before // or the next try would take the message for a duplicate
 		return err
 	}
+
 	r.guests.Value.Notify(func(g GuestRef) error { return g.Said(ctx, m, at, last) })
 	return nil
 }

@@ -33,7 +33,8 @@ func requireTimeline(t *testing.T, of Account, want ...string) {
 func TestFollowersSurviveCrashes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		ctx, c := t.Context(), graintest.Start(t, 3, Grains())
+		ctx := t.Context()
+		c := graintest.Start(t, 3, Grains())
 		ada, bob := GetAccount(c, "ada"), GetAccount(c, "bob")
 		require.NoError(t, ada.AddFollower(ctx, bob))
 
@@ -61,7 +62,8 @@ func TestFollowersSurviveCrashes(t *testing.T) {
 func TestAccountsThatFollowEachOtherPublishAtOnce(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		ctx, c := t.Context(), graintest.Start(t, 3, Grains())
+		ctx := t.Context()
+		c := graintest.Start(t, 3, Grains())
 		star := GetAccount(c, "star")
 
 		var calls []func(context.Context) error

@@ -69,9 +69,11 @@ func (w *wine) Comment(ctx context.Context, text, answers string) (string, error
 				return "", cmp.Or(err, ErrNoComment)
 			}
 		}
+
 		if err := comments.Set(ctx, c.ID, c); err != nil {
 			return "", err
 		}
+
 		return c.ID, Counts.At(w, w.Key()).Add(ctx, 1)
 	})
 }
@@ -83,9 +85,11 @@ func (w *wine) Page(ctx context.Context) (Page, error) {
 		if err != nil {
 			return p, err
 		}
+
 		for _, c := range all {
 			p.Comments = append(p.Comments, c)
 		}
+
 		slices.SortFunc(p.Comments, func(a, b Comment) int { return cmp.Or(a.Written.Compare(b.Written), cmp.Compare(a.ID, b.ID)) })
 		p.Count, err = Counts.At(w, w.Key()).Value(ctx)
 		return p, err

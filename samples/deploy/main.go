@@ -52,7 +52,12 @@ type page struct {
 
 func (p *page) Visit(ctx context.Context) (visits int64, err error) {
 	return txn.AtomicValue(ctx, p, func(ctx context.Context) (n int64, err error) {
-		err = p.visits.Update(ctx, func(v *int64) error { *v++; n = *v; return nil })
+		err = p.visits.Update(ctx, func(v *int64) error {
+			*v++
+			n = *v
+			return nil
+		})
+
 		return n, err
 	})
 }
@@ -85,16 +90,21 @@ func config(getenv func(string) string) (c silo.Config, err error) {
 		c.Operators = []string{"ops", "silo"} // by the common names of their certificates; siloctl in a pod has the silo's
 		c.Rules = []rules.Rule{rules.Admin(ops)}
 	}
+
 	if expect := getenv("EXPECT"); expect != "" {
-		if c.Expect, err = strconv.Atoi(expect); err != nil {
+		c.Expect, err = strconv.Atoi(expect)
+		if err != nil {
 			return c, fmt.Errorf("EXPECT: %w", err)
 		}
 	}
+
 	if stop := getenv("STOP"); stop != "" {
-		if c.StopTimeout, err = time.ParseDuration(stop); err != nil {
+		c.StopTimeout, err = time.ParseDuration(stop)
+		if err != nil {
 			return c, fmt.Errorf("STOP: %w", err)
 		}
 	}
+
 	return c, nil
 }
 
@@ -113,11 +123,13 @@ func routes(s *silo.Silo, mux *http.ServeMux) {
 			http.Error(w, "the name of a page has 1 to 64 letters, digits, dots, hyphens and underscores", http.StatusBadRequest)
 			return
 		}
+
 		n, err := GetPage(s, name).Visit(r.Context())
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 			return
 		}
+
 		fmt.Fprintln(w, n)
 	})
 }

@@ -40,9 +40,11 @@ func certs(t *testing.T) string {
 	require.NoError(t, err)
 	cert, key, err := ca.Issue("silo", "silo.martinelli")
 	require.NoError(t, err)
+
 	for from, to := range map[string]string{cert: "tls.crt", key: "tls.key", ca.File: "ca.crt"} {
 		require.NoError(t, os.Rename(from, filepath.Join(dir, to)))
 	}
+
 	return dir
 }
 
@@ -50,7 +52,11 @@ func certs(t *testing.T) string {
 // to siloctl make an administrator.
 func TestServer(t *testing.T) {
 	t.Parallel()
-	web, monitor, listen, data, secret := porttest.Addr(t), porttest.Addr(t), porttest.Addr(t), t.TempDir(), certs(t)
+	web := porttest.Addr(t)
+	monitor := porttest.Addr(t)
+	listen := porttest.Addr(t)
+	data := t.TempDir()
+	secret := certs(t)
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 	ask := func(method, url string) string {
 		r, err := http.NewRequestWithContext(t.Context(), method, "http://"+url, nil)
@@ -105,15 +111,18 @@ func manifest(t *testing.T) map[string]string {
 	for _, found := range regexp.MustCompile(`\{name: ([A-Z_]+), value: "?([^"}]+)`).FindAllStringSubmatch(string(text), -1) {
 		set[found[1]] = found[2]
 	}
+
 	return set
 }
 
 // The manifest sets what the server and siloctl read.
 func TestSettingsOfTheManifest(t *testing.T) {
 	t.Parallel()
+
 	set := manifest(t)
 	delete(set, "GOMEMLIMIT")  // Go's own
 	set["ZONE"] = "eu-west-1a" // from the pod's label
+
 	c, err := config(func(name string) string {
 		value := set[name]
 		delete(set, name)

@@ -31,36 +31,44 @@ type headless struct{ hosts sync.Map }
 // answer answers one question, in the form of DNS over TCP (RFC 1035).
 func (h *headless) answer(c net.Conn) {
 	defer c.Close()
+
 	var size uint16
 	if binary.Read(c, binary.BigEndian, &size) != nil {
 		return
 	}
+
 	m := make([]byte, size)
 	if _, err := io.ReadFull(c, m); err != nil {
 		return
 	}
+
 	const header, typeA = 12, 1
 	name := header + slices.Index(m[header:], 0) + 1
 	m = m[:name+4] // with the type and the class
 	copy(m[2:], []byte{0x81, 0x80, 0, 1, 0, 0, 0, 0, 0, 0})
+
 	if m[name+1] == typeA {
 		for host := range h.hosts.Range {
 			m = append(m, 0xc0, header, 0, typeA, 0, 1, 0, 0, 0, 0, 0, 4, 10, 0, 0, host.(byte))
 			m[7]++
 		}
 	}
+
 	_, _ = c.Write(append(binary.BigEndian.AppendUint16(nil, uint16(len(m))), m...)) // who has gone does not want it
 }
 
 // newHeadless answers all lookups of the process until the test ends.
 func newHeadless(t *testing.T) *headless {
-	h, before := &headless{}, net.DefaultResolver
+	h := &headless{}
+	before := net.DefaultResolver
 	t.Cleanup(func() { net.DefaultResolver = before })
+
 	net.DefaultResolver = &net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) {
 		near, far := net.Pipe()
 		go h.answer(far)
 		return near, nil
 	}}
+
 	_, _ = net.DefaultResolver.LookupHost(t.Context(), "visits-silos") // what package net makes once must belong to no bubble
 	return h
 }
@@ -99,20 +107,27 @@ func (s *statefulSet) start(hosts map[int]byte) {
 			return strings.ReplaceAll(env[name], "$(POD_IP)", fmt.Sprint("10.0.0.", host))
 		})
 		require.NoError(s, err)
+
 		c.Network, c.Advertise, c.Listen, c.TLS, c.Operators = s.network, c.Listen, "", silo.TLS{}, nil
-		c.DataDir, c.Ledgers, c.Forget = filepath.Join(s.volumes, fmt.Sprint(pod), c.DataDir), s.ledgers, forget
+		c.DataDir = filepath.Join(s.volumes, fmt.Sprint(pod), c.DataDir)
+		c.Ledgers = s.ledgers
+		c.Forget = forget
 		c.Logger = slog.New(slog.NewTextHandler(s.Output(), &slog.HandlerOptions{Level: slog.LevelError}))
+
 		ctx := s.within()
 		all.Go(func() {
 			started, err := silo.Start(ctx, c)
 			mu.Lock()
 			defer mu.Unlock()
+
 			if assert.NoError(s, err, "pod %d", pod) {
 				s.pods[pod] = started
 			}
 		})
 	}
-	if all.Wait(); s.Failed() {
+
+	all.Wait()
+	if s.Failed() {
 		s.FailNow()
 	}
 }
@@ -124,6 +139,7 @@ func (s *statefulSet) stop(pods ...int) {
 		running, ctx := s.pods[pod], s.within()
 		all.Go(func() { _ = running.Stop(ctx) }) // one that was killed has an error
 	}
+
 	all.Wait()
 	for _, pod := range pods {
 		s.dns.hosts.Delete(s.hosts[pod])
@@ -137,6 +153,7 @@ func (s *statefulSet) remove(store string) {
 	admin, err := cluster.Operate(s.within(), config, "")
 	require.NoError(s, err)
 	defer admin.Close()
+
 	require.EventuallyWithT(s, func(t *assert.CollectT) {
 		require.NoError(t, admin.Remove(s.within(), store, false, nil))
 	}, forget/2, 500*time.Millisecond)
@@ -147,9 +164,14 @@ func (s *statefulSet) settle() map[int]string {
 	s.Helper()
 	stores := map[int]string{}
 	require.EventuallyWithT(s, func(t *assert.CollectT) {
-		r, err := cluster.Inspect(s.within(), cluster.Config{Silos: manifest(s.T)["MARTINELLI_SILOS"], Network: s.network.Messages, Listen: "siloctl:1"}, cluster.Inspection{})
+		r, err := cluster.Inspect(s.within(), cluster.Config{
+			Silos:   manifest(s.T)["MARTINELLI_SILOS"],
+			Network: s.network.Messages,
+			Listen:  "siloctl:1",
+		}, cluster.Inspection{})
 		require.NoError(t, err)
 		require.Empty(t, r.Problems)
+
 		for pod, running := range s.pods {
 			i := slices.IndexFunc(r.Silos, func(o cluster.SiloReport) bool { return o.Addr == running.Addr() && o.State == "active" })
 			require.NotEqual(t, -1, i)
@@ -157,6 +179,7 @@ func (s *statefulSet) settle() map[int]string {
 			stores[pod] = string(r.Silos[i].ID)
 		}
 	}, forget/2, 500*time.Millisecond)
+
 	for _, running := range s.pods {
 		s.visits++
 		for page := range 4 {
@@ -165,6 +188,7 @@ func (s *statefulSet) settle() map[int]string {
 			require.Equal(s, s.visits, n)
 		}
 	}
+
 	return stores
 }
 
@@ -173,7 +197,15 @@ func TestScaling(t *testing.T) {
 	for _, ledgers := range []int{0, 3} {
 		t.Run(fmt.Sprint("ledgers=", ledgers), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s := &statefulSet{T: t, dns: dns, network: silo.NewNetwork(), ledgers: ledgers, volumes: t.TempDir(), pods: map[int]*silo.Silo{}, hosts: map[int]byte{}}
+				s := &statefulSet{
+					T:       t,
+					dns:     dns,
+					network: silo.NewNetwork(),
+					ledgers: ledgers,
+					volumes: t.TempDir(),
+					pods:    map[int]*silo.Silo{},
+					hosts:   map[int]byte{},
+				}
 				defer func() { s.stop(slices.Collect(maps.Keys(s.pods))...) }()
 				s.start(map[int]byte{0: 1, 1: 2, 2: 3})
 				s.settle()

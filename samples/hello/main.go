@@ -41,6 +41,7 @@ func run(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, s.Stop(ctx)) }()
+
 	for range 2 {
 		text, err := GetGreeter(s, "Ada").Hello(ctx)
 		if err != nil {
@@ -48,5 +49,6 @@ func run(ctx context.Context) (err error) {
 		}
 		fmt.Println(text)
 	}
+
 	return nil
 }

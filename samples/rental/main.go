@@ -28,6 +28,7 @@ func main() {
 	if len(os.Args) == 1 && (p.url == "" || p.secret == "") {
 		log.Fatal("Set PROVIDER_URL and PROVIDER_SECRET for payments and mail, or run make demo-rental.")
 	}
+
 	app.Main(app.Config{
 		Packages: []app.Package{
 			{Grains: org.Grains(p.Mail), Rules: org.Rules()},

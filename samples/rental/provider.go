@@ -39,18 +39,22 @@ func (p provider) post(ctx context.Context, path string, fields map[string]any) 
 	if err != nil {
 		return err
 	}
+
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, p.url+path, bytes.NewReader(body))
 	if err != nil {
 		return err
 	}
+
 	response, err := http.DefaultClient.Do(request)
 	if err != nil {
 		return err
 	}
 	defer response.Body.Close()
+
 	if response.StatusCode != http.StatusOK {
 		return fmt.Errorf("the provider has answered %s with %s", path, response.Status)
 	}
+
 	return nil
 }
 
@@ -62,6 +66,7 @@ func webhook(c grains.Caller, secret string) http.HandlerFunc {
 			http.Error(w, "the signature does not match the body", http.StatusUnauthorized)
 			return
 		}
+
 		var event struct {
 			Reference string
 			Paid      bool
@@ -70,6 +75,7 @@ func webhook(c grains.Caller, secret string) http.HandlerFunc {
 			http.Error(w, "send JSON with the fields reference and paid", http.StatusBadRequest)
 			return
 		}
+
 		// A run that has ended has asked for its refund, so the provider need not repeat the event.
 		err = equipment.Paid.Send(r.Context(), equipment.Deposit.At(c, event.Reference), event.Paid)
 		if err != nil && !errors.Is(err, txn.ErrTooLate) && !errors.Is(err, txn.ErrNoRun) {

@@ -48,6 +48,7 @@ func inWorld(t *testing.T, test func(ctx context.Context, t *testing.T, w *world
 			Rules:    slices.Concat(org.Rules(), equipment.Rules()),
 			ClaimsOf: func(p string) grains.Claims { return grains.Claims{Name: p, Email: p + "@example.com"} },
 		})
+
 		require.NoError(t, w.account("ada").Refresh(t.Context()))
 		require.NoError(t, w.account("ada").Found(t.Context(), "acme", "Acme Tools"))
 		require.NoError(t, w.desk("ada").Save(t.Context(), "drill", equipment.Item{Name: "Drill", Deposit: 5000}))
@@ -59,8 +60,10 @@ func (w *world) note(call string) error {
 	if w.isDown.Load() {
 		return errors.New("the provider is down")
 	}
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	w.calls = append(w.calls, call)
 	return nil
 }
@@ -83,6 +86,7 @@ func (w *world) after(d time.Duration, calls ...string) {
 	w.Advance(d)
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	require.Equal(w.T, calls, w.calls)
 	w.calls = nil
 }
@@ -138,9 +142,11 @@ func (w *world) report(secret, id string, paid bool) int {
 	body := fmt.Sprintf(`{"reference": "acme/drill/%s", "paid": %t}`, id, paid)
 	mac := hmac.New(sha256.New, []byte(secret))
 	mac.Write([]byte(body))
-	request, response := httptest.NewRequestWithContext(w.Context(), http.MethodPost, "/", strings.NewReader(body)), httptest.NewRecorder()
+	request := httptest.NewRequestWithContext(w.Context(), http.MethodPost, "/", strings.NewReader(body))
+	response := httptest.NewRecorder()
 	request.Header.Set("Signature", fmt.Sprintf("%x", mac.Sum(nil)))
 	webhook(w.Silo(1), "secret")(response, request)
+
 	return response.Code
 }
 
@@ -148,12 +154,15 @@ func TestTenantsAreApart(t *testing.T) {
 	inWorld(t, func(ctx context.Context, t *testing.T, w *world) {
 		w.join("bob", org.Staff)
 		require.NoError(t, w.account("eve").Found(ctx, "acme2", "Eve's"))
+
 		api := func(user, method, path, body string) int {
 			who := func(*http.Request) (string, error) { return user, nil }
 			response := httptest.NewRecorder()
-			w.Silo(0).API(who, silo.APIConfig{Serve: []string{"*"}}).ServeHTTP(response, httptest.NewRequestWithContext(ctx, method, path, strings.NewReader(body)))
+			w.Silo(0).API(who, silo.APIConfig{Serve: []string{"*"}}).ServeHTTP(response,
+				httptest.NewRequestWithContext(ctx, method, path, strings.NewReader(body)))
 			return response.Code
 		}
+
 		for _, r := range []struct{ method, path, body, allowed string }{
 			{"GET", "/variables/items/acme", "", "ada bob"},
 			{"GET", "/variables/bookings/acme%2Fdrill", "", "ada bob"},
@@ -197,11 +206,13 @@ func TestNamesAreUnique(t *testing.T) {
 
 func TestAnInvitationWorksOnceForItsAddress(t *testing.T) {
 	inWorld(t, func(ctx context.Context, t *testing.T, w *world) {
-		secret, late := w.invite("ada", "Bob@Example.com", org.Staff), w.invite("ada", "cyd@example.com", org.Staff)
+		secret := w.invite("ada", "Bob@Example.com", org.Staff)
+		late := w.invite("ada", "cyd@example.com", org.Staff)
 		require.ErrorIs(t, w.account("eve").Accept(ctx, "acme", secret), org.ErrNotInvited)
 		require.ErrorIs(t, w.account("bob").Accept(ctx, "acme", late), org.ErrNotInvited)
 		require.NoError(t, w.account("bob").Accept(ctx, "acme", secret))
 		require.ErrorIs(t, w.account("bob").Accept(ctx, "acme", secret), org.ErrNotInvited)
+
 		own := w.invite("ada", "ada@example.com", org.Staff)
 		require.NoError(t, w.account("ada").Accept(ctx, "acme", own))
 		w.Advance(8 * day)
@@ -213,6 +224,7 @@ func TestAnInvitationWorksOnceForItsAddress(t *testing.T) {
 			_, err := acme.Invite(ctx, "cyd@example.com", org.Staff)
 			require.NoError(t, err)
 		}
+
 		_, err := acme.Invite(ctx, "cyd@example.com", org.Staff)
 		require.ErrorIs(t, err, org.ErrTooManyInvitations)
 	})
@@ -221,7 +233,8 @@ func TestAnInvitationWorksOnceForItsAddress(t *testing.T) {
 func TestARemovedMemberNeedsANewInvitation(t *testing.T) {
 	inWorld(t, func(ctx context.Context, t *testing.T, w *world) {
 		w.join("bob", org.Admin)
-		spare, forFriend := w.invite("ada", "bob@example.com", org.Admin), w.invite("bob", "eve@example.com", org.Admin)
+		spare := w.invite("ada", "bob@example.com", org.Admin)
+		forFriend := w.invite("bob", "eve@example.com", org.Admin)
 		phone := w.Device("bob")
 		items := equipment.Items.At(phone, "acme")
 		require.NoError(t, phone.Hold(ctx, items))
@@ -244,18 +257,23 @@ func TestARemovedMemberNeedsANewInvitation(t *testing.T) {
 
 func TestOneOfManyBookingsWins(t *testing.T) {
 	inWorld(t, func(ctx context.Context, t *testing.T, w *world) {
-		desk, from, to := w.desk("ada"), time.Now(), time.Now().Add(day)
+		desk := w.desk("ada")
+		from := time.Now()
+		to := time.Now().Add(day)
 		errs := make([]error, 30)
 		var wg sync.WaitGroup
 		for i := range errs {
 			wg.Go(func() { errs[i] = desk.Book(ctx, "drill", fmt.Sprint(i), from, to) })
 		}
+
 		wg.Wait()
 		winner := slices.Index(errs, nil)
 		require.NotEqual(t, -1, winner)
+
 		for _, err := range slices.Delete(errs, winner, winner+1) {
 			require.ErrorIs(t, err, equipment.ErrOverlap)
 		}
+
 		require.NoError(t, desk.Book(ctx, "drill", fmt.Sprint(winner), from, to))
 		w.after(time.Minute, fmt.Sprintf("charge acme/drill/%d 5000", winner))
 		require.NoError(t, desk.Book(ctx, "drill", "next", to, to.Add(day)))
@@ -271,6 +289,7 @@ func TestAPaidDepositIsReturnedAtTheEnd(t *testing.T) {
 		require.Equal(t, http.StatusOK, w.report("secret", "1", true))
 		require.Equal(t, http.StatusOK, w.report("secret", "1", false))
 		require.Equal(t, equipment.Confirmed, w.status("1"))
+
 		w.after(day, "charge acme/drill/1 5000")
 		w.after(day+time.Hour, "mail ada@example.com: Drill is due back soon")
 		w.after(day, "refund acme/drill/1")
@@ -307,10 +326,12 @@ func TestAPaymentThatKeepsFailingPausesForRepair(t *testing.T) {
 			require.NoError(t, err)
 			require.Equal(t, "repair", status.WaitsFor())
 			require.Equal(t, equipment.Held, w.status(id))
+
 			return run
 		}
 		require.NoError(t, pause("1").Cancel(ctx))
 		require.Equal(t, equipment.Cancelled, w.status("1"), "the item is free while the provider is still down")
+
 		w.isDown.Store(false)
 		w.after(time.Hour, "refund acme/drill/1")
 
@@ -321,6 +342,7 @@ func TestAPaymentThatKeepsFailingPausesForRepair(t *testing.T) {
 		order.Cents = 4000
 		require.NoError(t, run.Repair(ctx, order))
 		require.NoError(t, run.Resume(ctx))
+
 		w.after(time.Minute, "charge acme/drill/2 4000")
 		require.Equal(t, http.StatusOK, w.report("secret", "2", true))
 		require.Equal(t, equipment.Confirmed, w.status("2"))
@@ -334,6 +356,7 @@ func TestDeletingAnAccountOrphansNoMembers(t *testing.T) {
 				require.NoError(t, err)
 			}
 		}
+
 		w.join("bob", org.Staff)
 		require.NoError(t, w.book("ada", "1"))
 		require.Equal(t, http.StatusOK, w.report("secret", "1", true))
@@ -341,6 +364,7 @@ func TestDeletingAnAccountOrphansNoMembers(t *testing.T) {
 		require.NoError(t, w.acme("ada").SetRole(ctx, "bob", org.Admin))
 		deletes("ada")
 		require.Equal(t, map[string]org.Role{"bob": org.Admin}, w.members())
+
 		w.after(4*day, "charge acme/drill/1 5000", "refund acme/drill/1")
 		profile, _, err := org.Profiles.At(w.Silo(0), "ada").Value(ctx)
 		require.NoError(t, err)

@@ -53,7 +53,8 @@ type wallet struct {
 
 // Book is one transaction, so a retry with the same idempotency key takes effect once.
 func (w *wallet) Book(ctx context.Context, entry *pb.Entry) (*pb.Balance, error) {
-	credit, debit := entry.GetCredit().GetCents(), entry.GetDebit().GetCents()
+	credit := entry.GetCredit().GetCents()
+	debit := entry.GetDebit().GetCents()
 	if amount := credit + debit; amount <= 0 || amount > maxCents {
 		return nil, status.Error(codes.InvalidArgument, "an entry needs a positive credit or debit")
 	}
@@ -86,6 +87,7 @@ func notEnoughMoney(wallet string) error {
 	if err != nil {
 		return err
 	}
+
 	return failure.Err()
 }
 

@@ -39,29 +39,36 @@ func classify(labels Labels) dataflow.Rule {
 		if err != nil {
 			return err
 		}
+
 		old, err := earlier.At(t, u).All(ctx)
 		if err != nil {
 			return err
 		}
+
 		for wine := range old {
 			liked[wine] = true
 		}
+
 		unwanted, err := dismissed.At(t, u).All(ctx)
 		if err != nil {
 			return err
 		}
+
 		for wine := range unwanted {
 			delete(liked, wine)
 		}
+
 		// Assign removes a wine that it once added and is no longer given, whoever else has added it. So it is
 		// given the rated wines too.
 		wanted, err := rated.At(t, u).All(ctx)
 		if err != nil {
 			return err
 		}
+
 		for wine := range wanted {
 			liked[wine] = true
 		}
+
 		return Favorites.At(t, u).Assign(ctx, maps.Keys(liked))
 	})
 }
@@ -72,23 +79,29 @@ func recognizeAll(ctx context.Context, t *dataflow.Turn, u UserID, labels Labels
 	if err != nil {
 		return nil, err
 	}
+
 	verdicts, err := Verdicts.At(t, u).All(ctx)
 	if err != nil {
 		return nil, err
 	}
-	shown, unused := map[WineID]bool{}, maps.Collect(verdicts)
+
+	shown := map[WineID]bool{}
+	unused := maps.Collect(verdicts)
 	for id := range photos {
 		v, held := unused[id]
 		delete(unused, id)
 		if !held {
-			if v, err = recognize(ctx, t, u, id, labels); err != nil {
+			v, err = recognize(ctx, t, u, id, labels)
+			if err != nil {
 				return nil, fmt.Errorf("photograph %s of %s: %w", id, u, err)
 			}
 		}
+
 		if v.Known {
 			shown[v.Wine] = true
 		}
 	}
+
 	return shown, Verdicts.At(t, u).Remove(ctx, slices.Collect(maps.Keys(unused))...)
 }
 
@@ -102,9 +115,11 @@ func recognize(ctx context.Context, t *dataflow.Turn, u UserID, id PhotoID, labe
 	if labels == nil {
 		return Verdict{}, ErrNoLabels
 	}
+
 	v, err := labels.Recognize(small)
 	if err != nil {
 		return Verdict{}, err
 	}
+
 	return v, Verdicts.At(t, u).Set(ctx, id, v)
 }

@@ -38,16 +38,20 @@ func CustomerMay(ctx context.Context, c grains.Call) error {
 	} else if !own(c.Principal, c.Variable, writableKinds...) && (!own(c.Principal, c.Grain, "wine.User") || !slices.Contains(callable, c.Method)) {
 		return errors.New("customers may only change their own favourites, and use their own account")
 	}
+
 	wines, err := added(ctx, c)
 	if err != nil {
 		return err
 	}
+
 	for _, wine := range wines {
 		if err := wine.check(); err != nil {
 			return err
 		}
 	}
-	at, u := grains.HookOf(ctx), UserID(c.Principal)
+
+	at := grains.HookOf(ctx)
+	u := UserID(c.Principal)
 	switch {
 	case c.Method == "Rate", c.Variable.Kind() == Favorites.Name:
 		return roomFor(ctx, Favorites.At(at, u), wines)
@@ -61,6 +65,7 @@ func CustomerMay(ctx context.Context, c grains.Call) error {
 		}
 		return fmt.Errorf("a customer keeps up to %d photographs: remove one first", MaxPhotos)
 	}
+
 	return nil
 }
 
@@ -93,6 +98,7 @@ func added(ctx context.Context, c grains.Call) (wines []WineID, err error) {
 		wines = make([]WineID, 1)
 		wines[0], err = grains.Arguments[WineID](ctx)
 	}
+
 	return wines, err
 }
 
@@ -101,16 +107,20 @@ func roomFor(ctx context.Context, set *variable.SetHandle[WineID], wines []WineI
 	if len(wines) == 0 {
 		return nil
 	}
+
 	held, err := set.All(ctx)
 	if err != nil {
 		return err
 	}
+
 	before := slices.Collect(held)
 	after := slices.Concat(before, wines)
 	slices.Sort(after)
+
 	if len(slices.Compact(after)) > max(len(before), MaxFavorites) {
 		return fmt.Errorf("a customer has up to %d favourites: remove some first", MaxFavorites)
 	}
+
 	return nil
 }
 
@@ -119,10 +129,12 @@ func CustomerMayRead(ctx context.Context, r grains.Reading) error {
 	if ofList(r.Variable) && !r.Keys {
 		return hasJoined(ctx, r.Principal, r.Variable)
 	}
+
 	shared := r.View == Likes.Spec().Name || r.View == Together.Spec().Name
 	if r.Principal != "" && shared || !r.Keys && own(r.Principal, r.Variable, readableKinds...) {
 		return nil
 	}
+
 	return errors.New("customers may only read their own data, and how many like which wines")
 }
 

@@ -31,7 +31,8 @@ func TestOneCustomerDoesNotFillTheDevicesOfOthers(t *testing.T) {
 				}
 				return listed(ctx, call)
 			}})
-		ctx, bob := t.Context(), c.Device("bob")
+		ctx := t.Context()
+		bob := c.Device("bob")
 		var many []wine.WineID
 		var ratings []wine.Rating
 		for i := range wine.MaxFavorites {
@@ -67,10 +68,12 @@ func TestWhatCustomersMay(t *testing.T) {
 		ctx := t.Context()
 		alice, err := c.Device("alice").Online(ctx)
 		require.NoError(t, err)
+
 		for _, v := range wine.Visible(alice, "alice")[:7] {
 			require.NoError(t, wine.CustomerMayRead(ctx, grains.Reading{Principal: "alice", Variable: v.ID()}))
 			require.Error(t, wine.CustomerMayRead(ctx, grains.Reading{Principal: "bob", Variable: v.ID()}))
 		}
+
 		for reading, may := range map[grains.Reading]bool{
 			{Principal: "alice", View: "together"}:                                          true,
 			{View: "together"}:                                                              false,
@@ -83,13 +86,16 @@ func TestWhatCustomersMay(t *testing.T) {
 
 		_, err = wine.GetUser(alice, "alice").Upload(ctx, nil)
 		require.ErrorIs(t, err, wine.ErrNoLabels, "it is allowed")
+
 		for i := range wine.MaxPhotos {
 			require.NoError(t, wine.Photos.At(c.Silo(0), "alice").Add(ctx, wine.PhotoID(fmt.Sprint(i))))
 		}
+
 		failure := func(_ any, err error) error { return err }
 		atSilo := variable.WithLevel(ctx, variable.Majority)
 		require.NoError(t, wine.Joined.At(c.Silo(0), "alice").Set(atSilo, "ours"))
 		require.NoError(t, wine.Lists.At(alice, "ours").Add(atSilo, "rioja"))
+
 		for what, err := range map[string]error{
 			"joining a list":         wine.Joined.At(alice, "alice").Set(atSilo, "theirs"),
 			"another list":           failure(wine.Lists.At(alice, "theirs").Len(atSilo)),
@@ -104,6 +110,7 @@ func TestWhatCustomersMay(t *testing.T) {
 		} {
 			require.ErrorIs(t, err, grains.ErrDenied, what)
 		}
+
 		require.Error(t, wine.CustomerMay(ctx, grains.Call{Principal: "alice", Grain: wine.GetUser(alice, "alice").GrainID()}), "a block")
 	})
 }

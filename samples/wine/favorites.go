@@ -45,6 +45,7 @@ func RemoveFavorite(ctx context.Context, p variable.Place, u UserID, wine WineID
 	if err := Favorites.At(p, u).Remove(ctx, wine); err != nil {
 		return err
 	}
+
 	// This comes last. If a wine is both dismissed and a favourite, trackRatings concludes that it was rated again.
 	return dismissed.At(p, u).Add(ctx, wine)
 }
@@ -58,13 +59,16 @@ func (u *user) Rate(ctx context.Context, ratings []Rating) error {
 		if !(1 <= r.Stars && r.Stars <= 5) { // NaN too
 			return fmt.Errorf("wine %s has %v stars: give 1 to 5", r.Wine, r.Stars)
 		}
+
 		if r.Stars >= FavoriteStars {
 			liked = append(liked, r.Wine)
 		}
 	}
+
 	if len(liked) == 0 {
 		return nil
 	}
+
 	on, err := tracked.At(u, u.Key()).On(ctx)
 	if err != nil {
 		return err
@@ -72,6 +76,7 @@ func (u *user) Rate(ctx context.Context, ratings []Rating) error {
 	if !on {
 		return Favorites.At(u, u.Key()).Add(ctx, liked...)
 	}
+
 	return txn.Atomic(ctx, u, func(ctx context.Context) error { return AddFavorites(ctx, u, u.Key(), liked...) })
 }
 
@@ -87,18 +92,22 @@ func (u *user) trackRatings(ctx context.Context) error {
 	if on, err := tracked.At(u, u.Key()).On(ctx); err != nil || on {
 		return err
 	}
+
 	liked, err := Favorites.At(u, u.Key()).All(ctx)
 	if err != nil {
 		return err
 	}
+
 	removed, err := dismissed.At(u, u.Key()).All(ctx)
 	if err != nil {
 		return err
 	}
+
 	all := slices.Sorted(liked)
 	if err := earlier.At(u, u.Key()).Add(ctx, all...); err != nil {
 		return err
 	}
+
 	for wine := range removed {
 		if _, ratedAgain := slices.BinarySearch(all, wine); !ratedAgain {
 			continue
@@ -107,5 +116,6 @@ func (u *user) trackRatings(ctx context.Context) error {
 			return err
 		}
 	}
+
 	return tracked.At(u, u.Key()).Enable(ctx)
 }

@@ -49,25 +49,31 @@ var recommend = dataflow.ForEach("recommend", Favorites, func(ctx context.Contex
 	if err != nil {
 		return err
 	}
+
 	liked, err := Favorites.At(t, u).All(ctx)
 	if err != nil {
 		return err
 	}
+
 	orders, err := Orders.At(t, u).All(ctx)
 	if err != nil {
 		return err
 	}
+
 	shared, err := sharedFavorites(ctx, t, u)
 	if err != nil {
 		return err
 	}
+
 	var favorites, bought []string
 	for _, wine := range slices.AppendSeq(shared, liked) {
 		favorites = append(favorites, string(wine))
 	}
+
 	for order := range orders {
 		bought = append(bought, string(order.Wine))
 	}
+
 	return Recs.At(t, u).Assign(ctx, wines(graph.Recommend(favorites, bought, Recommended)))
 }, dataflow.Round(Round))
 
@@ -77,14 +83,17 @@ func likedTogether(ctx context.Context, t *dataflow.Turn) (*walk.Graph, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	together, err := dataflow.On(t, Together).All(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	counts := make(map[string]int64)
 	for e := range likes {
 		counts[string(e.Key)] = e.Value
 	}
+
 	return walk.NewGraph(counts, func(yield func(walk.Pair) bool) {
 		for e := range together {
 			if !yield(walk.Pair{A: string(e.Key.A), B: string(e.Key.B), Count: e.Value}) {

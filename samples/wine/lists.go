@@ -28,10 +28,12 @@ func sharedFavorites(ctx context.Context, p variable.Place, u UserID) ([]WineID,
 	if err != nil || list == "" {
 		return nil, err
 	}
+
 	all, err := Lists.At(p, list).All(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	return slices.Collect(all), nil
 }
 

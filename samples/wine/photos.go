@@ -52,6 +52,7 @@ func (e *NotJPEG) Error() string {
 	case "image/jpeg":
 		return "the upload is a damaged or incomplete JPEG: save it and upload it again"
 	}
+
 	return "the upload is not a JPEG but " + e.Format + ": convert it and upload it again"
 }
 
@@ -64,6 +65,7 @@ func (u *user) Upload(ctx context.Context, jpeg []byte) (Match, error) {
 	case len(jpeg) > MaxPhoto:
 		return Match{}, fmt.Errorf("%w: it has %d bytes, and the limit is %d; scale it down", ErrPhotoSize, len(jpeg), MaxPhoto)
 	}
+
 	id := PhotoIDOf(jpeg)
 	err := txn.Atomic(ctx, u, func(ctx context.Context) error {
 		if err := GetPicture(u, id).Keep(ctx, u.Key(), jpeg); err != nil {
@@ -72,11 +74,13 @@ func (u *user) Upload(ctx context.Context, jpeg []byte) (Match, error) {
 		if err := u.trackRatings(ctx); err != nil {
 			return err
 		}
+
 		return Photos.At(u, u.Key()).Add(ctx, id)
 	})
 	if err != nil {
 		return Match{}, err
 	}
+
 	return u.awaitVerdict(ctx, id), nil
 }
 
@@ -84,10 +88,12 @@ func (u *user) Upload(ctx context.Context, jpeg []byte) (Match, error) {
 func (u *user) awaitVerdict(ctx context.Context, id PhotoID) Match {
 	ctx, cancel := context.WithTimeout(ctx, verdictWithin)
 	defer cancel()
+
 	for {
 		if v, held, err := Verdicts.At(u, u.Key()).Get(ctx, id); err == nil && held {
 			return Match{Wine: v.Wine, Score: float64(v.Permille) / 1000, Known: v.Known, Photo: id}
 		}
+
 		select {
 		case <-time.After(verdictEvery):
 		case <-ctx.Done():

@@ -29,19 +29,24 @@ type bottles struct {
 }
 
 var drawBottles = sync.OnceValues(func() (b bottles, err error) {
-	builtin, photos := catalogue.Builtin(1), map[string][]byte{}
+	builtin := catalogue.Builtin(1)
+	photos := map[string][]byte{}
 	for i, name := range []string{"rioja", "barolo", "rueda"} {
-		if photos[name], err = builtin.Photo(builtin.Photographed()[i]); err != nil {
+		photos[name], err = builtin.Photo(builtin.Photographed()[i])
+		if err != nil {
 			return b, err
 		}
 	}
+
 	rng := rand.New(rand.NewPCG(1, 2))
 	var shots [3][]byte
 	for i, name := range []string{"rioja", "rioja", "barolo"} {
-		if shots[i], err = label.Disturb(photos[name], rng); err != nil {
+		shots[i], err = label.Disturb(photos[name], rng)
+		if err != nil {
 			return b, err
 		}
 	}
+
 	labels, err := label.New(photos)
 	return bottles{labels, shots[0], shots[1], shots[2], label.Noise(rng)}, err
 })
@@ -56,6 +61,7 @@ type shop struct {
 
 func inShop(t *testing.T, silos int, kinds func(*label.Index) []grains.Kind, test func(*testing.T, shop)) {
 	t.Parallel()
+
 	b, err := drawBottles()
 	require.NoError(t, err)
 	synctest.Test(t, func(t *testing.T) {
@@ -101,9 +107,11 @@ func (s shop) owns(want ...[]byte) {
 		require.NoError(s.t, err)
 		require.True(s.t, bytes.Equal(jpeg, got), "the photograph has changed")
 	}
+
 	listed, err := wine.Photos.At(s.c, "alice").All(s.t.Context())
 	require.NoError(s.t, err)
 	require.ElementsMatch(s.t, ids, slices.Collect(listed))
+
 	verdicts, err := wine.Verdicts.At(s.c, "alice").All(s.t.Context())
 	require.NoError(s.t, err)
 	require.ElementsMatch(s.t, ids, slices.Collect(maps.Keys(maps.Collect(verdicts))))
@@ -150,7 +158,8 @@ func TestUploadIsPendingWithoutClassify(t *testing.T) {
 
 func TestPictureIsKeptOnceUntilItsLastOwnerRemovesIt(t *testing.T) {
 	inShop(t, 3, wine.Shop, func(t *testing.T, s shop) {
-		ctx, bob := t.Context(), wine.GetUser(s.c, "bob")
+		ctx := t.Context()
+		bob := wine.GetUser(s.c, "bob")
 		m := s.upload(s.rioja)
 		require.Equal(t, m, s.upload(s.rioja))
 		for _, id := range []wine.PhotoID{m.Photo, "", "nonsense"} {
@@ -185,6 +194,7 @@ func TestRatedWineOutlivesItsPhotograph(t *testing.T) {
 					step()
 					time.Sleep(time.Second) // simulated
 				}
+
 				s.likes("rioja")
 			})
 		})
@@ -217,6 +227,7 @@ func TestPhotographsSurviveKilledSilos(t *testing.T) {
 		s.upload(largest)
 		s.upload(s.barolo)
 		require.NoError(t, s.alice.RemoveFavorite(t.Context(), "barolo"))
+
 		for i := range 3 {
 			s.c.Kill(i)
 			s.c.Settle()
@@ -239,6 +250,7 @@ func TestBadUploadIsRefusedAndNotKept(t *testing.T) {
 		var drawn, tiny bytes.Buffer
 		require.NoError(t, png.Encode(&drawn, image.NewGray(image.Rect(0, 0, 240, 320))))
 		require.NoError(t, jpeg.Encode(&tiny, image.NewGray(image.Rect(0, 0, 8, 8)), nil))
+
 		for _, c := range []struct {
 			upload []byte
 			is     error // nil for a *NotJPEG
@@ -258,9 +270,11 @@ func TestBadUploadIsRefusedAndNotKept(t *testing.T) {
 			} else {
 				require.ErrorIs(t, err, c.is)
 			}
+
 			_, err = s.alice.Photo(t.Context(), wine.PhotoIDOf(c.upload))
 			require.ErrorIs(t, err, wine.ErrNoPhoto)
 		}
+
 		s.owns()
 	})
 }

@@ -50,11 +50,13 @@ func (p *picture) Keep(ctx context.Context, owner UserID, jpeg []byte) error {
 	if id := PhotoIDOf(jpeg); id != p.Key() {
 		return fmt.Errorf("photograph %s cannot be kept as %s: use PhotoIDOf for the key", id, p.Key())
 	}
+
 	return txn.Atomic(ctx, p, func(ctx context.Context) error {
 		owners, err := p.owners.Read(ctx)
 		if err != nil || slices.Contains(owners, owner) {
 			return err
 		}
+
 		if len(owners) == 0 {
 			small, err := p.labels.Reduce(jpeg)
 			if err != nil {
@@ -64,6 +66,7 @@ func (p *picture) Keep(ctx context.Context, owner UserID, jpeg []byte) error {
 				return err
 			}
 		}
+
 		return p.owners.Update(ctx, func(all *[]UserID) error {
 			*all = append(*all, owner)
 			return nil
@@ -74,7 +77,8 @@ func (p *picture) Keep(ctx context.Context, owner UserID, jpeg []byte) error {
 func (p *picture) Fetch(ctx context.Context, owner UserID) (jpeg []byte, err error) {
 	// Not AtomicValue: the ledger may keep the value of such a block for a repeated call.
 	err = txn.Atomic(ctx, p, func(ctx context.Context) (err error) {
-		if _, err = p.ownersWith(ctx, owner); err == nil {
+		_, err = p.ownersWith(ctx, owner)
+		if err == nil {
 			jpeg, err = p.jpeg.Read(ctx)
 		}
 		return err
@@ -82,6 +86,7 @@ func (p *picture) Fetch(ctx context.Context, owner UserID) (jpeg []byte, err err
 	if err != nil {
 		return nil, err
 	}
+
 	return jpeg, nil
 }
 
@@ -91,11 +96,13 @@ func (p *picture) Release(ctx context.Context, owner UserID) error {
 		if err != nil {
 			return err
 		}
+
 		if len(owners) == 1 {
 			if err := p.store(ctx, nil, ""); err != nil {
 				return err
 			}
 		}
+
 		return p.owners.Update(ctx, func(all *[]UserID) error {
 			*all = slices.DeleteFunc(*all, func(u UserID) bool { return u == owner })
 			return nil
@@ -116,6 +123,7 @@ func (p *picture) store(ctx context.Context, jpeg []byte, small string) error {
 	if err := Thumbnails.At(p, p.Key()).Set(ctx, small); err != nil {
 		return err
 	}
+
 	return p.jpeg.Update(ctx, func(stored *[]byte) error {
 		*stored = jpeg
 		return nil

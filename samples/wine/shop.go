@@ -33,6 +33,7 @@ func (indexed) Reduce(jpeg []byte) (string, error) {
 	if errors.Is(err, label.ErrSize) {
 		return "", fmt.Errorf("%w: %v", ErrPhotoSize, err)
 	}
+
 	return string(small), err
 }
 

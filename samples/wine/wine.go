@@ -144,28 +144,34 @@ func (u *user) Purchase(ctx context.Context, wine WineID) (Order, error) {
 	if err := wine.check(); err != nil {
 		return Order{}, err
 	}
+
 	return txn.AtomicValue(ctx, u, func(ctx context.Context) (Order, error) {
 		if err := Recs.At(u, u.Key()).Remove(ctx, wine); err != nil {
 			return Order{}, err
 		}
+
 		price, err := GetCellar(u, wine).Take(ctx, 1)
 		if err != nil {
 			return Order{}, err
 		}
+
 		order := Order{Wine: wine, Price: price}
 		err = u.wallet.Update(ctx, func(w *Wallet) error {
 			if w.Balance < price {
 				return fmt.Errorf("%w: a bottle costs %d, %s has %d", ErrNoMoney, price, u.Key(), w.Balance)
 			}
+
 			w.Balance -= price
 			w.Spent += price
 			w.Orders++
 			order.ID = OrderID(fmt.Sprintf("%s#%d", u.Key(), w.Orders))
+
 			return nil
 		})
 		if err != nil {
 			return Order{}, err
 		}
+
 		return order, Orders.At(u, u.Key()).Add(ctx, order)
 	})
 }
@@ -186,7 +192,9 @@ func (c *cellar) Put(ctx context.Context, bottles int64, price Money) error {
 			if price <= 0 || int64(price) > math.MaxInt64/total {
 				return fmt.Errorf("%w: a price of %d", ErrAmount, price)
 			}
-			s.Bottles, s.Price = total-s.Sold, price
+
+			s.Bottles = total - s.Sold
+			s.Price = price
 			return nil
 		})
 	})
@@ -202,11 +210,14 @@ func (c *cellar) Take(ctx context.Context, bottles int64) (Money, error) {
 			if s.Bottles < bottles {
 				return fmt.Errorf("%w of %s", ErrNoBottle, c.Key())
 			}
+
 			s.Bottles -= bottles
 			s.Sold += bottles
 			cost = Money(bottles) * s.Price
+
 			return nil
 		})
+
 		return cost, err
 	})
 }
@@ -217,6 +228,7 @@ func (c *cellar) Return(ctx context.Context, bottles int64) error {
 			if bottles <= 0 || bottles > s.Sold {
 				return fmt.Errorf("%w: %d bottles of %d that were sold", ErrAmount, bottles, s.Sold)
 			}
+
 			s.Bottles += bottles
 			s.Sold -= bottles
 			return nil

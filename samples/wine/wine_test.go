@@ -48,7 +48,8 @@ func TestPurchase(t *testing.T) {
 	t.Parallel()
 	c := graintest.Start(t, 3, wine.Grains(nil))
 	ctx := t.Context()
-	alice, cellar := wine.GetUser(c, "alice"), wine.GetCellar(c, "rioja")
+	alice := wine.GetUser(c, "alice")
+	cellar := wine.GetCellar(c, "rioja")
 	books := func() (wine.Wallet, wine.Shelf) {
 		w, err := alice.Balance(ctx)
 		require.NoError(t, err)
@@ -99,14 +100,17 @@ func TestPurchase(t *testing.T) {
 // A silo dies under purchases that are tried until their fate is known: each happens once.
 func TestPurchasesWhileASiloDies(t *testing.T) {
 	t.Parallel()
+
 	c := graintest.Start(t, 3, wine.Grains(nil))
 	ctx := t.Context()
 	users := []wine.UserID{"ann", "bob", "cem", "dan", "eve", "fay"}
 	const each, price = 10, 100
 	require.NoError(t, wine.GetCellar(c, "rioja").Put(ctx, int64(each*len(users)), price))
+
 	for _, u := range users {
 		require.NoError(t, wine.GetUser(c, u).Deposit(ctx, each*price))
 	}
+
 	third := make(chan struct{}, each*len(users)) // one for every purchase
 	done := make(chan error, len(users))
 	for _, u := range users {
@@ -118,27 +122,33 @@ func TestPurchasesWhileASiloDies(t *testing.T) {
 				}
 				third <- struct{}{}
 			}
+
 			done <- nil
 		}()
 	}
+
 	for range each * len(users) / 3 {
 		<-third
 	}
+
 	c.Kill(1)
 	for range users {
 		require.NoError(t, <-done)
 	}
+
 	c.Restart(1)
 	for _, u := range users {
 		w, err := wine.GetUser(c, u).Balance(ctx)
 		require.NoError(t, err)
 		require.Equal(t, wine.Wallet{Spent: each * price, Orders: each}, w, u)
+
 		require.EventuallyWithT(t, func(t *assert.CollectT) {
 			got, err := orders(c, u)(ctx)
 			require.NoError(t, err)
 			require.Len(t, got, each)
 		}, patience, 20*time.Millisecond)
 	}
+
 	s, err := wine.GetCellar(c, "rioja").Shelf(ctx)
 	require.NoError(t, err)
 	require.Equal(t, wine.Shelf{Sold: int64(each * len(users)), Price: price}, s)
@@ -148,13 +158,16 @@ func TestPurchasesWhileASiloDies(t *testing.T) {
 func buyOnce(ctx context.Context, c grains.Caller, u wine.UserID) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
+
 	for under := ctx; ; {
 		try, stop := context.WithTimeout(under, 2*time.Second)
 		_, err := wine.GetUser(c, u).Purchase(try, "rioja")
 		stop()
+
 		if err == nil || ctx.Err() != nil {
 			return err
 		}
+
 		switch id, unknown := txn.IDOf(err); {
 		case unknown:
 			under = txn.Retry(ctx, id)

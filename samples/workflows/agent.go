@@ -38,7 +38,8 @@ func askUser(ctx context.Context, _ grains.Caller, _ *Chat) error {
 
 func hearUser(_ context.Context, _ grains.Caller, c *Chat, allowed bool) error {
 	if !allowed {
-		c.Tool, c.Text = "", c.Text+"[refused]"
+		c.Tool = ""
+		c.Text = c.Text + "[refused]"
 	}
 	return nil
 }

@@ -32,10 +32,12 @@ func CorrectAddress(ctx context.Context, c grains.Caller, id, address string) er
 		if err != nil {
 			return err
 		}
+
 		parcel.Address = address
 		if err := run.Repair(ctx, parcel); err != nil {
 			return err
 		}
+
 		return run.Resume(ctx)
 	})
 }

@@ -36,6 +36,7 @@ func (f *fakeServices) ask(ctx context.Context, key, what, about string) (string
 	f.open++
 	f.mostOpen = max(f.mostOpen, f.open)
 	f.mu.Unlock()
+
 	defer func() {
 		f.mu.Lock()
 		defer f.mu.Unlock()
@@ -47,9 +48,11 @@ func (f *fakeServices) ask(ctx context.Context, key, what, about string) (string
 	case <-ctx.Done():
 		return "", ctx.Err()
 	}
+
 	if f.answer == nil {
 		return "", nil
 	}
+
 	return f.answer(r)
 }
 
@@ -122,6 +125,7 @@ func (f *fakeServices) history(about string) (all []string) {
 			all = append(all, fmt.Sprint(r.what, " ", r.at.UTC().Format("Jan 2")))
 		}
 	}
+
 	return all
 }
 
@@ -132,6 +136,7 @@ func (f *fakeServices) subjects(what string) (all []string) {
 			all = append(all, r.about)
 		}
 	}
+
 	return all
 }
 
@@ -143,13 +148,15 @@ func (f *fakeServices) mostAtOnce() int {
 
 // mostPerSecond returns the greatest number of attempts in any second.
 func (f *fakeServices) mostPerSecond() (most int) {
-	all, first := f.attempts(), 0
+	all := f.attempts()
+	first := 0
 	for last, r := range all {
 		for r.at.Sub(all[first].at) >= time.Second {
 			first++
 		}
 		most = max(most, last-first+1)
 	}
+
 	return most
 }
 

@@ -30,14 +30,18 @@ func TestASubscriptionEndsByCancelOrByThreeRefusals(t *testing.T) {
 		}
 		return "", nil
 	}}
+
 	withCluster(t, f, func(t *testing.T, c *graintest.Cluster) {
-		ada, bob := Subscription.At(c, "ada"), Subscription.At(c, "bob")
+		ada := Subscription.At(c, "ada")
+		bob := Subscription.At(c, "bob")
 		require.NoError(t, ada.Start(t.Context(), Plan{}))
 		require.NoError(t, bob.Start(t.Context(), Plan{}))
+
 		for silo := range 3 {
 			crash(c, silo)
 			c.Advance(33 * day)
 		}
+
 		require.Equal(t, 5, statusOf(t, ada).Round)
 		require.NoError(t, ada.Cancel(t.Context()))
 		c.Advance(40 * day)
@@ -68,6 +72,7 @@ func TestABatchCountsEachItemOnce(t *testing.T) {
 		}
 		return "", nil
 	}}
+
 	withCluster(t, f, func(t *testing.T, c *graintest.Cluster) {
 		run := Batch.At(c, "photos")
 		require.NoError(t, run.Start(t.Context(), Job{Items: 100}))
@@ -119,12 +124,14 @@ func TestAClaimIsPaidEscalatedOrExpires(t *testing.T) {
 		for id, cents := range map[string]int{"taxi": 30_00, "hotel": 200_00, "flight": 900_00, "yacht": 5000_00} {
 			require.NoError(t, Expense.At(c, id).Start(ctx, Claim{Cents: cents}))
 		}
+
 		c.Advance(day)
 		require.NoError(t, ManagerVerdict.Send(ctx, Expense.At(c, "hotel"), "yes"))
 		crash(c, 1)
 		c.Advance(2 * day)
 		require.ErrorIs(t, ManagerVerdict.Send(ctx, Expense.At(c, "flight"), "yes"), txn.ErrTooLate)
 		require.NoError(t, DirectorVerdict.Send(ctx, Expense.At(c, "flight"), "no"))
+
 		c.Advance(9 * day)
 
 		require.Equal(t, []string{"pay Jan 1", "notify() Jan 1"}, f.history("taxi"))
@@ -137,6 +144,7 @@ func TestAClaimIsPaidEscalatedOrExpires(t *testing.T) {
 // The mail service fails for the first ten seconds. Later two silos are down for twenty, while many letters are overdue.
 func TestTheRateLimitHoldsForRetriesAndAfterAnOutage(t *testing.T) {
 	t.Parallel()
+
 	var recovers time.Time
 	f := &fakeServices{answer: func(r request) (string, error) {
 		if r.at.Before(recovers) {
@@ -144,12 +152,15 @@ func TestTheRateLimitHoldsForRetriesAndAfterAnOutage(t *testing.T) {
 		}
 		return "", nil
 	}}
+
 	withCluster(t, f, func(t *testing.T, c *graintest.Cluster) {
 		const letters = 150
 		recovers = time.Now().Add(10 * time.Second)
+
 		for i := range letters {
 			require.NoError(t, Send.At(c, strconv.Itoa(i)).Start(t.Context(), Letter{}))
 		}
+
 		c.Advance(15 * time.Second)
 		c.Kill(0)
 		c.Kill(1)
@@ -161,6 +172,7 @@ func TestTheRateLimitHoldsForRetriesAndAfterAnOutage(t *testing.T) {
 		for i := range letters {
 			require.Equal(t, txn.Completed, statusOf(t, Send.At(c, strconv.Itoa(i))).Phase)
 		}
+
 		require.Len(t, f.effects(), letters)
 		require.LessOrEqual(t, f.mostPerSecond(), 6, "five, and one for the tolerance")
 	})
@@ -191,6 +203,7 @@ func model(r request) (string, error) {
 	case strings.HasSuffix(r.about, "[refused]"):
 		return "done", nil
 	}
+
 	return "delete", nil
 }
 
@@ -198,7 +211,8 @@ func TestAnAgentNeedsPermissionInEachRound(t *testing.T) {
 	t.Parallel()
 	f := &fakeServices{delay: 200 * time.Millisecond, answer: model}
 	withCluster(t, f, func(t *testing.T, c *graintest.Cluster) {
-		ctx, run := t.Context(), Agent.At(c, "chat")
+		ctx := t.Context()
+		run := Agent.At(c, "chat")
 		require.NoError(t, run.Start(ctx, Chat{}))
 		c.Advance(2 * time.Second)
 		crash(c, 2)
@@ -225,11 +239,14 @@ func TestAnAgentStopsWhenItIsCancelledOrGetsNoAnswer(t *testing.T) {
 	t.Parallel()
 	f := &fakeServices{delay: 200 * time.Millisecond, answer: model}
 	withCluster(t, f, func(t *testing.T, c *graintest.Cluster) {
-		ctx, cancelled, ignored := t.Context(), Agent.At(c, "cancelled"), Agent.At(c, "ignored")
+		ctx := t.Context()
+		cancelled := Agent.At(c, "cancelled")
+		ignored := Agent.At(c, "ignored")
 		require.NoError(t, cancelled.Start(ctx, Chat{}))
 		require.NoError(t, ignored.Start(ctx, Chat{}))
 		c.Advance(time.Second)
 		require.NoError(t, cancelled.Cancel(ctx))
+
 		_, err := cancelled.Wait(ctx)
 		require.ErrorIs(t, err, txn.ErrCancelled)
 
@@ -249,8 +266,10 @@ func TestARepairedShipmentIsChargedOnce(t *testing.T) {
 		}
 		return "", nil
 	}}
+
 	withCluster(t, f, func(t *testing.T, c *graintest.Cluster) {
-		ctx, run := t.Context(), Ship.At(c, "parcel")
+		ctx := t.Context()
+		run := Ship.At(c, "parcel")
 		require.NoError(t, run.Start(ctx, Parcel{Customer: "ada", Address: "nowhere"}))
 		c.Advance(time.Hour)
 		crash(c, 0)

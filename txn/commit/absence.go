@@ -45,12 +45,14 @@ type Absence struct{ Floor, Pos uint64 }
 func (l *Ledger) Absence(reads []Read) Absence {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
+
 	a := Absence{Pos: l.progress.pos}
 	for _, r := range reads {
 		if r.Version.IsZero() && !l.faults.noFloors.On() {
 			a.Floor = max(a.Floor, l.states.floors.of(r.Key))
 		}
 	}
+
 	return a
 }
 

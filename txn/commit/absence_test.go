@@ -16,7 +16,10 @@ func deletion(a Attempt, k StateKey, version Attempt) Decision {
 
 func TestADeletedStateLeavesOnlyAFloor(t *testing.T) {
 	t.Parallel()
-	r, k, made := newRig(Config{}), key("ada lovelace"), attempt(1, 1, 1)
+
+	r := newRig(Config{})
+	k := key("ada lovelace")
+	made := attempt(1, 1, 1)
 	absent := []Read{{Key: k}}
 	r.one(Register{})
 	before := r.Absence(absent)
@@ -29,6 +32,7 @@ func TestADeletedStateLeavesOnlyAFloor(t *testing.T) {
 		require.False(t, l.Absence(absent).lastsSince(before))
 		require.True(t, l.Absence(absent).lastsSince(r.Absence(absent)))
 	}
+
 	require.True(t, r.Absence([]Read{{Key: key("another")}}).lastsSince(before))
 	require.Equal(t, AlreadyCommitted, r.one(write(made, k, Attempt{}, "a secret")).Code, "a duplicate does not bring it back")
 	require.Equal(t, absent, r.one(write(attempt(1, 3, 1), k, made, "late")).Stale)
@@ -37,8 +41,10 @@ func TestADeletedStateLeavesOnlyAFloor(t *testing.T) {
 
 func TestDeletionsThatAreRefused(t *testing.T) {
 	t.Parallel()
+
 	r := newRig(Config{})
 	r.one(Register{})
+
 	for i, w := range []Write{
 		{Key: key("x"), Value: []byte{1}}, {Key: key("x"), Patch: true},
 		{Key: StateKey{key("x").Grain, SlotState}}, {Key: StateKey{key("x").Grain, wire.PlaceState}},
@@ -47,6 +53,7 @@ func TestDeletionsThatAreRefused(t *testing.T) {
 		d := Decision{Attempt: attempt(1, uint64(1+i), 1), Reads: []Read{{Key: w.Key}}, Writes: []Write{w}}
 		require.Equal(t, errDeletion.Error(), r.one(d).Reason)
 	}
+
 	d := deletion(attempt(1, 9, 1), key("x"), Attempt{})
 	for _, c := range []Command{d, Prepare{Share: d}, Conclude{Share: d, Participants: []int{1}}} {
 		entry := EncodeEntry(c)
@@ -65,6 +72,7 @@ func TestTheVersionAfterADeletion(t *testing.T) {
 		v.Submitted(attempt(1, 2, 1))
 		v.Deleted()
 		require.True(t, v.Unsettled())
+
 		v.Finished(attempt(1, 2, 1), committed, false)
 		version, known := v.Current()
 		require.Zero(t, version)
@@ -94,15 +102,20 @@ func (c *coin) start(h *host) {
 	repeat := func(f func(*task)) {
 		h.spawn(func(t *task) {
 			for c.working > 0 {
-				c.at(t, "coin", once(func(t *task) bool { f(t); return true }))
+				c.at(t, "coin", once(func(t *task) bool {
+					f(t)
+					return true
+				}))
 			}
 		})
 	}
+
 	id := ID{Client: c.register()}
 	repeat(func(t *task) {
 		id.Seq++
 		c.move(t, Attempt{id, 1})
 	})
+
 	repeat(c.search)
 	repeat(c.search)
 }
@@ -111,7 +124,8 @@ func (c *coin) start(h *host) {
 func (c *coin) move(t *task, a Attempt) {
 	for i, from := range pockets {
 		if version, value, ok := c.ledgers[c.router.LedgerOf(from.Key)].Get(from.Key); ok {
-			d, to := deletion(a, from.Key, version), pockets[1-i]
+			d := deletion(a, from.Key, version)
+			to := pockets[1-i]
 			d.Reads, d.Writes = append(d.Reads, to), append(d.Writes, Write{Key: to.Key, Value: value})
 			if t.chance(50) { // the deletion is prepared
 				d.Writes[0], d.Writes[1] = d.Writes[1], d.Writes[0]
@@ -119,6 +133,7 @@ func (c *coin) move(t *task, a Attempt) {
 			if r, _ := c.decide(t, d); r.Code == Committed {
 				c.moves++
 			}
+
 			return
 		}
 	}
@@ -153,6 +168,7 @@ func (t oneByOne) Ask(requests ...Request) (replies []Reply) {
 
 func TestDeletionsInSeveralLedgersUnderFaults(t *testing.T) {
 	t.Parallel()
+
 	const seeds = 60
 	moves := 0
 	for seed := range uint64(seeds) {
@@ -162,5 +178,6 @@ func TestDeletionsInSeveralLedgersUnderFaults(t *testing.T) {
 		require.NoError(t, w.wrong, "seed %d", seed)
 		moves += w.coin.moves
 	}
+
 	require.Greater(t, moves, 5*seeds)
 }

@@ -93,15 +93,20 @@ func NewBlockAfter(id ID, ts Timestamp, n uint32) *Block {
 
 // Init is [NewBlockAfter] in the memory of an unused block. It returns b.
 func (b *Block) Init(id ID, ts Timestamp, n uint32) *Block {
-	b.id, b.ts, b.n = id, ts, n
+	b.id = id
+	b.ts = ts
+	b.n = n
 	b.begin()
 	return b
 }
 
 func (b *Block) begin() {
 	b.n++
-	b.phase, b.doom, b.unsure = Running, nil, false
-	b.records, b.own = Records{All: b.room[:0]}, nil
+	b.phase = Running
+	b.doom = nil
+	b.unsure = false
+	b.records = Records{All: b.room[:0]}
+	b.own = nil
 }
 
 // Attempt names the attempt that runs.
@@ -136,6 +141,7 @@ func (b *Block) Merge(rec Record) error {
 	if b.phase != Running {
 		return b.doom
 	}
+
 	b.Join(rec.Participant)
 	had := b.records.Of(rec.Participant.Grain)
 	switch {
@@ -145,6 +151,7 @@ func (b *Block) Merge(rec Record) error {
 	case had.Participant.Activation != rec.Participant.Activation:
 		return b.Doom(fmt.Errorf("%w: %v was activated anew in the block's course", ErrContradiction, rec.Participant.Grain))
 	}
+
 	// A record has all that its participant has done so far. So a late or repeated revision adds nothing.
 	if rec.Revision <= had.Revision {
 		return b.doom
@@ -152,6 +159,7 @@ func (b *Block) Merge(rec Record) error {
 	if !rec.Follows(had) {
 		return b.Doom(fmt.Errorf("%w: %v has seen another version of what it had read", ErrContradiction, rec.Participant.Grain))
 	}
+
 	*had = rec
 	return b.doom
 }
@@ -166,9 +174,11 @@ func (b *Block) Doom(err error) error {
 	if b.phase != Running {
 		return nil
 	}
+
 	if b.doom == nil {
 		b.doom = err
 	}
+
 	return b.doom
 }
 
@@ -201,6 +211,7 @@ func (b *Block) AppendNodes(nodes []string, holding bool) []string {
 			nodes = append(nodes, r.Participant.Node)
 		}
 	}
+
 	return nodes
 }
 
@@ -232,16 +243,21 @@ func (b *Block) Submit(reply []byte, hasReply bool) (Decision, error) {
 	if b.phase != Running {
 		return Decision{}, fmt.Errorf("commit: block %v is not running", b.Attempt())
 	}
+
 	d := Decision{Attempt: b.Attempt(), Reply: reply, HasReply: hasReply}
 	all := b.records.All
 	if !b.submitted && len(all) <= len(b.reads) {
-		d.Reads, d.Writes, d.Ops = b.reads[:0], b.writes[:0], b.ops[:0]
+		d.Reads = b.reads[:0]
+		d.Writes = b.writes[:0]
+		d.Ops = b.ops[:0]
 	}
+
 	b.submitted = true
 	for i := range all {
 		d.Reads = appendWithRoom(d.Reads, all[i].Reads, len(all))
 		d.Writes = appendWithRoom(d.Writes, all[i].Writes, len(all))
 	}
+
 	slices.SortFunc(d.Reads, func(x, y Read) int { return x.Key.Compare(y.Key) })
 	slices.SortFunc(d.Writes, func(x, y Write) int { return x.Key.Compare(y.Key) })
 	d.Reads = slices.Compact(d.Reads)
@@ -250,14 +266,17 @@ func (b *Block) Submit(reply []byte, hasReply bool) (Decision, error) {
 			_ = b.Doom(fmt.Errorf("%w: %v as %v and as %v", ErrContradiction, x.Key, x.Version, y.Version))
 		}
 	}
+
 	for i := 1; i < len(d.Writes); i++ {
 		if key := d.Writes[i].Key; key == d.Writes[i-1].Key {
 			_ = b.Doom(fmt.Errorf("%w: %v was written by two", ErrContradiction, key))
 		}
 	}
+
 	if b.doom != nil {
 		return Decision{}, b.doom
 	}
+
 	d.Reads, d.Writes, d.Ops = orNil(d.Reads), orNil(d.Writes), orNil(b.appendOperations(d.Ops))
 	b.phase = Submitted
 	return d, nil
@@ -270,11 +289,13 @@ func (b *Block) appendOperations(ops []Operation) []Operation {
 	for i := range b.records.All {
 		ops = append(ops, b.records.All[i].Ops...)
 	}
+
 	ops = append(ops, b.own...)
 	// An older build sets no Order. The operations then stay in the order in which their participants joined.
 	if !slices.ContainsFunc(ops, func(o Operation) bool { return o.Order == 0 }) {
 		slices.SortStableFunc(ops, func(x, y Operation) int { return cmp.Compare(x.Order, y.Order) })
 	}
+
 	return ops
 }
 
@@ -315,7 +336,8 @@ func (b *Block) NotSubmitted() {
 // shutdown, time-out, any raw error of the log. That is no failure: the ledger is to be asked. The
 // question is about this attempt alone, so that the next can run if it was aborted.
 func (b *Block) Lost() Verdict {
-	b.phase, b.unsure = Asking, true
+	b.phase = Asking
+	b.unsure = true
 	return Verdict{Action: Ask, Inquire: Inquire{ID: b.id, N: b.n}}
 }
 
@@ -348,6 +370,7 @@ func (b *Block) Resolved(r Result) Verdict {
 		if r.Attempt.N > b.n { // the next attempts would be refused too, and those of another may commit
 			return b.GiveUp(ErrTakenOver)
 		}
+
 		return Verdict{Action: Again, Err: cmp.Or(b.doom, ErrConflict)}
 	case Invalid:
 		if b.unsure && r.Attempt != b.Attempt() { // the inquiry was not understood: still unknown
@@ -356,6 +379,7 @@ func (b *Block) Resolved(r Result) Verdict {
 		if why, tooLarge := strings.CutSuffix(r.Reason, wire.ErrTooLarge.Error()); tooLarge {
 			return Verdict{Action: Fail, Err: fmt.Errorf("atomic block %v was refused: %s%w", b.id, why, wire.ErrTooLarge)}
 		}
+
 		return Verdict{Action: Fail, Err: fmt.Errorf("atomic block %v was refused: %s", b.id, r.Reason)}
 	case Forgotten: // after a lost answer, the decision may have committed before the ledger forgot the client
 		if b.unsure {
@@ -363,6 +387,7 @@ func (b *Block) Resolved(r Result) Verdict {
 		}
 		return Verdict{Action: Fail, Err: ErrClientGone}
 	}
+
 	return b.Lost()
 }
 

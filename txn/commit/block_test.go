@@ -29,6 +29,7 @@ func newTestBlock() *Block {
 
 func TestBlockMergesTheLatestRecords(t *testing.T) {
 	t.Parallel()
+
 	b := newTestBlock()
 	b.Join(Participant{Node: "silo", Grain: wire.NewID("test.Grain", "z")})
 	require.NoError(t, b.Merge(record("y", 7, 2, Attempt{})))
@@ -36,8 +37,10 @@ func TestBlockMergesTheLatestRecords(t *testing.T) {
 	require.NoError(t, b.Merge(record("x", 8, 1, attempt(9, 9, 9))))
 	b.Operate(Operation{Variable: wire.NewID("test.Var", "own"), Op: []byte("add")})
 	require.Equal(t, []Participant{{Node: "silo", Grain: wire.NewID("test.Grain", "z")}, participant("y", 7), participant("x", 8)}, b.Participants())
+
 	d, err := b.Submit([]byte("ok"), true)
 	require.NoError(t, err)
+
 	require.Equal(t, Decision{
 		Attempt: attempt(1, 1, 1),
 		Reads:   []Read{{key("x"), attempt(9, 9, 9)}, {key("y"), Attempt{}}},
@@ -48,6 +51,7 @@ func TestBlockMergesTheLatestRecords(t *testing.T) {
 		},
 		Reply: []byte("ok"), HasReply: true,
 	}, d)
+
 	require.Equal(t, Submitted, b.Phase())
 	_, err = b.Submit(nil, false)
 	require.Error(t, err)
@@ -80,16 +84,21 @@ func TestBlockThatCannotCommit(t *testing.T) {
 			_ = b.Merge(record("x", 1, 1, Attempt{}))
 			_ = b.Merge(record("x", 1, 2, attempt(2, 2, 2)))
 		}, ErrContradiction},
-		"a failed call": {func(b *Block) { _ = b.Doom(failed); _ = b.Doom(ErrWounded) }, failed},
-		"wounded":       {func(b *Block) { require.True(t, b.Wound(b.Attempt())) }, ErrWounded},
+		"a failed call": {func(b *Block) {
+			_ = b.Doom(failed)
+			_ = b.Doom(ErrWounded)
+		}, failed},
+		"wounded": {func(b *Block) { require.True(t, b.Wound(b.Attempt())) }, ErrWounded},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			b := newTestBlock()
 			c.do(b)
 			_, err := b.Submit(nil, false)
 			require.ErrorIs(t, err, c.want)
 			require.ErrorIs(t, b.Err(), c.want)
+
 			v := b.Abandon(nil)
 			require.Equal(t, Again, v.Action)
 			require.ErrorIs(t, v.Err, c.want)
@@ -103,21 +112,25 @@ func TestBlockThatCannotCommit(t *testing.T) {
 
 func TestWoundComesTooLate(t *testing.T) {
 	t.Parallel()
+
 	b := newTestBlock()
 	require.False(t, b.Wound(attempt(1, 1, 2)), "of another attempt")
 	_, err := b.Submit(nil, false)
 	require.NoError(t, err)
 	require.False(t, b.Wound(b.Attempt()))
 	require.NoError(t, b.Doom(ErrWounded))
+
 	b.NotSubmitted()
 	require.True(t, b.Wound(b.Attempt()))
 	require.Panics(t, func() { b.Retry() })
+
 	own := errors.New("no money")
 	require.Equal(t, Verdict{Action: Fail, Err: own}, b.Abandon(own))
 }
 
 func TestVerdicts(t *testing.T) {
 	t.Parallel()
+
 	a := attempt(1, 1, 1)
 	stale := []Read{{key("x"), attempt(2, 2, 2)}}
 	for name, c := range map[string]struct {
@@ -141,6 +154,7 @@ func TestVerdicts(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			b := newTestBlock()
 			_, err := b.Submit(nil, false)
 			require.NoError(t, err)
@@ -148,10 +162,12 @@ func TestVerdicts(t *testing.T) {
 				require.Equal(t, Verdict{Action: Ask, Inquire: Inquire{ID: a.ID, N: 1}}, b.Lost())
 				require.Equal(t, Asking, b.Phase())
 			}
+
 			require.Equal(t, c.want, b.Resolved(c.result))
 			require.Equal(t, Ended, b.Phase())
 		})
 	}
+
 	b := newTestBlock()
 	_, _ = b.Submit(nil, false)
 	v := b.Resolved(Result{Code: Invalid, Attempt: a, Reason: "no such thing"})
@@ -163,6 +179,7 @@ func TestVerdicts(t *testing.T) {
 	b.Lost()
 	v = b.GiveUp(errors.New("deadline exceeded"))
 	require.Equal(t, InDoubt, v.Action)
+
 	var doubt *InDoubtError
 	require.ErrorAs(t, v.Err, &doubt)
 	require.Equal(t, ID{1, 1}, doubt.ID)
@@ -180,14 +197,17 @@ func TestABlockThatTakesAnIDOver(t *testing.T) {
 // A client whose clock is wrong gives way to others, until it has lost a few times.
 func TestWrongClocksStarveNobody(t *testing.T) {
 	t.Parallel()
+
 	now := time.Unix(1_800_000_000, 0)
 	at := func(client uint64, off time.Duration, n uint32) Timestamp {
 		id := ID{Client: client, Seq: 1}
 		return Holder{Attempt: Attempt{ID: id, N: n}, Timestamp: Timestamp{Time: now.Add(off).UnixNano(), Client: client, Seq: 1}}.Bounded(now)
 	}
+
 	right := at(3, -time.Second, 1)
 	require.True(t, right.Older(at(1, 0, 1)))
 	require.True(t, at(1, -time.Minute, 1).Older(right))
+
 	for _, wrong := range []time.Duration{-time.Hour, -20 * 365 * 24 * time.Hour, time.Hour} {
 		require.True(t, right.Older(at(1, wrong, 1)), "%v", wrong)
 		require.True(t, right.Older(at(1, wrong, 8)), "%v", wrong)

@@ -74,8 +74,10 @@ func AppendChanges(b []byte, n protowire.Number, changes []Change) []byte {
 	last := &Change{}
 	for i := range changes {
 		b = append(protowire.AppendTag(b, n, protowire.BytesType), 0)
-		b, last = wire.Sealed(putChange(b, &changes[i], last), len(b)), &changes[i]
+		b = wire.Sealed(putChange(b, &changes[i], last), len(b))
+		last = &changes[i]
 	}
+
 	return b
 }
 
@@ -112,11 +114,14 @@ func decodeChange(changes []Change, b []byte, like *Change) ([]Change, error) {
 	if n := len(changes); n > 0 {
 		c.Opening, c.Variable = changes[n-1].Opening, changes[n-1].Variable
 	}
+
 	err := takeChange(b, &c, like)
 	dots := c.Last // the encoding has the number of dots in place of Last: see appendDots
-	if err == nil && (!c.Opening.Name.IsOpening() || c.Opening.Born <= 0 || c.Variable.Kind() == "" || c.Number == 0 || max(c.Number, c.After, dots) > maxDots) {
+	if err == nil && (!c.Opening.Name.IsOpening() || c.Opening.Born <= 0 ||
+		c.Variable.Kind() == "" || c.Number == 0 || max(c.Number, c.After, dots) > maxDots) {
 		err = fmt.Errorf("%w: a change without a name", errMalformed)
 	}
+
 	c.Last = c.After + dots
 	return append(meter.Grow(b, changes, 1), c), err
 }

@@ -35,21 +35,25 @@ type Since struct {
 func (l *Ledger) Since(checks []Check, room int) Since {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
+
 	if l.halt() != nil {
 		return Since{Changed: true, Missed: true}
 	}
+
 	return l.variables.since(checks, room)
 }
 
 // since is [Ledger.Since] for a caller that holds the lock.
 func (v *variables) since(checks []Check, room int) Since {
-	s, collect := Since{Pos: v.progress.pos}, room > 0
+	s := Since{Pos: v.progress.pos}
+	collect := room > 0
 	missed := Since{Pos: v.progress.pos, Changed: true, Missed: true}
 	for _, c := range checks {
 		// The variable was deleted after the read, or is a global one that takes no operations now.
 		if c.At < v.closedAt(c.Variable) {
 			return missed
 		}
+
 		// A read that is as new as the ledger holds without any past.
 		if v.faults.skipChecks.On() || c.At >= v.progress.pos && len(v.past.eras) == 0 {
 			continue
@@ -57,26 +61,34 @@ func (v *variables) since(checks []Check, room int) Since {
 		if len(v.past.eras) == 0 || v.past.eras[0].after > c.At {
 			return missed
 		}
+
 		for _, e := range v.past.eras {
 			of := e.since(c.Variable, c.At)
 			if of == nil {
 				continue
 			}
-			if s.Changed = true; !collect {
+
+			s.Changed = true
+			if !collect {
 				return s
 			}
+
 			// of.at locates the variable's deltas in this era, the oldest first.
 			for _, i := range slices.Backward(of.at) {
 				d := e.log.delta(i, c.Variable)
 				if d.Pos <= c.At {
 					break
 				}
-				if room -= d.cost(); room < 0 {
+
+				room -= d.cost()
+				if room < 0 {
 					return missed
 				}
+
 				s.Deltas = append(s.Deltas, d)
 			}
 		}
 	}
+
 	return s
 }

@@ -14,11 +14,13 @@ func checkAfterChange(t *testing.T, r *rig) Code {
 	client, v, other := r.one(Register{}).Client, wire.NewID("v", ""), wire.NewID("other", "")
 	before := r.Pos()
 	require.Equal(t, Committed, r.one(Decision{Attempt: attempt(client, 1, 1), Late: true, Ops: []Operation{operation(v, "+")}}).Code)
+
 	checked := func(seq uint64, c Check) Code {
 		return r.one(Decision{Attempt: attempt(client, seq, 1), Late: true, Checks: []Check{c}}).Code
 	}
 	require.Equal(t, Committed, checked(2, Check{other, before}))
 	require.Equal(t, Committed, checked(3, Check{v, before + 1}))
+
 	return checked(4, Check{v, before})
 }
 

@@ -30,5 +30,6 @@ func (r Router) ledgerOfClaim(k StateKey) int {
 	if n, _ := strconv.Atoi(number); marked && 0 < n && n <= r.Ledgers {
 		return n
 	}
+
 	return 0
 }

@@ -35,9 +35,11 @@ func (p clientPage) find(n uint64) (from, to int) {
 	for from < len(p.records) && p.records[from] < remainder {
 		from += int(p.records[from+1])
 	}
+
 	if from < len(p.records) && p.records[from] == remainder {
 		return from, from + int(p.records[from+1])
 	}
+
 	return from, from
 }
 
@@ -45,17 +47,20 @@ func (s *clients) get(n uint64) (c client, ok bool) {
 	if last := &s.last[n%uint64(len(s.last))]; last.known && last.number == n {
 		return last.client, true
 	}
+
 	p := s.pages[n/pageClients]
 	from, to := p.find(n)
 	if from == to {
 		return c, false
 	}
+
 	b := p.records[from+2 : to]
 	next := func() uint64 {
 		v, size := binary.Uvarint(b)
 		b = b[size:]
 		return v
 	}
+
 	c = client{horizon: next(), highest: next(), lowest: next(), replies: next(), touched: next(), records: int(next()), bytes: int(next()), owner: p.owner}
 	copy(c.owner[:], b)
 	return c, true
@@ -65,6 +70,7 @@ func (s *clients) put(n uint64, c client) {
 	if s.pages == nil {
 		s.pages = map[uint64]clientPage{}
 	}
+
 	p, known := s.pages[n/pageClients]
 	if !known {
 		p.owner = c.owner
@@ -72,24 +78,32 @@ func (s *clients) put(n uint64, c client) {
 	if c.records == 0 && c.highest == c.horizon {
 		c.lowest, c.replies = 0, 0 // they mean nothing without outcomes, and a restore would leave them 0 too
 	}
+
 	last := &s.last[n%uint64(len(s.last))]
-	last.client, last.number, last.known = c, n, true
+	last.client = c
+	last.number = n
+	last.known = true
+
 	record := make([]byte, 2, 2+7*binary.MaxVarintLen64+len(c.owner))
 	for _, v := range [...]uint64{c.horizon, c.highest, c.lowest, c.replies, c.touched, uint64(c.records), uint64(c.bytes)} {
 		record = binary.AppendUvarint(record, v)
 	}
+
 	if c.owner != p.owner {
 		record = append(record, c.owner[:]...)
 	}
+
 	record[0], record[1] = byte(n%pageClients), byte(len(record))
 	from, to := p.find(n)
 	if from == to {
 		s.n++
 	}
+
 	if to-from == len(record) {
 		copy(p.records[from:], record)
 		return
 	}
+
 	p.records = slices.Replace(p.records, from, to, record...)
 	s.pages[n/pageClients] = p
 }
@@ -100,12 +114,15 @@ func (s *clients) remove(n uint64) {
 	if from == to {
 		return
 	}
+
 	s.n--
 	s.last[n%uint64(len(s.last))].known = false
-	if p.records = slices.Concat(p.records[:from], p.records[to:]); len(p.records) == 0 {
+	p.records = slices.Concat(p.records[:from], p.records[to:])
+	if len(p.records) == 0 {
 		delete(s.pages, n/pageClients)
 		return
 	}
+
 	s.pages[n/pageClients] = p
 }
 

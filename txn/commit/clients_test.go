@@ -11,9 +11,11 @@ import (
 
 func TestClientsAreAMap(t *testing.T) {
 	t.Parallel()
+
 	equal := func(want map[uint64]client, got clients) {
 		require.Equal(t, slices.Sorted(maps.Keys(want)), slices.Collect(got.numbers()))
 		require.Equal(t, len(want), got.len())
+
 		for n := range uint64(100) {
 			c, ok := got.get(n)
 			_, had := want[n]
@@ -21,13 +23,17 @@ func TestClientsAreAMap(t *testing.T) {
 			require.Equal(t, want[n], c)
 		}
 	}
+
 	rng := rand.New(rand.NewPCG(1, 2))
 	var all clients
 	model := map[uint64]client{}
 	for range 100 {
-		before, cloned := maps.Clone(model), all.clone()
+		before := maps.Clone(model)
+		cloned := all.clone()
+
 		for range 30 {
-			n, seq := rng.Uint64N(100), rng.Uint64N(maxSeq)>>rng.IntN(64)
+			n := rng.Uint64N(100)
+			seq := rng.Uint64N(maxSeq) >> rng.IntN(64)
 			c := client{horizon: seq, highest: seq, touched: seq + 9, owner: []Owner{{}, Silos, Blocks}[rng.IntN(3)]}
 			switch rng.IntN(3) {
 			case 0:
@@ -35,16 +41,24 @@ func TestClientsAreAMap(t *testing.T) {
 				delete(model, n)
 				continue
 			case 1:
-				c.highest, c.lowest, c.replies, c.records, c.bytes = seq+5, seq+1, seq+2, 3, 4
+				c.highest = seq + 5
+				c.lowest = seq + 1
+				c.replies = seq + 2
+				c.records = 3
+				c.bytes = 4
 			}
+
 			all.put(n, c)
 			model[n] = c
 		}
+
 		equal(model, all)
 		equal(before, cloned)
 	}
+
 	for n := range model {
 		all.remove(n)
 	}
+
 	require.Empty(t, all.pages)
 }

@@ -126,11 +126,13 @@ func EncodeEntry(cmds ...Command) []byte {
 			room += d.room()
 		}
 	}
+
 	b := append(make([]byte, 0, 1+room), formatV1)
 	for _, c := range cmds {
 		b[0] = max(b[0], formatOf(c))
 		b = wire.AppendElement(b, c.tag(), c, func(b []byte, c Command) []byte { return c.body(b) })
 	}
+
 	return b
 }
 
@@ -138,9 +140,11 @@ func EncodeEntry(cmds ...Command) []byte {
 // entry.
 func EncodeDecision(d *Decision, c Confirm) []byte {
 	b := append(make([]byte, 0, 32+d.room()), d.format(), tagDecision<<3|byte(protowire.BytesType), 0)
-	if b = wire.Sealed(putDecision(b, d), len(b)); c.UpTo == 0 {
+	b = wire.Sealed(putDecision(b, d), len(b))
+	if c.UpTo == 0 {
 		return b
 	}
+
 	b = append(b, tagConfirm<<3|byte(protowire.BytesType), 0)
 	return wire.Sealed(c.body(b), len(b))
 }
@@ -157,6 +161,7 @@ func formatOf(c Command) byte {
 		if c.Counted {
 			return formatV7
 		}
+
 		return max(formatV5, c.Share.format())
 	case Finish:
 		if c.Hashed {
@@ -165,6 +170,7 @@ func formatOf(c Command) byte {
 		if c.Counted {
 			return formatV7
 		}
+
 		return formatV5
 	case Abort, Peek, Settled:
 		return formatV5
@@ -187,9 +193,11 @@ func formatOf(c Command) byte {
 	case Decision:
 		return c.format()
 	}
+
 	if isForRegions(c.tag()) { // by its number, so that a page does not link these types
 		return RegionFormat
 	}
+
 	return formatV1
 }
 
@@ -201,6 +209,7 @@ func (d Decision) format() byte {
 		}
 		patches = patches || d.Writes[i].Patch
 	}
+
 	switch {
 	case len(d.Checks) > 0 || patches:
 		return formatV5
@@ -209,6 +218,7 @@ func (d Decision) format() byte {
 	case d.Late:
 		return formatV2
 	}
+
 	return formatV1
 }
 
@@ -243,16 +253,19 @@ func decodeEntry(b []byte, into *scratch) ([]Command, error) {
 	if err := Known(b); err != nil {
 		return nil, fmt.Errorf("commit: entry: %w", err)
 	}
+
 	var cmds []Command
 	if into != nil {
 		cmds = into.commands[:0]
 	}
+
 	err := eachField(b[1:], func(f wire.Field) error {
 		_, body := f.Raw()
 		c, err := into.decodeCommand(f.Number, body, b[0], len(cmds))
 		if err != nil {
 			return err
 		}
+
 		meter.Take(b, 1, commandBytes)
 		cmds = append(cmds, c)
 		return nil
@@ -260,6 +273,7 @@ func decodeEntry(b []byte, into *scratch) ([]Command, error) {
 	if err != nil {
 		return nil, fmt.Errorf("commit: entry: command %d: %w", len(cmds), err)
 	}
+
 	return cmds, nil
 }
 
@@ -300,9 +314,11 @@ func decodeCommand(n protowire.Number, b []byte, format byte) (Command, error) {
 			return decodeSpanCommand(n, b, format)
 		}
 	}
+
 	if isForRegions(n) && format >= RegionFormat {
 		return decodeRegionCommand(n, b)
 	}
+
 	return nil, fmt.Errorf("%w: unknown command %d", errMalformed, n)
 }
 
@@ -321,12 +337,15 @@ func (d Decision) room() int {
 	for _, r := range d.Reads {
 		n += beside + len(r.Key.Grain.Kind()) + len(r.Key.Grain.Key())
 	}
+
 	for _, w := range d.Writes {
 		n += beside + len(w.Key.Grain.Kind()) + len(w.Key.Grain.Key()) + len(w.Value)
 	}
+
 	for _, o := range d.Ops {
 		n += beside + len(o.Variable.Kind()) + len(o.Variable.Key()) + len(o.Op)
 	}
+
 	return n
 }
 

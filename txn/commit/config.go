@@ -64,6 +64,7 @@ func (c Config) withDefaults() Config {
 	if c.Past <= 0 {
 		c.Past = 16 << 20
 	}
+
 	return c
 }
 

@@ -16,10 +16,14 @@ func (c *byteCopier) of(b []byte, chunk int) []byte {
 	if len(b) == 0 || len(b) > chunk/4 {
 		return bytes.Clone(b)
 	}
+
 	if len(c.room) < len(b) {
 		c.room = make([]byte, chunk)
 	}
+
 	n := copy(c.room, b)
-	b, c.room = c.room[:n:n], c.room[n:]
+	b = c.room[:n:n]
+	c.room = c.room[n:]
+
 	return b
 }

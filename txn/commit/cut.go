@@ -36,6 +36,7 @@ func (c *Cut) Add(reads []Read) {
 	if c.Versions == nil {
 		c.Versions = make(map[StateKey]Attempt, len(reads))
 	}
+
 	for _, r := range reads {
 		c.Versions[r.Key] = r.Version
 	}
@@ -47,6 +48,7 @@ func (c *Cut) Reads() []Read {
 	for key, version := range c.Versions {
 		reads = append(reads, Read{Key: key, Version: version})
 	}
+
 	slices.SortFunc(reads, func(a, b Read) int { return a.Key.Compare(b.Key) })
 	return reads
 }
@@ -93,9 +95,11 @@ func (f *Firsts) Admit(key StateKey, v Loaded) bool {
 	if first, ok := (*f)[key.Grain]; ok {
 		return first.Read == read || v.Pos != 0 && v.Pos == first.pos
 	}
+
 	if *f == nil {
 		*f = Firsts{}
 	}
+
 	(*f)[key.Grain] = firstRead{read, v.Pos}
 	return true
 }
@@ -107,6 +111,7 @@ func (l *Ledger) Cut(reads []Read, copies []Check, room int) (_ []Value, _ Since
 	values := make([]Value, len(reads))
 	l.mu.RLock()
 	defer l.mu.RUnlock()
+
 	for i, r := range reads {
 		if l.decider.spans.holds[r.Key].writer != nil && !l.faults.cutPastPrepares.On() {
 			return nil, Since{}, false
@@ -114,9 +119,11 @@ func (l *Ledger) Cut(reads []Read, copies []Check, room int) (_ []Value, _ Since
 		s, _ := l.states.get(r.Key)
 		values[i] = Value{s.version, s.value}
 	}
+
 	if l.halt() != nil {
 		return nil, Since{}, false
 	}
+
 	return values, l.variables.since(copies, room), true
 }
 
@@ -127,5 +134,6 @@ func Replaced(reads []Read, values []Value) (stale []Read) {
 			stale = append(stale, Read{Key: r.Key, Version: values[i].Version})
 		}
 	}
+
 	return stale
 }

@@ -41,6 +41,7 @@ func (b *decider) decide(d Decision, alone bool) Result {
 	if refusal, ok := b.examine(d, alone); !ok {
 		return refusal
 	}
+
 	effects, err := b.variables.effectsOf(d)
 	switch {
 	case b.progress.haltOn(err):
@@ -50,9 +51,11 @@ func (b *decider) decide(d Decision, alone bool) Result {
 	case err != nil:
 		return b.outcomes.refuse(d.Attempt, invalid(err.Error()))
 	}
+
 	b.write(d.Attempt, b.cloneValues(d.Writes))
 	b.variables.commit(effects)
 	b.outcomes.commit(&d)
+
 	return Result{Code: Committed, Attempt: d.Attempt}
 }
 
@@ -65,12 +68,14 @@ func (b *decider) examine(d Decision, alone bool) (refusal Result, ok bool) {
 	if reason := d.check(); reason != "" {
 		return b.outcomes.refuse(d.Attempt, invalid(reason)), false
 	}
+
 	switch wait, lost := b.obstacles(d, alone); {
 	case len(lost) > 0:
 		return b.outcomes.refuse(d.Attempt, Result{Code: Conflict, Stale: lost}), false
 	case wait:
 		return Result{Code: Held, Attempt: d.Attempt}, false
 	}
+
 	if stale := b.stale(d.Reads); len(stale) > 0 {
 		return b.outcomes.refuse(d.Attempt, Result{Code: Conflict, Stale: stale}), false
 	}
@@ -80,6 +85,7 @@ func (b *decider) examine(d Decision, alone bool) (refusal Result, ok bool) {
 	if err := b.states.applyPatches(d.Writes); err != nil {
 		return b.outcomes.refuse(d.Attempt, invalid(err.Error())), false
 	}
+
 	return Result{}, b.states.err() == nil // the store may have failed to read a state
 }
 
@@ -88,6 +94,7 @@ func (b *decider) stale(reads []Read) []Read {
 	if b.faults.skipVersions.On() {
 		return nil
 	}
+
 	var stale []Read
 	for _, r := range reads {
 		current, _ := b.states.get(r.Key)
@@ -99,6 +106,7 @@ func (b *decider) stale(reads []Read) []Read {
 			stale = append(stale, Read{Key: r.Key, Version: current.version})
 		}
 	}
+
 	slices.SortFunc(stale, func(a, b Read) int { return a.Key.Compare(b.Key) })
 	return stale
 }
@@ -110,6 +118,7 @@ func (b *decider) write(a Attempt, writes []Write) {
 		b.states.commit(a, w, b.progress.pos)
 		b.watchers.tellState(w.Key)
 	}
+
 	if len(writes) > 0 {
 		b.watchers.tellWrites(writes)
 	}
@@ -129,9 +138,12 @@ func (b *decider) cloneValues(writes []Write) []Write {
 func (l *Ledger) Validate(reads []Read) (stale []Read) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	if stale = l.decider.addPrepared(l.decider.stale(reads), reads); l.halt() != nil {
+
+	stale = l.decider.addPrepared(l.decider.stale(reads), reads)
+	if l.halt() != nil {
 		return reads
 	}
+
 	return stale
 }
 
@@ -144,6 +156,7 @@ func (d Decision) isPlain() bool {
 	if len(d.Reads) > fewParts {
 		return false
 	}
+
 	writes := d.Writes
 	for i, r := range d.Reads {
 		for _, earlier := range d.Reads[:i] {
@@ -151,10 +164,12 @@ func (d Decision) isPlain() bool {
 				return false
 			}
 		}
+
 		if len(writes) > 0 && writes[0].Key == r.Key {
 			writes = writes[1:]
 		}
 	}
+
 	return len(writes) == 0
 }
 
@@ -163,12 +178,15 @@ func (d Decision) check() string {
 	if d.isPlain() {
 		return ""
 	}
+
 	written := make(map[StateKey]bool, len(d.Reads)) // has all that were read
 	for i, r := range d.Reads {
-		if written[r.Key] = false; len(written) == i { // the map has not grown
+		written[r.Key] = false
+		if len(written) == i { // the map has not grown
 			return "two reads of " + r.Key.String()
 		}
 	}
+
 	for _, w := range d.Writes {
 		switch twice, read := written[w.Key]; {
 		case !read:
@@ -176,7 +194,9 @@ func (d Decision) check() string {
 		case twice:
 			return "two writes of " + w.Key.String()
 		}
+
 		written[w.Key] = true
 	}
+
 	return ""
 }

@@ -19,15 +19,19 @@ func (b *decider) obstacles(d Decision, alone bool) (wait bool, lost []Read) {
 	if len(b.spans.holds) == 0 {
 		return false, nil
 	}
+
 	for _, r := range d.Reads {
 		if b.spans.holds[r.Key].writer == nil {
 			continue
 		}
+
 		if current, _ := b.states.get(r.Key); !alone && current.version == r.Version {
 			lost = append(lost, r)
 		}
+
 		wait = true
 	}
+
 	return wait || !(alone && b.faults.freeReads.On()) && slices.ContainsFunc(d.Writes, func(w Write) bool { return b.spans.holds[w.Key].reads > 0 }), lost
 }
 
@@ -37,17 +41,21 @@ func (b *decider) prepare(c Prepare) Result {
 	if b.number == 0 || c.Home == b.number {
 		return invalid("this ledger is no participant")
 	}
+
 	if p := b.spans.prepared[d.Attempt]; p != nil && p.Sum != c.Sum {
 		return invalid("another block is prepared under the name of this one")
 	} else if p == nil {
 		if r, ok := b.examine(d, false); !ok {
 			return r
 		}
+
 		b.spans.hold(Prepare{Share: Decision{Attempt: d.Attempt, Reads: d.Reads, Writes: b.cloneValues(d.Writes)}, Home: c.Home, Sum: c.Sum})
+
 		// The Trail hears of the prepare, as a step without writes.
 		b.watchers.addStep(nil)
 		b.watchers.stageStep(StagePrepared, c.Sum)
 	}
+
 	return Result{Code: Done, Attempt: d.Attempt}
 }
 
@@ -61,19 +69,23 @@ func (b *decider) conclude(c Conclude) Result {
 		r.Code = AlreadyCommitted
 		return r
 	}
+
 	r := b.decide(c.Share, false)
-	if r.Decided = r.Code == Committed; r.Decided && !b.faults.forgetDecisions.On() {
+	r.Decided = r.Code == Committed
+	if r.Decided && !b.faults.forgetDecisions.On() {
 		b.spans.decide(c)
 		b.watchers.stageStep(StageConcluded, c.Sum)
 		b.progress.raiseFormat(formatV5)
 		r.Counted = c.Counted
 		r.Hashed = c.Hashed
+
 		if c.Counted {
 			for _, participant := range c.Participants {
 				b.count(Tally{Other: participant, Committed: 1, CommittedHash: c.Sum.hashIf(c.Hashed)})
 			}
 		}
 	}
+
 	return r
 }
 
@@ -85,10 +97,12 @@ func (b *decider) finish(c Finish) Result {
 			b.write(c.Attempt, p.Share.Writes)
 			b.watchers.stageStep(StageFinished, c.Sum)
 		}
+
 		if c.Commit && c.Counted {
 			b.count(Tally{Other: p.Home, Finished: 1, FinishedHash: c.Sum.hashIf(c.Hashed)})
 		}
 	}
+
 	// No Prepare of this name is taken from now on. A late one would hold states until it is recovered, and that of another
 	// block would give a version two values.
 	b.abort(Abort{Attempt: c.Attempt, Bare: true})
@@ -104,15 +118,19 @@ func (b *decider) abort(c Abort) Result {
 	if _, ok := b.spans.decided[c.Attempt]; ok && r.Code != Committed {
 		r = Result{Code: Committed, Attempt: c.Attempt}
 	}
+
 	if c.Bare {
-		r.Reply, r.HasReply = nil, false
+		r.Reply = nil
+		r.HasReply = false
 	}
+
 	if r.Code != Done { // peek answers Done if nothing has committed, and nothing is forgotten
 		r.Decided = commits(b.spans.decided, c.Attempt, c.Sum)
 		r.Counted = r.Decided && b.spans.decided[c.Attempt].counted
 		r.Hashed = r.Decided && b.spans.decided[c.Attempt].hashed
 		return r
 	}
+
 	return b.outcomes.abort(c.Attempt)
 }
 
@@ -135,11 +153,13 @@ func (b *decider) addPrepared(stale, reads []Read) []Read {
 	if len(b.spans.holds) == 0 || b.faults.seePastPrepares.On() {
 		return stale
 	}
+
 	for _, r := range reads {
 		if current, _ := b.states.get(r.Key); b.spans.holds[r.Key].writer != nil && current.version == r.Version {
 			stale = append(stale, r)
 		}
 	}
+
 	slices.SortFunc(stale, func(a, b Read) int { return a.Key.Compare(b.Key) })
 	return stale
 }
@@ -150,10 +170,12 @@ func (b *decider) readPrepared(record []byte) error {
 	if err != nil {
 		return err
 	}
+
 	p := c.(Prepare)
 	if wait, _ := b.obstacles(p.Share, true); wait || p.Share.check() != "" || b.spans.prepared[p.Share.Attempt] != nil {
 		return errMalformed
 	}
+
 	b.spans.hold(p)
 	return nil
 }

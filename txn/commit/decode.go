@@ -31,10 +31,12 @@ func eachField(b []byte, do func(wire.Field) error) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
-		if err = vetField(&f, err); err == nil {
+		err = vetField(&f, err)
+		if err == nil {
 			err = do(f)
 		}
 	}
+
 	return err
 }
 
@@ -96,6 +98,7 @@ func (s *scratch) decodeCommand(n protowire.Number, b []byte, format byte, index
 		s.confirm, err = decodeConfirm(b)
 		return &s.confirm, err
 	}
+
 	return decodeCommand(n, b, format)
 }
 
@@ -106,6 +109,7 @@ func (s *scratch) encode(rs []Result) []byte {
 		s.encoded = nil
 		return b
 	}
+
 	s.encoded = b
 	return s.answers.of(b, transientChunk)
 }
@@ -134,14 +138,17 @@ func (k *kinds) of(name []byte) string {
 	if k == nil || len(name) == 0 || len(name) > 128 {
 		return string(name)
 	}
+
 	var hash uint32
 	for _, c := range name[max(0, len(name)-8):] {
 		hash = hash*31 + uint32(c)
 	}
+
 	known := &k[hash%uint32(len(k))]
 	if *known != string(name) {
 		*known = string(name)
 	}
+
 	return *known
 }
 
@@ -167,11 +174,13 @@ func (c *decoding) kind(f wire.Field) (string, error) {
 	if c.borrow {
 		return unsafe.String(unsafe.SliceData(b), len(b)), nil
 	}
+
 	for i := range c.near {
 		if kind := c.near[i].Key.Grain.Kind(); kind == string(b) {
 			return kind, nil
 		}
 	}
+
 	return c.names.of(b), nil
 }
 
@@ -180,14 +189,17 @@ func (c *decoding) key(f wire.Field) (string, error) {
 	if c.borrow {
 		return unsafe.String(unsafe.SliceData(b), len(b)), nil
 	}
+
 	for i := range c.near {
 		if key := c.near[i].Key.Grain.Key(); key == string(b) {
 			return key, nil
 		}
 	}
+
 	if c.keys == nil {
 		return string(b), nil
 	}
+
 	b = c.keys.of(b, keptChunk)
 	return unsafe.String(unsafe.SliceData(b), len(b)), nil
 }
@@ -201,6 +213,7 @@ func (c decoding) decision(b []byte) (Decision, error) {
 		}
 		return nil
 	})
+
 	d := Decision{Reads: meter.Grow(b, []Read(nil), parts[2]), Writes: meter.Grow(b, []Write(nil), parts[3])}
 	err := takeDecision(b, &d, c)
 	return d, err

@@ -30,12 +30,14 @@ func (d deletedVariables) at(variable wire.ID) uint64 {
 	if !d.inFamily(variable.Kind()) {
 		return 0
 	}
+
 	tag := TagOf(variable)
 	record := d.records.get(tag.stateKey(deletedKind))
 	if record == nil {
 		// A deletion that came from another region without the variable's key is recorded under a hash of tag and kind.
 		record = d.records.get(tag.In(variable.Kind()).stateKey(deletedKind))
 	}
+
 	pos, _ := binary.Uvarint(record)
 	return pos
 }
@@ -71,6 +73,7 @@ func (l *Ledger) Deleted() (all []Tag) {
 			all = append(all, tag)
 		}
 	})
+
 	return all
 }
 
@@ -83,5 +86,6 @@ func UnnamedTag(name wire.ID) (_ Tag, ok bool) {
 	if b, _ := hex.DecodeString(name.Key()); len(b) == len(Tag{}) {
 		return Tag(b), true
 	}
+
 	return Tag{}, false
 }

@@ -15,15 +15,19 @@ func (l *Ledger) Dependencies(entry []byte, missing []Attempt) (makes Attempt, _
 	if len(entry) < 2 || Known(entry) != nil {
 		return makes, missing
 	}
+
 	var first wire.Field
 	if _, err := first.Read(entry, 1); vetField(&first, err) != nil {
 		return makes, missing
 	}
+
 	l.mu.RLock()
 	defer l.mu.RUnlock()
+
 	if first.Number != tagDecision {
 		return l.states.spanDependencies(entry, missing)
 	}
+
 	var attempt Attempt
 	var writes bool
 	_, decision := first.Raw()
@@ -40,11 +44,14 @@ func (l *Ledger) Dependencies(entry []byte, missing []Attempt) (makes Attempt, _
 		case 3: // one of Decision.Writes
 			writes = true
 		}
+
 		return nil
 	})
+
 	if writes {
 		makes = attempt
 	}
+
 	return makes, missing
 }
 
@@ -54,10 +61,12 @@ func (s *states) spanDependencies(entry []byte, missing []Attempt) (makes Attemp
 	if len(commands) == 0 {
 		return makes, missing
 	}
+
 	d := ShareOf(commands[0])
 	for _, r := range d.Reads {
 		missing = s.appendMissing(missing, r)
 	}
+
 	switch c := commands[0].(type) {
 	case Finish: // it makes the versions of a prepare
 		makes = c.Attempt
@@ -66,6 +75,7 @@ func (s *states) spanDependencies(entry []byte, missing []Attempt) (makes Attemp
 			makes = d.Attempt
 		}
 	}
+
 	return makes, missing
 }
 
@@ -74,8 +84,10 @@ func (s *states) appendMissing(missing []Attempt, r Read) []Attempt {
 	if r.Version.IsZero() {
 		return missing
 	}
+
 	if current, _ := s.get(r.Key); current.version != r.Version {
 		missing = append(missing, r.Version)
 	}
+
 	return missing
 }

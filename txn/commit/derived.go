@@ -46,9 +46,12 @@ func (q *derivedQueues) open(rows Rows) {
 	if rows == nil {
 		return
 	}
+
 	now := rows.CaptureRows()
 	defer now.Release()
-	q.rows, q.families = rows, map[string]string{}
+
+	q.rows = rows
+	q.families = map[string]string{}
 	_ = now.Scan(derivedNameRow, "", func(key, family string) bool { // after an error the ledger has halted
 		q.families[key[len(derivedNameRow):]] = family
 		return true
@@ -85,15 +88,18 @@ func (q *derivedQueues) queue(w Write, pos uint64) {
 	if len(q.families) == 0 {
 		return
 	}
+
 	written := familyOf(w.Key.Grain.Kind(), w.Key.State)
 	for name, family := range q.families {
 		if family != written {
 			continue
 		}
+
 		value := ""
 		if !w.Delete {
 			value = "=" + string(w.Value)
 		}
+
 		q.rows.PutRow(listKey(derivedRow, name)+queuedRow+queuedAt(pos)+w.Key.Grain.Key(), value)
 	}
 }
@@ -114,6 +120,7 @@ func (l *Ledger) Derive(ctx context.Context, name, kind string, state uint32) (*
 			return l.nameDerived(name, family), l.halt()
 		}
 		l.mu.Unlock()
+
 		// The name has rows of another family, or a drop of it was left unfinished. Those rows go first.
 		if err := l.DropDerived(ctx, name); err != nil {
 			return nil, err
@@ -132,27 +139,35 @@ func (l *Ledger) DropDerived(ctx context.Context, name string) error {
 	l.mu.Lock()
 	d := l.nameDerived(name, "") // no write has the empty family, so none is queued from here on
 	l.mu.Unlock()
+
 	for from, more := "", true; more; {
 		rows, err := d.Capture()
 		if err != nil {
 			return err
 		}
+
 		gone := map[string]string{}
 		err = rows.Scan("", from, func(key, _ string) bool {
-			gone[key], from = "", key
+			gone[key] = ""
+			from = key
 			return len(gone) < atOnce
 		})
+
 		rows.Release()
 		if err := cmp.Or(err, d.Change(gone), ctx.Err()); err != nil {
 			return err
 		}
+
 		more = len(gone) == atOnce
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if err := d.check(); err != nil {
 		return err
 	}
+
 	l.states.derived.forget(name)
 	return nil
 }
@@ -169,9 +184,11 @@ func (d *Derived) Change(rows map[string]string) error {
 	l := d.ledger
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if err := d.check(); err != nil {
 		return err
 	}
+
 	l.states.derived.change(d.prefix, rows)
 	return l.states.err()
 }
@@ -186,9 +203,11 @@ type DerivedRows struct {
 func (d *Derived) Capture() (DerivedRows, error) {
 	d.ledger.mu.RLock()
 	defer d.ledger.mu.RUnlock()
+
 	if err := d.check(); err != nil {
 		return DerivedRows{}, err
 	}
+
 	return DerivedRows{d.ledger.states.derived.rows.CaptureRows(), d.prefix}, nil
 }
 
@@ -214,6 +233,7 @@ func (r DerivedRows) Queue(after uint64, each func(Queued) bool) error {
 		if !q.Delete {
 			q.Value = []byte(value[1:])
 		}
+
 		return each(q)
 	})
 }

@@ -89,9 +89,12 @@ func (d *devices) put(k deviceKey, one device) {
 func (d *devices) copyOf(k deviceKey) *device {
 	d.purge(k) // a gone device first gets its tombstone, and then counts as unknown
 	one, known := d.all.get(k)
-	if one.openings = slices.Clone(one.openings); !known {
+	one.openings = slices.Clone(one.openings)
+
+	if !known {
 		one.horizon = d.times.horizon
 	}
+
 	return &one
 }
 
@@ -99,12 +102,15 @@ func (d *devices) copyOf(k deviceKey) *device {
 func (d *devices) update(in *HandIn, id uint64, one *device) {
 	k := deviceKey{in.Owner, id}
 	d.noteFirstHorizon(k, one.horizon)
+
 	for len(one.openings) > 0 && d.prunes(in, id, one.openings[0], len(one.openings)) {
 		o := one.openings[0]
 		d.usage.charge(in.Owner, -o.bytes, -o.denied)
 		d.removeReceipts(k, o)
-		one.horizon, one.openings = max(one.horizon, o.born), one.openings[1:]
+		one.horizon = max(one.horizon, o.born)
+		one.openings = one.openings[1:]
 	}
+
 	d.put(k, *one)
 }
 
@@ -122,7 +128,9 @@ func (d *devices) chargeReceipt(owner Owner, o *opening, v wire.ID, refused bool
 	if refused {
 		denied = int64(deniedSize(v))
 	}
-	o.bytes, o.denied = o.bytes+ReceiptSize(v), o.denied+denied
+
+	o.bytes = o.bytes + ReceiptSize(v)
+	o.denied = o.denied + denied
 	d.usage.charge(owner, ReceiptSize(v), denied)
 }
 
@@ -146,6 +154,7 @@ func (t *deviceTimes) next(now int64) int64 {
 	if t.latest >= bound && t.latest-bound < int64(time.Minute) {
 		bound = t.latest + 1
 	}
+
 	t.latest = bound
 	return bound
 }
@@ -162,9 +171,11 @@ func (l *Ledger) HasDevice(o Owner, id uint64) bool {
 func (l *Ledger) Counted(owner Owner, s Sequence) bool {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
+
 	if l.deleted.at(s.Variable) != 0 {
 		s.Variable = hiddenName(s.Variable)
 	}
+
 	_, has := l.devices.liveReceipt(receiptKey{owner, s})
 	return has
 }
@@ -175,8 +186,10 @@ func (l *Ledger) Became(owner Owner, variable wire.ID, run crdt.Run, each func(c
 	if !run.Actor.IsOpening() {
 		return nil
 	}
+
 	l.mu.RLock()
 	defer l.mu.RUnlock()
+
 	r, _ := l.devices.liveReceipt(receiptKey{owner, Sequence{run.Actor, variable}})
 	return r.receipt.Became(run, Actor, each)
 }

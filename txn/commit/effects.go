@@ -33,30 +33,38 @@ func (v *variables) effectsOf(d Decision) (e effects, err error) {
 	if v.config.Effect == nil {
 		return e, errors.New("this ledger takes no operations on variables")
 	}
+
 	for _, o := range d.Ops {
 		if v.closedAt(o.Variable) != 0 {
 			return e, wire.ErrMissed // the block runs again, and a replica refuses the write
 		}
 	}
+
 	if len(d.Ops) == 1 {
 		o := d.Ops[0]
-		e.one, e.delta = true, Delta{Pos: v.progress.pos, Variable: o.Variable}
+		e.one = true
+		e.delta = Delta{Pos: v.progress.pos, Variable: o.Variable}
 		e.delta.Bytes, e.newOwn, err = v.effect(v.ownOf(o.Variable), d.Late, operationPast{op: o})
 		if err == nil {
 			e.global, err = v.globalOf(e.delta)
 		}
+
 		return e, err
 	}
+
 	e.own = make(map[wire.ID][]byte, len(d.Ops))
+
 	// In a late decision, each operation also observes the earlier operations of the same block. made collects their deltas.
 	// all has, for each variable, the own part as it was before each of them, by a name that the variable's type can ask for
 	// (wire.ChangeNames).
-	made, all := &era{}, map[wire.ID]*ownBefore{}
+	made := &era{}
+	all := map[wire.ID]*ownBefore{}
 	for _, o := range d.Ops {
 		own, ok := e.own[o.Variable]
 		if !ok {
 			own = v.ownOf(o.Variable)
 		}
+
 		past := operationPast{op: o, made: made}
 		if d.Late {
 			if all[o.Variable] == nil {
@@ -65,16 +73,19 @@ func (v *variables) effectsOf(d Decision) (e effects, err error) {
 			past.before = all[o.Variable]
 			past.change = past.before.names.Next(o.Op)
 		}
+
 		delta, newOwn, err := v.effect(own, d.Late, past)
 		if err != nil {
 			return effects{}, err
 		}
+
 		if past.change != 0 {
 			past.before.own[past.change] = own
 		}
 		if v.keepsOwn(o.Variable, delta) {
 			e.own[o.Variable] = newOwn
 		}
+
 		if len(delta) > 0 {
 			e.deltas = append(e.deltas, Delta{Pos: v.progress.pos, Variable: o.Variable, Bytes: delta})
 			if d.Late {
@@ -82,6 +93,7 @@ func (v *variables) effectsOf(d Decision) (e effects, err error) {
 			}
 		}
 	}
+
 	e.global, err = v.globalOf(e.deltas...)
 	return e, err
 }
@@ -100,21 +112,28 @@ func (v *variables) globalOf(deltas ...Delta) (global []GlobalChange, _ error) {
 			global = append(global, GlobalChange{Variable: d.Variable, Delta: d.Bytes})
 		}
 	}
+
 	if size := sizeOfChanges(global); size > MaxGlobalBytes {
-		return nil, fmt.Errorf("the changes of global variables have %d bytes, and those of one block may have %d. Split the block: %w", size, MaxGlobalBytes, wire.ErrTooLarge)
+		return nil, fmt.Errorf("the changes of global variables have %d bytes, and those of one block may have %d. Split the block: %w",
+			size, MaxGlobalBytes, wire.ErrTooLarge)
 	}
+
 	return global, nil
 }
 
 // effect calls the function of Config for one operation: that of Exact if it applies, else EffectAfter in a late decision,
 // and else Effect. That function only borrows own and the past. It gets a copy of the operation, which it may keep.
 func (v *variables) effect(own []byte, late bool, past operationPast) (delta, newOwn []byte, err error) {
-	variable, op := past.op.Variable, v.copies.of(past.op.Op, transientChunk)
+	variable := past.op.Variable
+	op := v.copies.of(past.op.Op, transientChunk)
 	var lentPast wire.Past
 	if late && v.config.EffectAfter != nil {
-		past.eras, past.object, past.blindOps = v.past.eras, v.config.Object, v.faults.blindOps
+		past.eras = v.past.eras
+		past.object = v.config.Object
+		past.blindOps = v.faults.blindOps
 		v.lentPast, lentPast = past, &v.lentPast
 	}
+
 	actor := v.actorOf(variable)
 	exact, err := v.exactLattice(variable, op, actor)
 	switch {
@@ -128,10 +147,12 @@ func (v *variables) effect(own []byte, late bool, past operationPast) (delta, ne
 	default:
 		delta, newOwn, err = v.config.Effect(variable, own, op)
 	}
+
 	v.lentPast = operationPast{}
 	if err != nil {
 		return nil, nil, fmt.Errorf("an operation on %v: %w", variable, err)
 	}
+
 	return delta, newOwn, nil
 }
 
@@ -145,6 +166,7 @@ func Exactly(entry []byte) []byte {
 	if len(entry) == 0 || entry[0] == 0 || entry[0] >= ExactFormat {
 		return entry
 	}
+
 	entry = bytes.Clone(entry)
 	entry[0] = ExactFormat
 	return entry

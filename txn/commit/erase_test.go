@@ -11,15 +11,20 @@ import (
 
 func TestAnErasureKeepsOutcomesAndChosenSlots(t *testing.T) {
 	t.Parallel()
-	r, place := newRig(Config{}), StateKey{Grain: key("ada").Grain, State: wire.PlaceState}
+
+	r := newRig(Config{})
+	place := StateKey{Grain: key("ada").Grain, State: wire.PlaceState}
 	d := write(attempt(r.one(Register{}).Client, 1, 1), place, Attempt{}, "7")
-	d.Reply, d.HasReply = []byte("Ada"), true
+	d.Reply = []byte("Ada")
+	d.HasReply = true
 	require.Equal(t, Committed, r.one(d).Code)
+
 	before := r.Remembered()
 	for range 2 {
 		require.Equal(t, Done, r.one(Erase{Grain: place.Grain, Replies: true}).Code)
 		require.Equal(t, Result{Code: AlreadyCommitted, Attempt: d.Attempt}, r.one(d))
 		require.Equal(t, before-len(d.Reply), r.Remembered())
+
 		var left []Write
 		r.Records(func(w Write) { left = append(left, w) })
 		require.Equal(t, []Write{{Key: HiddenPlace(place.Grain), Value: []byte("7")}}, left)
@@ -28,7 +33,8 @@ func TestAnErasureKeepsOutcomesAndChosenSlots(t *testing.T) {
 
 func TestTheLedgerNamesNoDeletedVariable(t *testing.T) {
 	c := newDepot(t)
-	id, phone := wire.NewID("words", "ada"), c.open(1)
+	id := wire.NewID("words", "ada")
+	phone := c.open(1)
 	phone.last.Variable = id
 	c.Apply(1, EncodeEntry(Logged{Silo: "down"}, Decision{Late: true})) // from now on deltas are kept, and so is their past
 	applied := phone.add("Lovelace")
@@ -59,6 +65,7 @@ func TestChangesOfADeletedVariableStayCounted(t *testing.T) {
 	c.hand(applied)
 	c.Apply(c.Pos()+1, EncodeEntry(Erase{Grain: wordsID, Variable: true}))
 	require.True(t, c.Counted(c.owner, applied.Sequence()))
+
 	c.away(func() { c.handIns.sweep(c.now) })
 	left := c.Tombstone(c.owner, 1)
 	require.EqualValues(t, 1, left.Counts()(applied.Sequence()))
@@ -71,15 +78,19 @@ func TestADeletionKeepsTheIndexOfThePast(t *testing.T) {
 	for pos := range uint64(300) {
 		want = append(want, Delta{Pos: pos, Variable: wordsID, Bytes: []byte{byte(pos)}})
 		e.add(Delta{Pos: pos, Variable: gone, Bytes: []byte("Lovelace")})
-		if e.add(want[pos]); pos%100 == 99 {
+		e.add(want[pos])
+
+		if pos%100 == 99 {
 			before := e.of(wordsID)
 			e.remove(gone)
 			require.Same(t, before, e.of(wordsID))
 			require.Nil(t, e.of(gone))
 		}
 	}
+
 	for _, at := range e.of(wordsID).at {
 		got = append(got, e.log.delta(at, wordsID))
 	}
+
 	require.Equal(t, want, got)
 }

@@ -25,14 +25,17 @@ func (e *eraser) apply(c Erase) Result {
 	if c.Variable {
 		e.deleteVariable(c.Grain)
 	}
+
 	e.records.move(StateKey{Grain: c.Grain, State: wire.PlaceState}, HiddenPlace(c.Grain))
 	if c.Replies {
 		e.outcomes.dropAllReplies()
 	}
+
 	if c.Reasons {
 		next := e.devices.dropReasons(c.From)
 		return Result{Code: Done, Reply: []byte(next), HasReply: next != ""}
 	}
+
 	return Result{Code: Done}
 }
 
@@ -42,6 +45,7 @@ func (e *eraser) deleteVariable(v wire.ID) {
 	if e.deleted.at(v) != 0 {
 		return
 	}
+
 	e.deleted.add(v.Kind(), TagOf(v), e.progress.pos)
 	e.variables.remove(v)
 	e.taps.remove(v)

@@ -57,7 +57,10 @@ type Unknown struct {
 
 func (e *Unknown) Error() string {
 	if e.Variable != "" {
-		return fmt.Sprintf("an entry of the ledger changes variable %q, which this build does not have: start the silo with a build whose Config.Grains has it", e.Variable)
+		return fmt.Sprintf("an entry of the ledger changes variable %q, which this build does not have: "+
+			"start the silo with a build whose Config.Grains has it", e.Variable)
 	}
-	return fmt.Sprintf("an entry of the ledger has format %d, this build knows formats up to %d: start the silo with the build that the others have, or a newer one", e.Format, newestFormat)
+
+	return fmt.Sprintf("an entry of the ledger has format %d, this build knows formats up to %d: "+
+		"start the silo with the build that the others have, or a newer one", e.Format, newestFormat)
 }

@@ -25,9 +25,11 @@ func fillingOf[L crdt.Lattice[L]](codec wire.Codec[L], draft L, fits uint64) fil
 // A log of a release has to give the results that it gave there.
 func TestOnlyExactEntriesRefuseAnAmountBeyondTheRow(t *testing.T) {
 	t.Parallel()
+
 	const third = math.MaxUint64 / 3 // three fill a row to its end
 	as, grows := crdt.NewDraft().Actor, crdt.CodecOf(crdt.DecodeGCounter)
-	counter, gcounter := variable.CounterKind(variable.Counter("v")), variable.GCounterKind(variable.GCounter("v"))
+	counter := variable.CounterKind(variable.Counter("v"))
+	gcounter := variable.GCounterKind(variable.GCounter("v"))
 	for name, c := range map[string]filling{
 		"up":         {counter, crdt.CounterOp{N: third}.Append(nil), 3},
 		"down":       {counter, crdt.CounterOp{N: math.MinInt64}.Append(nil), 1},
@@ -48,21 +50,26 @@ func TestOnlyExactEntriesRefuseAnAmountBeyondTheRow(t *testing.T) {
 				Effect: func(_ wire.ID, own, op []byte) ([]byte, []byte, error) { return lattice.Effect(Actor, own, op) },
 				Exact:  func(wire.ID, []byte) (wire.ExactLattice, error) { return lattice.(wire.ExactLattice), lookup },
 			})
+
 			apply := func(entry []byte) Result {
 				results, err := DecodeResults(l.Apply(l.Pos()+1, entry))
 				require.NoError(t, err)
 				return results[0]
 			}
+
 			block := func() []byte {
 				return EncodeEntry(Decision{Attempt: attempt(1, l.Pos(), 1), Ops: []Operation{{Variable: wire.NewID("v", ""), Op: c.op}}})
 			}
 			apply(EncodeEntry(Register{}))
+
 			for range c.fits {
 				require.Equal(t, Committed, apply(Exactly(block())).Code)
 			}
+
 			refused := apply(Exactly(block()))
 			require.Equal(t, Invalid, refused.Code)
-			require.Equal(t, "an operation on v: the counter has no room left for the amount: use a smaller amount, or another variable: the message is too large",
+			require.Equal(t,
+				"an operation on v: the counter has no room left for the amount: use a smaller amount, or another variable: the message is too large",
 				refused.Reason, "the text is a part of the ledger's hash")
 			require.Equal(t, Committed, apply(block()).Code)
 

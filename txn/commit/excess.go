@@ -37,14 +37,18 @@ func (l *Ledger) Excess(zero *Ledger, limit int) (forget []Command) {
 	numbers, bytes := map[Owner]int{}, map[Owner]int{}
 	for n := range clients.numbers() {
 		c, _ := clients.get(n)
+
 		// Only principals have this quota. Numbers without an owner, and the silos' own (Silos, Blocks), are left alone.
-		if c.owner, _ = zero.Owner(n); c.owner != (Owner{}) && c.owner != Silos && c.owner != Blocks {
+		c.owner, _ = zero.Owner(n)
+		if c.owner != (Owner{}) && c.owner != Silos && c.owner != Blocks {
 			all = append(all, numbered{n, c})
 			numbers[c.owner]++
 			bytes[c.owner] += c.cost() - clientCost
 		}
 	}
+
 	slices.SortFunc(all, byQuiet)
+
 	// The quietest come first. End takes a client's number and its outcomes, and Confirm only the outcomes.
 	for _, c := range all {
 		switch {
@@ -57,7 +61,9 @@ func (l *Ledger) Excess(zero *Ledger, limit int) (forget []Command) {
 		default:
 			continue
 		}
+
 		bytes[c.owner] -= c.cost() - clientCost
 	}
+
 	return forget
 }

@@ -30,8 +30,10 @@ type feed struct {
 func (l *Ledger) Feed(key StateKey, tell func(Fed)) (cancel func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	l.feed = &feed{key: key, tell: tell}
 	l.tellFeed(nil, true)
+
 	return func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()
@@ -54,8 +56,10 @@ func (f *feed) send(fed Fed, record []byte) {
 	if rewritten {
 		fed.Gap, f.record = fed.Gap || f.record == "", string(record)
 	}
+
 	if f.record != "" && (len(fed.Deltas) > 0 || fed.Gap || rewritten) {
-		fed.Deltas, fed.Record = slices.Clone(fed.Deltas), f.record
+		fed.Deltas = slices.Clone(fed.Deltas)
+		fed.Record = f.record
 		f.tell(fed)
 	}
 }

@@ -26,17 +26,20 @@ func TestGoldenBytes(t *testing.T) {
 		entries = append(entries, EncodeEntry(c...))
 		return EncodeEntry(c...)[1:]
 	}
+
 	for _, encode := range []any{
 		func(a Register, b Inquire, c Confirm, d End, e Logged, f Left) []byte { return entry(a, b, c, d, e, f) },
 		func(a Finish, b Abort, c Peek, d Settled) []byte {
-			a.Counted, a.Hashed = false, false
+			a.Counted = false
+			a.Hashed = false
 			return entry(a, b, c, d)
 		},
 		func(d Decision) []byte { return entry(d) },
 		func(p Prepare) []byte { return entry(p) },
 		func(c Conclude) []byte {
 			slices.Sort(c.Participants)
-			c.Counted, c.Hashed = false, false
+			c.Counted = false
+			c.Hashed = false
 			return entry(c)
 		},
 		func(h HandIn) []byte {
@@ -45,19 +48,29 @@ func TestGoldenBytes(t *testing.T) {
 				h.Changes[i].Group = Group{}
 				h.Changes[i].Last += h.Changes[i].After
 			}
+
 			h.Changes = append(h.Changes, h.Changes[len(h.Changes)/2:]...)
 			return entry(h)
 		},
 	} {
 		decodetest.Golden(t, "Entry", encode, func(b []byte) ([]Command, error) { return DecodeEntry(append([]byte{formatV5}, b...)) })
 	}
+
 	decodetest.Golden(t, "Entry/deletion", func() []byte { return EncodeEntry(deletion(attempt(1, 2, 1), key("a"), attempt(1, 1, 1)))[1:] },
 		func(b []byte) ([]Command, error) { return DecodeEntry(append([]byte{formatV6}, b...)) })
 	decodetest.Golden(t, "Entry/erasure", func(c Erase) []byte { return EncodeEntry(c)[1:] },
 		func(b []byte) ([]Command, error) { return DecodeEntry(append([]byte{formatV7}, b...)) })
+
 	decodetest.Golden(t, "Entry/counted", func() []byte {
-		return EncodeEntry(Conclude{Decision{Attempt: attempt(1, 5, 1)}, []int{1}, Sum{2}, true, false}, Finish{attempt(1, 5, 1), true, Sum{2}, true, false})[1:]
+		return EncodeEntry(Conclude{
+			Decision{Attempt: attempt(1, 5, 1)},
+			[]int{1},
+			Sum{2},
+			true,
+			false,
+		}, Finish{attempt(1, 5, 1), true, Sum{2}, true, false})[1:]
 	}, func(b []byte) ([]Command, error) { return DecodeEntry(append([]byte{formatV7}, b...)) })
+
 	decodetest.Golden(t, "Entry/hashed", func() []byte {
 		return EncodeEntry(Conclude{Decision{Attempt: attempt(1, 5, 1)}, []int{1}, Sum{2}, true, true}, Finish{attempt(1, 5, 1), true, Sum{2}, true, true})[1:]
 	}, func(b []byte) ([]Command, error) { return DecodeEntry(append([]byte{formatV8}, b...)) })
@@ -73,24 +86,33 @@ func TestGoldenBytes(t *testing.T) {
 		c := Change{Opening: Opening{Name: crdt.FirstOpening, Born: 1}, Variable: wire.NewID("k", "v"), Number: 1, Group: g}
 		return HandIn{Changes: []Change{c}}.Append(nil)
 	}, DecodeHandIn)
+
 	decodetest.Golden(t, "Results", func(rs []Result) []byte { return EncodeResults(rs)[1:] },
 		func(b []byte) ([]Result, error) { return DecodeResults(append([]byte{formatV1}, b...)) })
 	decodetest.Golden(t, "Tombstone", (*Tombstone).Append, DecodeTombstone)
+
 	decodetest.Golden(t, "DeviceRecord", func() []byte {
 		return deviceRecord{deviceKey{id: 7}, device{openings: []opening{{name: crdt.FirstOpening, bytes: 90, denied: 1}}}, true}.body(nil)
-	}, func(b []byte) (r deviceRecord, err error) { err = takeDeviceRecord(b, &r); return r, err })
+	}, func(b []byte) (r deviceRecord, err error) {
+		err = takeDeviceRecord(b, &r)
+		return r, err
+	})
+
 	decodetest.Golden(t, "Ties", (*Ties).Append, DecodeTies)
 	decodetest.Golden(t, "ListQuery", (*ListQuery).Append, DecodeListQuery)
 	decodetest.Golden(t, "ListPage", (*ListPage).Append, DecodeListPage)
 	decodetest.Golden(t, "Circle", (*circle).body, decodeCircle)
 	decodetest.Golden(t, "CircleQueue", (*circleQueue).body, decodeCircleQueue)
 	decodetest.Golden(t, "Seats", (*seats).body, decodeSeats)
+
 	decodetest.Golden(t, "Handed", func(h Handed) []byte {
 		for i := range h.Sequences {
 			if r := &h.Sequences[i].Receipt; r.Count > 0 {
-				r.Folds, r.Newest = []Fold{{1, 3, 7}}, Fold{4, 9, 20}
+				r.Folds = []Fold{{1, 3, 7}}
+				r.Newest = Fold{4, 9, 20}
 			}
 		}
+
 		return h.Append(nil)
 	}, DecodeHanded)
 
@@ -102,13 +124,17 @@ func TestGoldenBytes(t *testing.T) {
 				b[i] ^= flip
 				commands, err := DecodeEntry(b)
 				if b[0] > formatV5 { // the sum is that of the release whose newest format this is
-					commands, err = nil, fmt.Errorf("commit: entry: %s", strings.Replace((&Unknown{Format: int(b[0])}).Error(), fmt.Sprint("up to ", newestFormat), "up to 5", 1))
+					commands = nil
+					err = fmt.Errorf("commit: entry: %s",
+						strings.Replace((&Unknown{Format: int(b[0])}).Error(), fmt.Sprint("up to ", newestFormat), "up to 5", 1))
 				}
+
 				fmt.Fprintf(&said, "%x %v", EncodeEntry(commands...), err)
 				b[i] ^= flip
 			}
 		}
 	}
+
 	require.Equal(t, "4b8b34077975bc12", fmt.Sprintf("%x", said.Sum64()))
 }
 
@@ -117,20 +143,27 @@ func TestGoldenBytes(t *testing.T) {
 func TestGoldenBytesOfASnapshot(t *testing.T) {
 	c := newDepot(t)
 	d := write(attempt(1, 2, 1), key("a"), Attempt{}, "v")
-	d.Reply, d.HasReply, d.Late, d.Call = []byte("reply"), true, true, attempt(1, 3, 1)
+	d.Reply = []byte("reply")
+	d.HasReply = true
+	d.Late = true
+	d.Call = attempt(1, 3, 1)
 	c.Apply(1, EncodeEntry(Register{c.owner}, Logged{Silo: "a"}))
 	c.Apply(2, EncodeEntry(d, Confirm{1, 1}, Logged{"a", 1}, Prepare{write(attempt(1, 4, 1), key("b"), Attempt{}, "w"), 2, Sum{1}},
 		Conclude{Decision{Attempt: attempt(1, 5, 1)}, []int{1, 2}, Sum{2}, false, false}))
 	c.devices.times.horizon, c.devices.times.skipped = 5, 6
 	c.handIn(HandIn{Device: 7, Shared: true, Changes: []Change{c.open(7).add("x")}})
+
 	retag := func(b []byte, to func(uint64) uint64) (out []byte) {
 		for len(b) > 0 {
 			tag, n := binary.Uvarint(b)
 			body, size := protowire.ConsumeBytes(b[n:])
-			out, b = protowire.AppendBytes(binary.AppendUvarint(out, to(tag)), body), b[n+size:]
+			out = protowire.AppendBytes(binary.AppendUvarint(out, to(tag)), body)
+			b = b[n+size:]
 		}
+
 		return out
 	}
+
 	golden := func(name, magic string) {
 		decodetest.Golden(t, name, func() []byte {
 			return retag(snapshotBytes(t, c.Ledger)[len(magic):], func(tag uint64) uint64 { return tag<<3 | 2 })
@@ -141,6 +174,7 @@ func TestGoldenBytesOfASnapshot(t *testing.T) {
 			return bytes.Equal(b, snapshotBytes(t, l)), err
 		})
 	}
+
 	golden("Snapshot", snapshotMagicSpans)
 	c.Apply(c.Pos()+1, EncodeEntry(Conclude{Decision{Attempt: attempt(1, 6, 1)}, []int{2}, Sum{3}, true, false}))
 	golden("Snapshot/tallies", snapshotMagicTally)
@@ -148,6 +182,7 @@ func TestGoldenBytesOfASnapshot(t *testing.T) {
 		From:    RegionID{"us", "d", "d", 1},
 		Entries: []GlobalEntry{{Serial: Serial{9, 1, 2}, Changes: []GlobalChange{{Variable: wire.NewID("g", "k"), Delta: []byte("delta")}}}},
 	}))
+
 	golden("Snapshot/region", snapshotMagicRegion)
 	c.Apply(c.Pos()+1, EncodeEntry(Conclude{Decision{Attempt: attempt(1, 7, 1)}, []int{2}, Sum{4}, true, true}))
 	golden("Snapshot/hashes", snapshotMagicRegion)

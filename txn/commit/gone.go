@@ -42,10 +42,12 @@ func (g goneDevices) has(k deviceKey) bool {
 // skipped, so that no device ages by it. touched is a time without those jumps, and touched+skipped is comparable with now.
 func (d *devices) forgetOld(now int64) {
 	since := now - d.times.swept
-	if d.times.swept = now; max(since, -since) > jumpTime {
+	d.times.swept = now
+	if max(since, -since) > jumpTime {
 		d.times.skipped += since
 		return
 	}
+
 	before := now - int64(DeviceTime)
 	var gone goneDevices
 	view[deviceKey, device]{d.all.base, d.all.over}.all(func(k deviceKey, one device) bool {
@@ -54,14 +56,17 @@ func (d *devices) forgetOld(now int64) {
 		}
 		return true
 	})
+
 	for _, r := range gone {
 		for _, o := range r.openings {
 			d.usage.charge(r.owner, -o.bytes, -o.denied)
 			d.times.horizon = max(d.times.horizon, o.born)
 		}
+
 		d.all.remove(r.deviceKey)
 		d.usage.add(r.owner, -1, -DeviceSize)
 	}
+
 	d.gone = append(gone, d.gone...)
 	slices.SortFunc(d.gone, func(a, b deviceRecord) int { return a.compare(b.deviceKey) })
 }
@@ -83,15 +88,18 @@ func (d *devices) purge(k deviceKey) (wasGone bool) {
 	if !is {
 		return false
 	}
+
 	d.putTombstone(k.stateKey(), d.tombstoneOf(k))
 	for _, o := range d.gone[at].openings {
 		d.removeReceipts(k, o)
 	}
+
 	if at == 0 && len(d.gone) > 1 {
 		d.gone = d.gone[1:]
 	} else {
 		d.gone = slices.Concat(d.gone[:at], d.gone[at+1:])
 	}
+
 	return true
 }
 
@@ -101,13 +109,16 @@ func (d *capturedDevices) withTombstones(states view[StateKey, state]) view[Stat
 	if d.rows == nil || len(d.gone) == 0 {
 		return states
 	}
+
 	all := table[StateKey, state]{base: states.base, over: map[StateKey]change[state]{}}
 	maps.Copy(all.over, states.over)
+
 	for _, r := range d.gone {
 		stored, _ := all.get(r.stateKey())
 		t, _ := DecodeTombstone(stored.value)
 		t = t.with(r.device).counting(r, d.rows)
 		all.put(r.stateKey(), state{value: t.Append(nil)})
 	}
+
 	return view[StateKey, state]{all.base, all.over}
 }

@@ -21,32 +21,41 @@ func TestNobodySeesHowManyDevicesAreBuried(t *testing.T) {
 	const n = 2000
 	lazy := newDepot(t)
 	eager := &depot{t: t, Ledger: deviceLedger(), owner: lazy.owner}
+
 	var all []Change
 	for device := range uint64(n) {
 		all = append(all, lazy.open(device+1).add("x"))
 	}
+
 	hand := func(changes ...Change) {
-		before, entry := len(lazy.rowKeys()), EncodeEntry(HandIn{Owner: lazy.owner, Now: lazy.now, Changes: changes})
+		before := len(lazy.rowKeys())
+		entry := EncodeEntry(HandIn{Owner: lazy.owner, Now: lazy.now, Changes: changes})
 		require.Equal(t, eager.Apply(eager.Pos()+1, entry), lazy.Apply(lazy.Pos()+1, entry))
 		require.Less(t, before-len(lazy.rowKeys()), 3*300)
+
 		for len(eager.devices.gone) > 0 {
 			eager.devices.purgeSome()
 		}
+
 		require.Equal(t, eager.written(), lazy.written())
 		require.Equal(t, eager.tombstone(n), lazy.tombstone(n))
 		require.Equal(t, eager.Receipts(TagOf(wordsID)), lazy.Receipts(TagOf(wordsID)))
 		require.Equal(t, eager.Counted(lazy.owner, all[n-1].Sequence()), lazy.Counted(lazy.owner, all[n-1].Sequence()))
 	}
+
 	for hand(all...); len(lazy.devices.gone) == 0; hand() {
 		lazy.now += jumpTime
 	}
+
 	namesake := lazy.open(n + 1)
 	namesake.last.Opening.Name = all[n-5].Opening.Name
 	hand(all[n-2], lazy.open(n-2).add("back"), lazy.open(n+2).remove(all[n-4]), namesake.add("y"))
 	require.NotEmpty(t, lazy.devices.gone)
+
 	for range n / 256 {
 		hand()
 	}
+
 	require.Len(t, lazy.rowKeys(), 3*3)
 }
 
@@ -55,6 +64,7 @@ func TestNoRowNamesADeletedVariable(t *testing.T) {
 	c.hand(c.open(1).add("gone, and not buried"))
 	c.away(func() { c.handIns.sweep(c.now) })
 	require.Len(t, c.devices.gone, 1)
+
 	c.Apply(c.Pos()+1, EncodeEntry(Erase{Grain: wordsID, Variable: true}))
 	require.Empty(t, c.rowKeys())
 }
@@ -69,6 +79,7 @@ func TestBecameChangesNothing(t *testing.T) {
 		return c.Became(c.owner, wordsID, crdt.Run{Actor: one.Opening.Name, From: 1, To: 1}, func(r crdt.Run) { got = append(got, r) })
 	}
 	require.NoError(t, became())
+
 	c.away(func() { c.handIns.sweep(c.now) })
 	before := c.rowKeys()
 	require.ErrorIs(t, became(), ErrNameLost)

@@ -39,9 +39,11 @@ func Units(changes []Change) iter.Seq[[]Change] {
 			for n < len(rest) && rest[n].Group.Follows(rest[n-1].Group) {
 				n++
 			}
+
 			if !yield(rest[:n:n]) {
 				return
 			}
+
 			rest = rest[n:]
 		}
 	}
@@ -62,18 +64,23 @@ func (h *pendingHandIn) takeGroup(group []Change) {
 				a.Stop = CauseForked
 			}
 		}
+
 		return
 	}
+
 	var effects []effect
+
 	// An applied group is counted all at once. So if some of its changes are counted already, those were refused, and the
 	// rest is refused too.
 	refusal := effect{cause: CauseInvalid, reason: "another change of its group was refused"}
 	if len(next) == len(group) {
 		effects, refusal = h.try(group)
 	}
+
 	if h.progress.halted != nil {
 		return
 	}
+
 	// Remember which variables have changed together, for their Ties. A refused group has changed none.
 	h.groups.add(h.Owner, changedBy(group, effects), h.progress.pos, h.devices.times.believed(h.Now))
 	for i, c := range next {
@@ -94,6 +101,7 @@ func changedBy(group []Change, effects []effect) (changed []Tie) {
 			changed = append(changed, Tie{Variable: TagOf(id), Family: FamilyOf(id.Kind())})
 		}
 	}
+
 	return changed
 }
 
@@ -108,13 +116,17 @@ func (h *pendingHandIn) uncounted(group []Change) (next []*Change, forked bool) 
 		if !moved {
 			end = a.Receipt
 		}
-		if forked = forked || a.Stop != 0; a.Receipt.has(c) {
+
+		forked = forked || a.Stop != 0
+		if a.Receipt.has(c) {
 			continue
 		}
+
 		forked = forked || !end.precedes(c)
 		end.advance(c)
 		next, ends[c.Sequence()] = append(next, c), end
 	}
+
 	return next, forked
 }
 
@@ -125,6 +137,7 @@ func (h *pendingHandIn) try(group []Change) (effects []effect, refusal effect) {
 			return nil, effect{cause: c.Refusal, reason: c.Reason}
 		}
 	}
+
 	owns := map[wire.ID][]byte{}
 	for i := range group {
 		c := &group[i]
@@ -132,16 +145,21 @@ func (h *pendingHandIn) try(group []Change) (effects []effect, refusal effect) {
 		if !changed {
 			own = h.variables.ownOf(c.Variable)
 		}
+
 		e := h.effectOf(c, own)
 		if e.cause != 0 {
 			return nil, e
 		}
+
 		// Later changes may have observed this one, and need its fold to translate those dots. The receipt is put back on return.
 		r := &h.answerOf(c).Receipt
 		defer func(before Receipt) { *r = before }(*r)
+
 		r.fold(e.fold)
 		r.advance(c)
-		effects, owns[c.Variable] = append(effects, e), e.own
+		effects = append(effects, e)
+		owns[c.Variable] = e.own
 	}
+
 	return effects, effect{}
 }

@@ -33,7 +33,10 @@ func TestAGroupIsAppliedOnceAndObservesItself(t *testing.T) {
 
 func TestOneRefusalRefusesTheGroup(t *testing.T) {
 	for cause, spoil := range map[Cause]func(*Change){
-		CauseDenied:  func(c *Change) { c.Op, c.Refusal = nil, CauseDenied },
+		CauseDenied: func(c *Change) {
+			c.Op = nil
+			c.Refusal = CauseDenied
+		},
 		CauseInvalid: func(c *Change) { c.Op = []byte{0xff} },
 	} {
 		t.Run("", func(t *testing.T) {
@@ -56,6 +59,7 @@ func TestAGroupWithAGapIsNotCounted(t *testing.T) {
 	group := grouped(a.add("x"), b.add("y"))
 	require.Equal(t, CauseForked, c.hand(group[0]).Stop)
 	require.Equal(t, CauseForked, c.hand(group...).Stop)
+
 	c.holds()
 	c.hand(before)
 	c.hand(group...)
@@ -68,8 +72,11 @@ func TestTheRestOfAGroupIsRefused(t *testing.T) {
 	a := c.open(1)
 	group := grouped(a.add("x"), a.add("y"))
 	void := group[0]
-	void.Group, void.Op, void.Refusal = Group{}, nil, CauseInvalid
+	void.Group = Group{}
+	void.Op = nil
+	void.Refusal = CauseInvalid
 	c.hand(void)
 	require.EqualValues(t, 2, c.hand(group...).Receipt.Count)
+
 	c.holds()
 }

@@ -66,9 +66,11 @@ func (s *handIns) apply(c HandIn) Result {
 	if s.config.EffectAs == nil {
 		return invalid("this ledger takes no changes of devices")
 	}
+
 	s.sweep(c.Now)
 	s.devices.purgeSome()
 	hidden := c.Hide(func(v wire.ID) bool { return s.deleted.at(v) != 0 }) // its silo may have been behind
+
 	h := &pendingHandIn{HandIn: c, handIns: s, copies: map[uint64]*device{}, answers: map[Sequence]*pendingAnswer{}, deltas: map[wire.ID][][]byte{}}
 	for unit := range Units(c.Changes) {
 		if unit[0].Grouped() {
@@ -76,11 +78,14 @@ func (s *handIns) apply(c HandIn) Result {
 		} else {
 			h.take(&unit[0])
 		}
+
 		if s.progress.halted != nil || s.storeErr() != nil { // a receipt may have been missed
 			return Result{}
 		}
+
 		h.noteFailures(unit)
 	}
+
 	answer := h.finish()
 	hidden.Reveal(&answer)
 	return Result{Code: Done, Reply: answer.Append(nil), HasReply: true}
@@ -91,8 +96,10 @@ func (s *handIns) sweep(now int64) {
 	if !s.devices.sweepIsDue(now) {
 		return
 	}
+
 	owners := s.usage.owners() // before some lose their last device
 	s.devices.sweep(now)
+
 	for _, o := range owners { // the order makes no difference
 		s.groups.expire(o, s.devices.times.believed(now), s.usage.hasDevices(o))
 	}
@@ -104,6 +111,7 @@ func (h *pendingHandIn) finish() Handed {
 	for _, d := range answer.Deltas {
 		h.variables.publish(d)
 	}
+
 	for _, a := range h.order {
 		// Before is the count before this hand-in. If it is 0, the receipt is new.
 		if a.Receipt.Count > a.Before {
@@ -112,16 +120,21 @@ func (h *pendingHandIn) finish() Handed {
 		a.Receipt = a.Receipt.since(a.first)
 		answer.Sequences = append(answer.Sequences, a.Answered)
 	}
+
 	for id, d := range h.copies { // in any order: each concerns its own receipts
 		// answerOf has added an opening for each change. One that has got no receipt is charged no bytes, and is not kept.
-		if d.openings = slices.DeleteFunc(d.openings, func(o opening) bool { return o.bytes == 0 }); len(d.openings) == 0 {
+		d.openings = slices.DeleteFunc(d.openings, func(o opening) bool { return o.bytes == 0 })
+		if len(d.openings) == 0 {
 			continue
 		}
+
 		if id == h.Device {
 			answer.Newest = d.openings[len(d.openings)-1].born
 		}
+
 		h.devices.update(&h.HandIn, id, d)
 	}
+
 	return answer
 }
 
@@ -149,22 +162,28 @@ func (h *pendingHandIn) take(c *Change) {
 
 // count applies the next change of a sequence, or notes its refusal.
 func (h *pendingHandIn) count(c *Change, a *pendingAnswer, e effect) {
-	r, cause, reason := &a.Receipt, e.cause, e.reason
+	r := &a.Receipt
+	cause := e.cause
+	reason := e.reason
+
 	// A refusal at the start of a sequence makes a new receipt. That has a quota, because a device can name any number of
 	// variables that it may not write.
 	if cause != 0 && r.Count == 0 && !h.usage.hasRoomForRefusal(h.Owner) {
 		a.Stop, a.Reason = cause, reason
 		return
 	}
+
 	if cause != 0 {
 		r.refuse(cause, reason)
 	} else {
 		h.takeEffect(c, r, e)
 	}
+
 	if r.Count == 0 {
 		d := h.device(c.Opening.Device)
 		h.devices.chargeReceipt(h.Owner, &d.openings[d.find(c.Opening.Name)], c.Variable, cause != 0)
 	}
+
 	r.advance(c)
 }
 
@@ -179,6 +198,7 @@ func (h *pendingHandIn) answerOf(c *Change) *pendingAnswer {
 		}
 		return a
 	}
+
 	known, has := h.receipt(c.Sequence())
 	a = &pendingAnswer{Answered{Sequence: c.Sequence(), Receipt: known.receipt, Before: known.receipt.Count}, c}
 	h.answers[c.Sequence()], h.order = a, append(h.order, a)
@@ -195,6 +215,7 @@ func (h *pendingHandIn) answerOf(c *Change) *pendingAnswer {
 		at, _ = slices.BinarySearchFunc(d.openings, c.Opening.Born, func(o opening, born int64) int { return cmp.Compare(o.born, born) })
 		d.openings = slices.Insert(d.openings, at, opening{name: c.Opening.Name, born: c.Opening.Born})
 	}
+
 	o := &d.openings[at]
 	o.touched, o.shared = h.devices.times.believed(h.Now), o.shared || h.Shared
 	return a
@@ -221,6 +242,7 @@ func (h *pendingHandIn) effectOf(c *Change, own []byte) effect {
 	if h.variables.actorOf(c.Variable) != Actor { // a device expects its dots to become those of Actor
 		return effect{cause: CauseInvalid, reason: "the variable is global, so a device can only read it. Write it through a grain"}
 	}
+
 	// The type calls Became for each run of observed dots, and cuts timestamps down to Latest. It reports in Found what the
 	// change does: the range of the ledger's dots that it has used (after First, up to Last), and its edits of texts and
 	// lists.
@@ -245,6 +267,7 @@ func (h *pendingHandIn) effectOf(c *Change, own []byte) effect {
 	case found.Last-found.First != c.Last-c.After: // a fold maps dots one to one
 		return effect{cause: CauseInvalid, reason: "it has another number of dots than on its device"}
 	}
+
 	return effect{delta: delta, own: newOwn, fold: Fold{c.After, c.Last, found.First}}
 }
 
@@ -257,6 +280,7 @@ func (s *handIns) effectAs(variable wire.ID, own, op []byte, n *crdt.Naming) (de
 	if exact != nil {
 		return exact.EffectExactly(Actor, own, op, nil, n)
 	}
+
 	return s.config.EffectAs(variable, own, op, n)
 }
 
@@ -278,13 +302,16 @@ func (h *pendingHandIn) became(variable wire.ID, run crdt.Run, each func(crdt.Ru
 	if !run.Actor.IsOpening() {
 		return nil
 	}
+
 	s := Sequence{run.Actor, variable}
 	if a := h.answers[s]; a != nil {
 		return a.Receipt.Became(run, Actor, each)
 	}
+
 	if h.observed.Sequence != s {
 		h.observed, _ = h.receipt(s)
 	}
+
 	return h.observed.receipt.Became(run, Actor, each)
 }
 
@@ -299,7 +326,9 @@ func (h *pendingHandIn) joined() (deltas []Delta) {
 			}
 			all[0] = sum.State()
 		}
+
 		deltas = append(deltas, Delta{Pos: h.progress.pos, Variable: v, Bytes: all[0]})
 	}
+
 	return deltas
 }

@@ -27,12 +27,14 @@ func (h *pendingHandIn) noteFailures(changes []Change) {
 		if len(c.Op) == 0 || h.tookEffect(c) {
 			continue
 		}
+
 		if h.failed == nil {
 			h.failed = map[wire.ID]*failures{}
 		}
 		if h.failed[c.Variable] == nil {
 			h.failed[c.Variable] = &failures{}
 		}
+
 		f := h.failed[c.Variable]
 		f.unread = append(f.unread, c.Op)
 	}
@@ -43,6 +45,7 @@ func (h *pendingHandIn) tookEffect(c *Change) bool {
 	if a == nil || a.Stop != 0 || !a.Receipt.has(c) {
 		return false
 	}
+
 	_, refused := a.Receipt.Refused(c.Number)
 	return !refused
 }
@@ -55,19 +58,23 @@ func (h *pendingHandIn) orphaned(variable wire.ID, found []crdt.Footprint) bool 
 	if f == nil || len(found) == 0 {
 		return false
 	}
+
 	for _, op := range f.unread {
 		var n crdt.Naming
 		own := h.variables.ownOf(variable)
 		_, _, _ = h.config.EffectAs(variable, own, bytes.Clone(op), &n) // what it has found until an error counts too
+
 		for _, s := range n.Found.Sequences {
 			f.inserted.Join(&s.Made)
 		}
 	}
+
 	f.unread = nil
 	for _, s := range found {
 		if s.BuildsOn(&f.inserted) {
 			return true
 		}
 	}
+
 	return false
 }

@@ -39,6 +39,7 @@ func (d *typing) splice(m *maker, pos, remove int, insert string) Change {
 	c := &m.last
 	c.Number, c.Previous, c.Op = c.Number+1, c.Sum, delta.Append(nil)
 	c.Seal()
+
 	return *c
 }
 
@@ -47,13 +48,16 @@ func (d *typing) hand(changes ...Change) Answered {
 	results, err := DecodeResults(d.Apply(d.Pos()+1, EncodeEntry(HandIn{Owner: OwnerOf("ada"), Device: 1, Now: 100, Changes: changes})))
 	require.NoError(d.t, err)
 	require.Equal(d.t, Done, results[0].Code, results[0].Reason)
+
 	handed, err := DecodeHanded(results[0].Reply)
 	require.NoError(d.t, err)
+
 	d.Drain(func(one Delta) {
 		delta, err := crdt.DecodeText(one.Bytes)
 		require.NoError(d.t, err)
 		d.state.Join(delta)
 	})
+
 	return handed.Sequences[len(handed.Sequences)-1]
 }
 
@@ -70,22 +74,29 @@ func TestAnEditFailsWithWhatItBuildsOn(t *testing.T) {
 		"forgotten":      {func(d *typing, c *Change) { c.Opening.Device, d.devices.times.horizon = 2, c.Opening.Born }, true},
 		"refused before": {func(d *typing, c *Change) {
 			denied := *c
-			denied.Op, denied.Refusal = nil, CauseDenied
+			denied.Op = nil
+			denied.Refusal = CauseDenied
 			d.hand(denied)
 		}, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			d, m := newTyping(t), bornAt(3)
+			d := newTyping(t)
+			m := bornAt(3)
 			d.hand(d.splice(bornAt(1), 0, 0, "-"))
 			first := d.splice(bornAt(2), 1, 0, "ab")
-			attached, toThat, deletes := d.splice(m, 3, 0, "c"), d.splice(m, 4, 0, "d"), d.splice(m, 1, 1, "")
-			innocent, partner := d.splice(m, 0, 1, ""), d.splice(m, 3, 0, "e")
-			innocent.Group, partner.Group = Group{7, 0, 2}, Group{7, 1, 2}
+			attached := d.splice(m, 3, 0, "c")
+			toThat := d.splice(m, 4, 0, "d")
+			deletes := d.splice(m, 1, 1, "")
+			innocent := d.splice(m, 0, 1, "")
+			partner := d.splice(m, 3, 0, "e")
+			innocent.Group = Group{7, 0, 2}
+			partner.Group = Group{7, 1, 2}
 			elsewhere := d.splice(m, 0, 0, ">")
 
 			c.before(d, &first)
 			got := d.hand(first, attached, toThat, deletes, innocent, partner, elsewhere).Receipt
 			require.EqualValues(t, 6, got.Count)
+
 			if c.fails {
 				require.Equal(t, []Refusal{{1, 5, CauseInvalid, crdt.Orphaned}}, got.Refusals)
 				require.Equal(t, ">-", d.state.Value())

@@ -76,23 +76,28 @@ func (c *depot) hand(changes ...Change) Answered {
 
 // handIn returns the answer for the last sequence. The ledger is replaced by its snapshot now and then.
 func (c *depot) handIn(h HandIn) Answered {
-	h.Owner, h.Now = c.owner, c.now
+	h.Owner = c.owner
+	h.Now = c.now
 	results, err := DecodeResults(c.Apply(c.Pos()+1, EncodeEntry(h)))
 	require.NoError(c.t, err)
 	require.Equal(c.t, Done, results[0].Code, results[0].Reason)
+
 	handed, err := DecodeHanded(results[0].Reply)
 	require.NoError(c.t, err)
+
 	c.Drain(func(d Delta) {
 		delta, err := crdt.DecodeSet(d.Bytes, words)
 		require.NoError(c.t, err)
 		c.state.Join(delta)
 	})
+
 	if pos := c.Pos(); pos < 40 || pos%100 == 0 {
 		before := c.written()
 		c.Ledger = deviceLedger()
 		require.NoError(c.t, c.Restore(bytes.NewReader(before)))
 		require.Equal(c.t, before, c.written())
 	}
+
 	return handed.Sequences[len(handed.Sequences)-1]
 }
 
@@ -118,9 +123,11 @@ func TestAChangeIsAppliedOnceUnderTheLedgersName(t *testing.T) {
 	c.hand(b.remove(x))
 	again := c.hand(x, y, a.add("z"))
 	require.EqualValues(t, []uint64{2, 3}, []uint64{again.Before, again.Receipt.Count})
+
 	c.holds("first", "y", "z")
 	require.Equal(t, []crdt.Run{{Actor: Actor, From: 1, To: 4}}, slices.Collect(c.state.Context().Runs()))
 	require.EqualValues(t, formatV4, EncodeEntry(HandIn{})[0])
+
 	_, err := DecodeEntry(append([]byte{formatV3}, EncodeEntry(HandIn{})[1:]...))
 	require.ErrorContains(t, err, "unknown command 8", "as builds of that format say it")
 }
@@ -133,6 +140,7 @@ func TestOnePrincipalCannotCountForAnother(t *testing.T) {
 	c.hand(forger.add("forged"))
 	c.owner = OwnerOf("ada")
 	require.Zero(t, c.hand(a.add("own")).Stop)
+
 	c.holds("forged", "own")
 }
 
@@ -145,6 +153,7 @@ func TestTwoChangesOfOneName(t *testing.T) {
 	second, third := clone.add("clone"), clone.add("after it")
 	require.Equal(t, CauseForked, c.hand(both, second, third).Stop)
 	require.Equal(t, CauseForked, c.hand(third).Stop)
+
 	a.add("lost")
 	require.Equal(t, CauseForked, c.hand(a.add("after a gap")).Stop)
 	c.holds("both", "original")
@@ -154,7 +163,9 @@ func TestWhatTheLedgerRefusesIsCountedAndTold(t *testing.T) {
 	c := newDepot(t)
 	a := c.open(1)
 	denied := a.add("denied")
-	denied.Op, denied.Refusal, denied.Reason = nil, CauseDenied, "no"
+	denied.Op = nil
+	denied.Refusal = CauseDenied
+	denied.Reason = "no"
 	garbage := a.add("garbage")
 	garbage.Op = []byte{0xff}
 	miscounted := a.make(crdt.SetOp[string]{Add: []string{"twice", "twice"}})
@@ -163,11 +174,13 @@ func TestWhatTheLedgerRefusesIsCountedAndTold(t *testing.T) {
 	overlay := a.make(crdt.SetOp[string]{Add: []string{"kept"}, Observed: []crdt.Dot{{Actor: crdt.FirstOverlay, Counter: 1}}})
 	all := []Change{denied, garbage, miscounted, future, stranger, overlay, a.remove(denied)}
 	c.hand(all...)
+
 	told := c.hand(all...).Receipt // after a lost answer
 	for i, want := range []Cause{CauseDenied, CauseInvalid, CauseInvalid, CauseInvalid, CauseTooOld, 0, 0} {
 		why, _ := told.Refused(uint64(i + 1))
 		require.Equal(t, want, why.Cause, "change %d: %s", i+1, why.Reason)
 	}
+
 	c.holds("kept")
 	require.Equal(t, 1, c.state.Context().NumRuns())
 
@@ -176,6 +189,7 @@ func TestWhatTheLedgerRefusesIsCountedAndTold(t *testing.T) {
 		one.Refusal = CauseDenied
 		c.hand(one, a.add("kept"))
 	}
+
 	told = c.hand(denied).Receipt
 	require.Len(t, told.Refusals, maxRefusals)
 	why, _ := told.Refused(1)
@@ -190,11 +204,13 @@ func TestNamesAreKeptWithinABound(t *testing.T) {
 		added = append(added, a.add(fmt.Sprint(i)))
 		require.Empty(t, c.hand(added[i]).Receipt.Folds)
 	}
+
 	require.Less(t, len(c.written()), 300, "without others, one fold serves all")
 	for i := range maxFolds + 2 {
 		added = append(added, a.add(fmt.Sprint("later ", i)))
 		require.Empty(t, c.hand(b.add("other"), added[100+i]).Receipt.Folds, "the answer has the new ones")
 	}
+
 	require.Empty(t, c.hand(a.remove(added[100+maxFolds/2])).Receipt.Refusals)
 	require.False(t, c.state.Contains(fmt.Sprint("later ", maxFolds/2)))
 	require.Equal(t, CauseTooOld, c.hand(a.remove(added[0])).Receipt.Refusals[0].Cause)
@@ -237,6 +253,7 @@ func TestASiloWithAWrongClockForgetsNobody(t *testing.T) {
 	c := newDepot(t)
 	a, b := c.open(1), c.open(2)
 	c.hand(a.add("x"))
+
 	for range 3 {
 		c.now += 2 * int64(DeviceTime)
 		c.hand(b.add("ahead"))
@@ -252,12 +269,15 @@ func TestWhoMayWriteNothingCannotFillTheLedger(t *testing.T) {
 	var all []Change
 	for i := range 2 * maxDenied / deniedSize(wordsID) {
 		one := c.open(uint64(i + 1)).add("x")
-		one.Refusal, one.Reason = CauseDenied, "no"
+		one.Refusal = CauseDenied
+		one.Reason = "no"
 		all = append(all, one)
 	}
+
 	for part := range slices.Chunk(all, 512) {
 		c.hand(part...)
 	}
+
 	last := c.hand(all[len(all)-1])
 	require.Equal(t, []any{CauseDenied, "no"}, []any{last.Stop, last.Reason})
 	require.Len(t, c.devices.all.base, maxDenied/deniedSize(wordsID)+1)
@@ -273,11 +293,13 @@ func TestAnAnswerHasAllItsRefusals(t *testing.T) {
 		denied.Refusal = CauseDenied
 		all = append(all, applied, denied)
 	}
+
 	answer := c.hand(all...)
 	for _, one := range all {
 		why, _ := answer.Receipt.Refused(one.Number)
 		require.Equal(t, one.Refusal, why.Cause)
 	}
+
 	require.Len(t, c.hand(all...).Receipt.Refusals, maxRefusals)
 }
 
@@ -287,14 +309,19 @@ func TestASnapshotIsNotChangedByLaterHandIns(t *testing.T) {
 	for range 41 {
 		c.hand(a.add("a"), b.add("b"))
 	}
-	want, s := c.written(), c.Snapshot()
+
+	want := c.written()
+	s := c.Snapshot()
 	defer s.Release()
+
 	denied := a.add("denied")
 	denied.Refusal = CauseDenied
 	c.hand(denied, a.add("a"), b.add("b"))
+
 	for range 2 * keptOpenings {
 		c.hand(c.open(1).add("more"))
 	}
+
 	var got bytes.Buffer
 	require.NoError(t, s.Write(&got))
 	require.Equal(t, want, got.Bytes())
@@ -313,17 +340,21 @@ func FuzzHandIn(f *testing.F) {
 	a := &maker{Change{Opening: Opening{crdt.FirstOpening, 1, 5}, Variable: wordsID}}
 	x := a.add("x")
 	f.Add(HandIn{Device: 1, Open: 9, Changes: []Change{x, a.remove(x), a.add("y")}}.Append(nil))
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		h, err := DecodeHandIn(b)
 		if err != nil || len(h.Changes) == 0 {
 			return
 		}
+
 		for i := range h.Changes {
 			h.Changes[i].Variable = wire.NewID(wordsID.Kind(), h.Changes[i].Variable.Key())
 		}
+
 		c := &depot{t, deviceLedger(), 1 << 60, OwnerOf("ada"), crdt.NewSet[string]()}
 		c.handIn(h)
 		c.handIn(h)
+
 		for r := range c.state.Context().Runs() {
 			require.False(t, r.Actor.OnDevice())
 		}

@@ -29,6 +29,7 @@ func (h *HandIn) Hide(deleted func(wire.ID) bool) Hidden {
 	if !slices.ContainsFunc(h.Changes, isDeleted) {
 		return nil
 	}
+
 	hidden := Hidden{}
 	h.Changes = slices.Clone(h.Changes)
 	var refused []Change
@@ -36,9 +37,12 @@ func (h *HandIn) Hide(deleted func(wire.ID) bool) Hidden {
 		for i := range unit {
 			if c := &unit[i]; isDeleted(*c) {
 				name := hiddenName(c.Variable)
-				hidden[name], c.Variable, refused = c.Variable, name, unit
+				hidden[name] = c.Variable
+				c.Variable = name
+				refused = unit
 			}
 		}
+
 		// refused is now the whole unit, or empty. Each operation and reason goes, because it may contain the deleted key.
 		for ; len(refused) > 0; refused = refused[1:] {
 			if c := &refused[0]; c.Refusal == CauseDenied {
@@ -48,6 +52,7 @@ func (h *HandIn) Hide(deleted func(wire.ID) bool) Hidden {
 			}
 		}
 	}
+
 	return hidden
 }
 

@@ -58,7 +58,10 @@ func (b *told) answer(o outcome, a Attempt, now time.Duration) {
 	if b.outcome == saidCommitted {
 		return
 	}
-	b.outcome, b.attempt, b.answered = o, a, now
+
+	b.outcome = o
+	b.attempt = a
+	b.answered = now
 }
 
 // done is one committed attempt with its place in the final lists.
@@ -77,20 +80,25 @@ func (h *history) check(final [][]Attempt, balanceOfAll int) error {
 		if committed[a] != nil {
 			return nil
 		}
+
 		b := h.byID[a.ID]
 		if b == nil || b.tried[a.N] == nil {
 			return fmt.Errorf("%v wrote and was never submitted", a)
 		}
+
 		for o := range committed {
 			if o.ID == a.ID {
 				return fmt.Errorf("two attempts of a block committed: %v and %v", o, a)
 			}
 		}
+
 		d := &done{told: b, trace: b.tried[a.N], attempt: a}
 		committed[a] = d
 		order = append(order, d)
+
 		return nil
 	}
+
 	for g, list := range final {
 		for i, a := range list {
 			if slices.Contains(list[:i], a) {
@@ -101,8 +109,13 @@ func (h *history) check(final [][]Attempt, balanceOfAll int) error {
 			}
 		}
 	}
+
 	for _, b := range h.blocks {
-		wrote := func(a Attempt) bool { t := b.tried[a.N]; return t != nil && len(t.writes) > 0 }
+		wrote := func(a Attempt) bool {
+			t := b.tried[a.N]
+			return t != nil && len(t.writes) > 0
+		}
+
 		switch b.outcome {
 		case saidCommitted:
 			if !wrote(b.attempt) && b.tried[b.attempt.N] != nil {
@@ -110,6 +123,7 @@ func (h *history) check(final [][]Attempt, balanceOfAll int) error {
 					return err
 				}
 			}
+
 			if committed[b.attempt] == nil {
 				return fmt.Errorf("%v was said to be committed and is not", b.attempt)
 			}
@@ -121,9 +135,11 @@ func (h *history) check(final [][]Attempt, balanceOfAll int) error {
 			}
 		}
 	}
+
 	if err := consistent(order, final, balanceOfAll); err != nil {
 		return err
 	}
+
 	return acyclic(order, committed, final)
 }
 
@@ -139,10 +155,12 @@ func consistent(order []*done, final [][]Attempt, balanceOfAll int) error {
 				return fmt.Errorf("%v wrote grain %d upon %v, and is not next in %v", d.attempt, g, saw, final[g])
 			}
 		}
+
 		if len(d.saw) == len(final) && d.sum != balanceOfAll {
 			return fmt.Errorf("%v saw %d in all accounts, not %d", d.attempt, d.sum, balanceOfAll)
 		}
 	}
+
 	return nil
 }
 
@@ -157,6 +175,7 @@ func acyclic(order []*done, committed map[Attempt]*done, final [][]Attempt) erro
 				w := committed[saw[n-1]]
 				after[w] = append(after[w], d)
 			}
+
 			if d.writes[g] {
 				n++
 			}
@@ -164,12 +183,14 @@ func acyclic(order []*done, committed map[Attempt]*done, final [][]Attempt) erro
 				after[d] = append(after[d], committed[final[g][n]])
 			}
 		}
+
 		for _, e := range order {
 			if d.outcome == saidCommitted && d.answered < e.invoked {
 				after[d] = append(after[d], e)
 			}
 		}
 	}
+
 	const open, closed = 1, 2
 	mark := map[*done]int{}
 	var path []*done
@@ -185,16 +206,19 @@ func acyclic(order []*done, committed map[Attempt]*done, final [][]Attempt) erro
 				}
 				return fmt.Errorf("not serializable: each of these must come before the next, in a ring: %v", ring)
 			}
+
 			if mark[e] == 0 {
 				if err := visit(e); err != nil {
 					return err
 				}
 			}
 		}
+
 		path = path[:len(path)-1]
 		mark[d] = closed
 		return nil
 	}
+
 	for _, d := range order {
 		if mark[d] == 0 {
 			if err := visit(d); err != nil {
@@ -202,5 +226,6 @@ func acyclic(order []*done, committed map[Attempt]*done, final [][]Attempt) erro
 			}
 		}
 	}
+
 	return nil
 }

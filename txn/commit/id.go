@@ -76,6 +76,7 @@ func (h Holder) Bounded(now time.Time) Timestamp {
 			t.Time = 0
 		}
 	}
+
 	return t
 }
 

@@ -51,6 +51,7 @@ func newVariablesLedger(past int) *Ledger {
 		}
 		return nil, &Unknown{Variable: v.Kind()}
 	}
+
 	return NewLedger(Config{
 		Past: past, Silos: []string{"a", "b"},
 		Effect: func(v wire.ID, own, op []byte) ([]byte, []byte, error) {
@@ -85,6 +86,7 @@ func (d *desk) catchUp() {
 			panic(err)
 		}
 	})
+
 	d.applied = d.Pos()
 }
 
@@ -112,8 +114,10 @@ func registerOp(v string) []byte {
 // What a block does to a variable wins over all blocks before it, also where the replica that prepared it lacked them.
 func TestLaterBlocksWin(t *testing.T) {
 	t.Parallel()
+
 	mutations.Need(t)
-	add, remove := crdt.SetOp[string]{Add: []string{"x"}}, crdt.SetOp[string]{Remove: []string{"x"}}
+	add := crdt.SetOp[string]{Add: []string{"x"}}
+	remove := crdt.SetOp[string]{Remove: []string{"x"}}
 	mapOp := func(op crdt.RegisterMapOp[string, string]) []byte {
 		return crdt.AppendRegisterMapOp(nil, op, textCodec, textCodec)
 	}
@@ -135,18 +139,23 @@ func TestLaterBlocksWin(t *testing.T) {
 			d.faults.blindOps = mutations.Switch(blind)
 			d.catchUp()
 			require.Equal(t, Committed, d.block(d.prepare("counter", crdt.CounterOp{N: 1}.Append(nil))).Code)
-			one, two := d.prepare(c.kind, c.first), d.prepare(c.kind, c.then)
+
+			one := d.prepare(c.kind, c.first)
+			two := d.prepare(c.kind, c.then)
 			require.Equal(t, Committed, d.block(one).Code)
 			require.Equal(t, Committed, d.block(two).Code)
 			require.Equal(t, Committed, d.block(one, two).Code, "and so within one block")
+
 			d.catchUp()
 			return d.object(c.kind).String()
 		}
 		require.Contains(t, run(false), c.want, c.kind)
 	}
+
 	d := newDesk(t, 0)
 	d.faults.blindOps = true
-	one, two := d.prepare("set", setOp(add)), d.prepare("set", setOp(remove))
+	one := d.prepare("set", setOp(add))
+	two := d.prepare("set", setOp(remove))
 	d.block(one)
 	d.block(two)
 	d.catchUp()
@@ -156,14 +165,17 @@ func TestLaterBlocksWin(t *testing.T) {
 // Increments and additions never wait for a replica; a draft that depends on what it was made of does.
 func TestDraftsAreMadeAnewWhereTheyMissed(t *testing.T) {
 	t.Parallel()
+
 	d := newDesk(t, 0)
 	d.block(d.prepare("counter", crdt.CounterOp{N: 1}.Append(nil)))
 	d.catchUp()
+
 	draft := func(change func(s *crdt.Set[string], as *crdt.Minter) *crdt.Set[string]) Operation {
 		s, err := crdt.DecodeSet(d.object("drafts").State(), textCodec)
 		require.NoError(t, err)
 		return d.prepare("drafts", change(s, crdt.NewDraft()).Append(nil, textCodec))
 	}
+
 	add := func(e string) Operation {
 		return draft(func(s *crdt.Set[string], as *crdt.Minter) *crdt.Set[string] { return s.Add(as, e) })
 	}
@@ -173,10 +185,12 @@ func TestDraftsAreMadeAnewWhereTheyMissed(t *testing.T) {
 	x, y := add("x"), add("y")
 	require.Equal(t, Committed, d.block(x).Code)
 	require.Equal(t, Committed, d.block(y).Code)
+
 	blind := remove() // of nothing, as far as the replica knows
 	r := d.block(blind)
 	require.Equal(t, Conflict, r.Code)
 	require.Equal(t, d.Pos(), r.After, "where to try again")
+
 	d.catchUp()
 	require.Equal(t, Committed, d.block(remove()).Code)
 	d.catchUp()
@@ -186,21 +200,26 @@ func TestDraftsAreMadeAnewWhereTheyMissed(t *testing.T) {
 // What the past no longer has an operation cannot observe: it is prepared again.
 func TestThePastIsBounded(t *testing.T) {
 	t.Parallel()
+
 	d := newDesk(t, 16<<10)
 	d.block(d.prepare("counter", crdt.CounterOp{N: 1}.Append(nil)))
 	d.catchUp()
 	old := d.prepare("set", setOp(crdt.SetOp[string]{Remove: []string{"0"}}))
 	added := d.prepare("set", setOp(crdt.SetOp[string]{Add: []string{"new"}}))
+
 	for i := range 200 {
 		require.Equal(t, Committed, d.block(d.prepare("set", setOp(crdt.SetOp[string]{Add: []string{fmt.Sprint(i)}}))).Code)
 	}
+
 	require.Equal(t, Conflict, d.block(old).Code)
 	require.Equal(t, Committed, d.block(added).Code, "what observes nothing is never too old")
 	require.LessOrEqual(t, len(d.Ledger.variables.past.eras), maxEras)
+
 	size := 0
 	for _, e := range d.Ledger.variables.past.eras {
 		size += e.bytes
 	}
+
 	require.Less(t, size, 20<<10)
 
 	var b bytes.Buffer
@@ -209,15 +228,19 @@ func TestThePastIsBounded(t *testing.T) {
 	s.Release()
 	to := newDesk(t, 16<<10)
 	require.NoError(t, to.Restore(bytes.NewReader(b.Bytes())))
+
 	to.at, to.seq = d.at, d.seq
 	d.catchUp()
 	late := d.prepare("set", setOp(crdt.SetOp[string]{Remove: []string{"199"}}))
+
 	for range 100 {
 		op := d.prepare("set", setOp(crdt.SetOp[string]{Add: []string{"more"}}))
 		require.Equal(t, d.block(op), to.block(op))
 	}
+
 	require.Equal(t, d.block(late), to.block(late))
 	require.Equal(t, d.Hash(), to.Hash(), "a replica that began with a snapshot observes the same")
+
 	for cut := range b.Len() {
 		require.ErrorIs(t, newDesk(t, 0).Restore(bytes.NewReader(b.Bytes()[:cut])), ErrSnapshot)
 	}
@@ -226,14 +249,17 @@ func TestThePastIsBounded(t *testing.T) {
 // An entry that requires another build is not left out: the others apply it.
 func TestUnknownEntriesHalt(t *testing.T) {
 	t.Parallel()
+
 	d := newDesk(t, 0)
 	at := d.Pos()
 	require.Nil(t, d.Apply(at+1, []byte{newestFormat + 1, 1, 2, 3}))
+
 	var unknown *Unknown
 	require.ErrorAs(t, d.Halted(), &unknown)
 	require.Equal(t, newestFormat+1, unknown.Format)
 	require.Equal(t, at, d.Pos())
 	require.Nil(t, d.Apply(at+2, EncodeEntry(Register{})), "nothing comes after it")
+
 	read := []Read{{Key: key("never written")}}
 	require.Equal(t, read, d.Validate(read), "what has come since may have changed it")
 
@@ -249,6 +275,7 @@ func TestUnknownEntriesHalt(t *testing.T) {
 // Entries and snapshots of the first form are what they were: builds that know no other must read and hash them alike.
 func TestTheFirstFormStays(t *testing.T) {
 	t.Parallel()
+
 	r := newRig(Config{})
 	r.do(Register{}, Register{})
 	r.do(adds(1, 3))
@@ -258,6 +285,7 @@ func TestTheFirstFormStays(t *testing.T) {
 	var b bytes.Buffer
 	s := r.Snapshot()
 	require.NoError(t, s.Write(&b))
+
 	s.Release()
 	require.Equal(t, [2]uint64{0x41d6226f3927d17d, 0x99b1a329c3b1ca7e}, [2]uint64{r.Hash(), xxh3.Hash(b.Bytes())})
 }
@@ -265,19 +293,23 @@ func TestTheFirstFormStays(t *testing.T) {
 // Grains that a block calls at once do not see each other's changes. What one of them takes back is its own.
 func TestChangesMadeAtOnceAreToldApart(t *testing.T) {
 	t.Parallel()
+
 	d := newDesk(t, 0)
 	d.block(d.prepare("counter", crdt.CounterOp{N: 1}.Append(nil)))
+
 	change := func(do func(s *crdt.Set[string]) *crdt.Set[string], before ...Operation) Operation {
 		var ops [][]byte
 		for _, o := range before {
 			ops = append(ops, o.Op)
 		}
+
 		seen, err := lattices["drafts"].(wire.LateLattice).With(d.object("drafts"), ops)
 		require.NoError(t, err)
 		s, err := crdt.DecodeSet(seen.State(), textCodec)
 		require.NoError(t, err)
 		return d.prepare("drafts", do(s).Append(nil, textCodec))
 	}
+
 	add := func(e string) func(*crdt.Set[string]) *crdt.Set[string] {
 		return func(s *crdt.Set[string]) *crdt.Set[string] { return s.Add(crdt.NewDraft(), e) }
 	}
@@ -286,10 +318,12 @@ func TestChangesMadeAtOnceAreToldApart(t *testing.T) {
 	}
 	d.catchUp()
 	require.Equal(t, Committed, d.block(change(add("old"))).Code)
+
 	d.catchUp()
 	theirs, mine := change(add("theirs")), change(add("mine"))
 	back := change(remove("mine"), mine)
 	require.Equal(t, Committed, d.block(theirs, mine, back).Code)
+
 	d.catchUp()
 	require.Contains(t, d.object("drafts").String(), "Set(2)[old theirs]")
 
@@ -297,6 +331,7 @@ func TestChangesMadeAtOnceAreToldApart(t *testing.T) {
 	back = change(remove("mine"), mine)
 	again := change(add("mine"), mine, back)
 	require.Equal(t, Committed, d.block(mine, back, again, change(remove("mine"), mine, back, again)).Code, "equal changes are told apart, too")
+
 	d.catchUp()
 	require.Contains(t, d.object("drafts").String(), "Set(2)[old theirs]")
 
@@ -306,6 +341,7 @@ func TestChangesMadeAtOnceAreToldApart(t *testing.T) {
 	for i := range entry.Ops {
 		entry.Ops[i].At = 0
 	}
+
 	require.Equal(t, Committed, d.one(entry).Code)
 	d.catchUp()
 	require.Contains(t, d.object("drafts").String(), "[old theirs mine]", "a client of the first release takes out nothing of others")

@@ -74,6 +74,7 @@ func (l *Ledger) newParts(store Store) (p parts) {
 		number: l.config.Number, faults: &l.faults, watchers: &l.watchers,
 		progress: p.progress, outcomes: p.outcomes, states: p.states, variables: p.variables,
 	}
+
 	p.usage = newUsages()
 	p.devices = newDevices(store, records, p.usage)
 	p.groups = &groups{records: records}
@@ -81,14 +82,17 @@ func (l *Ledger) newParts(store Store) (p parts) {
 		config: &l.config, faults: &l.deviceFaults, storeErr: p.states.err,
 		progress: p.progress, variables: p.variables, deleted: p.deleted, usage: p.usage, devices: p.devices, groups: p.groups,
 	}
+
 	p.eraser = &eraser{
 		records: records, taps: &l.taps,
 		progress: p.progress, outcomes: p.outcomes, variables: p.variables, deleted: p.deleted, devices: p.devices,
 	}
+
 	*p.regions = regions{
 		rows: p.devices.rows, config: &l.config, records: records,
 		progress: p.progress, variables: p.variables, deleted: p.deleted, eraser: p.eraser,
 	}
+
 	return p
 }
 
@@ -102,43 +106,54 @@ func (l *Ledger) newParts(store Store) (p parts) {
 func (l *Ledger) Apply(pos uint64, entry []byte) (result []byte) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if pos <= l.progress.pos || l.halt() != nil {
 		return nil
 	}
+
 	made := len(l.variables.fresh) // the deltas from here on are this entry's
 	defer l.scratch.reset()
+
 	cmds, err := decodeEntry(entry, &l.scratch)
 	if err != nil && l.progress.haltOn(err) {
 		return nil
 	}
+
 	before := l.progress.pos
+
 	// Old eras of the recent deltas are dropped between entries, and by their size alone, so all replicas keep the same.
 	l.variables.past.rotate(before, l.config.Past)
 	l.progress.advance(pos)
 	if err == nil {
 		l.progress.noteEntryFormat(entry[0])
 	}
+
 	rs := l.scratch.results[:0]
 	if err != nil {
 		rs = append(rs, invalid(err.Error()))
 	}
+
 	for _, c := range cmds {
 		// The ledger keeps recent deltas from the first late decision on, be it whole or a share.
 		if d, ok := c.(*Decision); ok && d.Late || !ok && ShareOf(c).Late {
 			l.variables.past.begin(before)
 		}
+
 		rs = append(rs, l.applyCommand(c))
 		if l.halt() != nil {
 			return nil
 		}
 	}
+
 	result = l.scratch.encode(rs)
 	l.progress.chain(entry, result, l.variables.fresh[made:])
 	l.tellFeed(l.variables.fresh[made:], false)
 	l.watchers.tellTrail(l.progress.point())
+
 	if l.regions.changed {
 		l.tellRegion()
 	}
+
 	return result
 }
 
@@ -200,5 +215,6 @@ func (l *Ledger) applyCommand(c Command) Result {
 	case SetRegion, SetOther, Import, Tidy, Purge:
 		return l.regions.apply(c)
 	}
+
 	return invalid("unknown command")
 }

@@ -17,12 +17,14 @@ func BenchmarkApply(b *testing.B) {
 		d.Reads = append(d.Reads, Read{Key: key(fmt.Sprint(i))})
 		d.Writes = append(d.Writes, Write{Key: key(fmt.Sprint(i)), Value: make([]byte, 100)})
 	}
+
 	b.ReportAllocs()
 	seq := uint64(0)
 	for b.Loop() {
 		seq++
 		d.Attempt = attempt(1, seq, 1)
 		l.Apply(seq+1, EncodeEntry(d))
+
 		for i := range d.Reads {
 			d.Reads[i].Version = d.Attempt
 		}
@@ -35,6 +37,7 @@ func BenchmarkSnapshotCapture(b *testing.B) {
 	for i := range 100_000 {
 		l.states.memory.put(key(fmt.Sprint(i)), state{version: attempt(1, 1, 1)})
 	}
+
 	for b.Loop() {
 		l.Snapshot().Release()
 	}
@@ -45,6 +48,7 @@ func BenchmarkApplyRemoval(b *testing.B) {
 	l := newVariablesLedger(0)
 	l.Apply(1, EncodeEntry(Register{}))
 	b.ReportAllocs()
+
 	seq := uint64(0)
 	for b.Loop() {
 		seq++

@@ -47,11 +47,14 @@ func (m *model) apply(c Command) Result {
 				}
 				return int(a) - int(b)
 			})
+
 			m.apply(End{first})
 		}
+
 		m.next++
 		m.live = append(m.live, m.next)
 		m.touched[m.next] = m.pos
+
 		return Result{Code: Done, Client: m.next}
 	case End:
 		m.live = slices.DeleteFunc(m.live, func(n uint64) bool { return n == c.Client })
@@ -60,6 +63,7 @@ func (m *model) apply(c Command) Result {
 		if !slices.Contains(m.live, c.Client) {
 			return Result{Code: Forgotten}
 		}
+
 		m.touched[c.Client] = m.pos
 		m.horizon[c.Client] = max(m.horizon[c.Client], c.UpTo)
 		return Result{Code: Done}
@@ -70,6 +74,7 @@ func (m *model) apply(c Command) Result {
 		if d, ok := m.committed[c.ID]; ok {
 			return Result{Code: Committed, Attempt: d.Attempt, Reply: d.Reply, HasReply: d.HasReply}
 		}
+
 		n := c.N
 		if n == 0 {
 			n = AllAttempts
@@ -77,9 +82,11 @@ func (m *model) apply(c Command) Result {
 		if c.Past > 0 {
 			n = uint32(min(uint64(m.aborted[c.ID])+uint64(c.Past), uint64(AllAttempts)))
 		}
+
 		if highest := m.highest(c.ID.Client); m.aborted[c.ID] == 0 && c.ID.Seq > highest+uint64(m.window) {
 			return invalid("the sequence is too far ahead of its client's")
 		}
+
 		m.abort(Attempt{c.ID, n})
 		return Result{Code: Aborted, Attempt: Attempt{c.ID, m.aborted[c.ID]}}
 	case Decision:
@@ -94,6 +101,7 @@ func (m *model) apply(c Command) Result {
 		delete(m.logged, c.Silo)
 		return m.letGo()
 	}
+
 	panic("unknown")
 }
 
@@ -104,8 +112,10 @@ func (m *model) letGo() Result {
 				return false
 			}
 		}
+
 		return true
 	})
+
 	return Result{Code: Done}
 }
 
@@ -116,11 +126,13 @@ func (m *model) highest(client uint64) uint64 {
 			highest = max(highest, id.Seq)
 		}
 	}
+
 	for id := range m.aborted {
 		if id.Client == client {
 			highest = max(highest, id.Seq)
 		}
 	}
+
 	return highest
 }
 
@@ -134,23 +146,29 @@ func (m *model) recorded(id ID) {
 	if id.Seq > uint64(m.window) {
 		m.horizon[id.Client] = max(m.horizon[id.Client], id.Seq-uint64(m.window))
 	}
+
 	for lowest := m.horizon[id.Client] + 1; ; lowest++ {
-		sum, highest := 0, uint64(0)
+		sum := 0
+		highest := uint64(0)
 		for seq := m.horizon[id.Client] + 1; seq < 100; seq++ {
 			d, c := m.committed[ID{id.Client, seq}]
 			_, a := m.aborted[ID{id.Client, seq}]
 			if c || a {
 				highest = seq
 			}
+
 			sum += len(d.Reply)
 		}
+
 		if sum <= m.bytes || lowest >= highest {
 			return
 		}
+
 		if m.format < formatV3 {
 			m.horizon[id.Client]++
 		} else if d := m.committed[ID{id.Client, lowest}]; len(d.Reply) > 0 { // only the reply goes
-			d.Reply, d.HasReply = nil, false
+			d.Reply = nil
+			d.HasReply = false
 			m.committed[d.Attempt.ID] = d
 		}
 	}
@@ -167,22 +185,26 @@ func (m *model) decide(d Decision) Result {
 	if n := m.aborted[id]; d.Attempt.N <= n {
 		return Result{Code: Refused, Attempt: Attempt{id, n}}
 	}
+
 	var stale []Read
 	for _, r := range d.Reads {
 		if m.versions[r.Key] != r.Version {
 			stale = append(stale, Read{r.Key, m.versions[r.Key]})
 		}
 	}
+
 	if len(stale) > 0 {
 		m.abort(d.Attempt)
 		return Result{Code: Conflict, Attempt: d.Attempt, Stale: stale}
 	}
+
 	for _, o := range d.Ops {
 		if string(o.Op) == "no" {
 			m.abort(d.Attempt)
 			return Result{Code: Invalid, Attempt: d.Attempt, Reason: "an operation on " + o.Variable.String() + ": refused by the variable"}
 		}
 	}
+
 	for _, w := range d.Writes {
 		m.states[w.Key], m.versions[w.Key] = w, d.Attempt
 		if w.Delete {
@@ -190,15 +212,18 @@ func (m *model) decide(d Decision) Result {
 			delete(m.versions, w.Key)
 		}
 	}
+
 	for _, o := range d.Ops {
 		m.counts[o.Variable]++
 		delta, _, _ := countEffect(o.Variable, make([]byte, m.counts[o.Variable]-1), o.Op)
 		m.deltas = append(m.deltas, Delta{m.pos, o.Variable, delta})
 		m.kept = append(m.kept, m.deltas[len(m.deltas)-1])
 	}
+
 	m.letGo()
 	m.committed[id] = d
 	m.recorded(id)
+
 	return Result{Code: Committed, Attempt: d.Attempt}
 }
 
@@ -224,14 +249,17 @@ func drawCommand(t *rapid.T, pos uint64, made []Attempt) Command {
 	case "inquire":
 		return Inquire{id, n, rapid.SampledFrom([]uint32{0, 0, 1, 2}).Draw(t, "past")}
 	}
+
 	d := Decision{Attempt: Attempt{id, n + 1}, HasReply: rapid.Bool().Draw(t, "has reply")}
 	if d.HasReply {
 		d.Reply = make([]byte, rapid.IntRange(0, 12).Draw(t, "reply"))
 	}
+
 	for _, name := range []string{"x", "y"} {
 		if !rapid.Bool().Draw(t, "touch "+name) {
 			continue
 		}
+
 		d.Reads = append(d.Reads, Read{key(name), rapid.SampledFrom(append(made, Attempt{})).Draw(t, "version")})
 		switch rapid.SampledFrom([]string{"read", "read", "write", "write", "delete"}).Draw(t, "use") {
 		case "delete":
@@ -240,12 +268,14 @@ func drawCommand(t *rapid.T, pos uint64, made []Attempt) Command {
 			d.Writes = append(d.Writes, Write{Key: key(name), Value: []byte(d.Attempt.String())})
 		}
 	}
+
 	for range rapid.IntRange(0, 2).Draw(t, "ops") {
 		d.Ops = append(d.Ops, Operation{
 			Variable: wire.NewID("test.Var", rapid.SampledFrom([]string{"v", "w"}).Draw(t, "variable")),
 			Op:       []byte(rapid.SampledFrom([]string{"add", "add", "add", "no"}).Draw(t, "op")),
 		})
 	}
+
 	return d
 }
 
@@ -258,6 +288,7 @@ func TestLedgerAgreesWithTheModel(t *testing.T) {
 			committed: map[ID]Decision{}, aborted: map[ID]uint32{}, states: map[StateKey]Write{},
 			versions: map[StateKey]Attempt{}, counts: map[wire.ID]int{},
 			logged: map[string]uint64{"a": 0, "b": 0}}
+
 		var drained []Delta
 		var captured []*Snapshot
 		var capturedAs [][]byte
@@ -272,17 +303,22 @@ func TestLedgerAgreesWithTheModel(t *testing.T) {
 						made = append(made, v, v, v)
 					}
 				}
+
 				c := drawCommand(t, m.pos, made)
 				if formatOf(c) >= formatV3 && m.format < formatV3 && len(cmds) > 0 {
 					continue // its format would hold for the commands before it too
 				}
+
 				m.format = max(m.format, formatOf(c))
-				cmds, want = append(cmds, c), append(want, m.apply(c))
+				cmds = append(cmds, c)
+				want = append(want, m.apply(c))
 			}
+
 			entry := EncodeEntry(cmds...)
 			result := a.Apply(m.pos, entry)
 			require.Equal(t, result, b.Apply(m.pos, entry))
 			require.Equal(t, EncodeResults(want), result, "%#v", cmds)
+
 			a.Drain(func(d Delta) { drained = append(drained, d) })
 			require.ElementsMatch(t, m.kept, a.Outbox(0))
 			require.Equal(t, slices.Sorted(maps.Keys(m.logged)), a.Silos())
@@ -294,25 +330,30 @@ func TestLedgerAgreesWithTheModel(t *testing.T) {
 			case 1:
 				if len(captured) > 0 {
 					requireSnapshot(t, capturedAs[0], captured[0])
-					captured, capturedAs = captured[1:], capturedAs[1:]
+					captured = captured[1:]
+					capturedAs = capturedAs[1:]
 				}
 			case 2:
 				require.NoError(t, b.Restore(bytes.NewReader(snapshotBytes(t, a))))
 			}
 		}
+
 		for i := range captured {
 			requireSnapshot(t, capturedAs[i], captured[i])
 		}
+
 		require.Nil(t, a.states.memory.over)
 		require.Equal(t, snapshotBytes(t, a), snapshotBytes(t, b))
 		require.Equal(t, a.Hash(), b.Hash())
 		require.Len(t, a.states.memory.base, len(m.states))
+
 		for k, w := range m.states {
 			version, value, ok := a.Get(k)
 			require.True(t, ok)
 			require.Equal(t, m.versions[k], version)
 			require.Equal(t, w.Value, value)
 		}
+
 		require.Equal(t, m.deltas, drained)
 	})
 }

@@ -25,6 +25,7 @@ func newRig(c Config) *rig {
 	if c.Silos == nil {
 		c.Silos = []string{"a", "b"}
 	}
+
 	return &rig{Ledger: NewLedger(c)}
 }
 
@@ -34,6 +35,7 @@ func (r *rig) do(cmds ...Command) []Result {
 	if err != nil {
 		panic(err)
 	}
+
 	return rs
 }
 
@@ -68,8 +70,11 @@ func write(a Attempt, k StateKey, version Attempt, value string) Decision {
 
 func TestLedgerExactlyOnce(t *testing.T) {
 	t.Parallel()
+
 	x := key("x")
-	a1, a2, b1 := attempt(1, 1, 1), attempt(1, 1, 2), attempt(1, 2, 1)
+	a1 := attempt(1, 1, 1)
+	a2 := attempt(1, 1, 2)
+	b1 := attempt(1, 2, 1)
 	none := Attempt{}
 	committed := func(a Attempt) Result { return Result{Code: Committed, Attempt: a} }
 	kept := func(c Code, a Attempt) Result {
@@ -79,6 +84,7 @@ func TestLedgerExactlyOnce(t *testing.T) {
 		do   Command
 		want Result
 	}
+
 	for name, steps := range map[string][]step{
 		"the same attempt twice": {
 			{write(a1, x, none, "1"), committed(a1)},
@@ -154,8 +160,10 @@ func TestLedgerExactlyOnce(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			r := newRig(Config{})
 			require.Equal(t, Result{Code: Done, Client: 1}, r.one(Register{}))
+
 			for i, s := range steps {
 				require.Equal(t, s.want, r.one(s.do), "step %d: %#v", i, s.do)
 			}
@@ -165,12 +173,15 @@ func TestLedgerExactlyOnce(t *testing.T) {
 
 func TestLedgerGet(t *testing.T) {
 	t.Parallel()
+
 	r := newRig(Config{})
 	r.do(Register{})
-	x, a := key("x"), attempt(1, 1, 1)
+	x := key("x")
+	a := attempt(1, 1, 1)
 	_, _, ok := r.Get(x)
 	require.False(t, ok)
 	require.Empty(t, r.Validate([]Read{{Key: x}}))
+
 	r.do(write(a, x, Attempt{}, "one"))
 	version, value, ok := r.Get(x)
 	require.True(t, ok)
@@ -191,6 +202,7 @@ func lateCommit(r *rig) bool {
 // "No record of it" is not "aborted": the abort is recorded before it is said.
 func TestAbortIsRecordedBeforeItIsSaid(t *testing.T) {
 	t.Parallel()
+
 	mutations.Need(t)
 	require.False(t, lateCommit(newRig(Config{})))
 	broken := newRig(Config{})
@@ -201,7 +213,10 @@ func TestAbortIsRecordedBeforeItIsSaid(t *testing.T) {
 // An id whose record was dropped is Forgotten: never aborted, never taken as new.
 func TestDroppedResultsAreForgotten(t *testing.T) {
 	t.Parallel()
-	x, a := key("x"), attempt(1, 1, 1)
+
+	x := key("x")
+	a := attempt(1, 1, 1)
+
 	drops := map[string]func(*rig){
 		"confirmed":    func(r *rig) { r.do(Confirm{Client: 1, UpTo: 1}) },
 		"client ended": func(r *rig) { r.do(End{Client: 1}) },
@@ -216,18 +231,22 @@ func TestDroppedResultsAreForgotten(t *testing.T) {
 			r.do(Decision{Attempt: attempt(1, 3, 1), Reply: make([]byte, 20), HasReply: true})
 		},
 	}
+
 	for name, drop := range drops {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			r := newRig(Config{Window: 8, Clients: 3, KeptBytes: 100})
 			r.do(Register{})
 			require.Equal(t, Committed, r.one(write(a, x, Attempt{}, "1")).Code)
+
 			drop(r)
 			for range 2 {
 				require.Equal(t, Forgotten, r.one(Inquire{ID: a.ID}).Code)
 				require.Equal(t, Forgotten, r.one(write(a, x, Attempt{}, "1")).Code)
 				require.Equal(t, Forgotten, r.one(write(attempt(1, 1, 2), x, a, "2")).Code)
 			}
+
 			_, value, _ := r.Get(x)
 			require.Equal(t, "1", string(value))
 		})
@@ -236,6 +255,7 @@ func TestDroppedResultsAreForgotten(t *testing.T) {
 
 func TestLedgerKeepsNoMoreThanItsBounds(t *testing.T) {
 	t.Parallel()
+
 	r := newRig(Config{Window: 4, Clients: 2, KeptBytes: 64})
 	for range 10 {
 		c := r.one(Register{}).Client
@@ -243,22 +263,27 @@ func TestLedgerKeepsNoMoreThanItsBounds(t *testing.T) {
 			r.do(Decision{Attempt: attempt(c, seq, 1), Reply: make([]byte, 10), HasReply: true})
 			r.do(Inquire{ID: ID{Client: c, Seq: seq + 2}})
 		}
+
 		r.do(Confirm{Client: c, UpTo: 1<<64 - 1})
 		require.Equal(t, Forgotten, r.one(Decision{Attempt: attempt(c, 60, 1)}).Code)
 	}
+
 	require.Equal(t, 2, r.outcomes.clients.len())
 	require.Empty(t, r.outcomes.kept.base)
 }
 
 func TestOperationsAreAllOrNothing(t *testing.T) {
 	t.Parallel()
+
 	r := newRig(Config{})
 	r.do(Register{})
-	v, w := wire.NewID("test.Var", "v"), wire.NewID("test.Var", "w")
+	v := wire.NewID("test.Var", "v")
+	w := wire.NewID("test.Var", "w")
 	x := key("x")
 	d := write(attempt(1, 1, 1), x, Attempt{}, "1")
 	d.Ops = []Operation{operation(v, "add"), operation(v, "add"), operation(w, "no")}
 	require.Equal(t, Result{Code: Invalid, Attempt: d.Attempt, Reason: "an operation on test.Var/w: refused by the variable"}, r.one(d))
+
 	_, _, ok := r.Get(x)
 	require.False(t, ok)
 	require.Empty(t, drain(r))
@@ -266,6 +291,7 @@ func TestOperationsAreAllOrNothing(t *testing.T) {
 	d.Attempt.N = 2
 	d.Ops = []Operation{operation(v, "add"), operation(w, "add"), operation(v, "remove")}
 	require.Equal(t, Committed, r.one(d).Code)
+
 	want := []Delta{{r.at, v, []byte("add@1")}, {r.at, w, []byte("add@1")}, {r.at, v, []byte("remove@2")}}
 	require.Equal(t, want, drain(r))
 	require.Empty(t, drain(r))
@@ -282,6 +308,7 @@ func drain(r *rig) (ds []Delta) {
 
 func TestEntriesAreAppliedOnce(t *testing.T) {
 	t.Parallel()
+
 	r := newRig(Config{})
 	r.do(Register{})
 	hash := r.Hash()
@@ -293,17 +320,22 @@ func TestEntriesAreAppliedOnce(t *testing.T) {
 
 func TestHashTellsDivergedReplicas(t *testing.T) {
 	t.Parallel()
-	a, b := newRig(Config{}), newRig(Config{Effect: func(v wire.ID, own, op []byte) ([]byte, []byte, error) {
+
+	a := newRig(Config{})
+	b := newRig(Config{Effect: func(v wire.ID, own, op []byte) ([]byte, []byte, error) {
 		delta, own, err := countEffect(v, own, op)
 		return append(delta, '!'), own, err
 	}})
+
 	for _, r := range []*rig{a, b} {
 		r.do(Register{})
 	}
+
 	require.Equal(t, a.Hash(), b.Hash())
 	for _, r := range []*rig{a, b} {
 		r.do(Decision{Attempt: attempt(1, 1, 1), Ops: []Operation{operation(wire.NewID("test.Var", "v"), "add")}})
 	}
+
 	require.NotEqual(t, a.Hash(), b.Hash())
 }
 
@@ -312,6 +344,7 @@ func FuzzApply(f *testing.F) {
 	f.Add(EncodeEntry(Confirm{1, 1 << 60}, End{1}, Logged{"a", 1}, Logged{"c", 1}, Left{"a"}, Left{"b"}))
 	f.Add([]byte{formatV1, 0xff})
 	f.Add([]byte{2})
+
 	f.Fuzz(func(t *testing.T, entry []byte) {
 		r := newRig(Config{Window: 8})
 		r.do(Register{})
@@ -322,6 +355,7 @@ func FuzzApply(f *testing.F) {
 			require.Equal(t, Invalid, rs[0].Code)
 			return
 		}
+
 		require.Len(t, rs, len(cmds))
 		again, err := DecodeEntry(EncodeEntry(cmds...))
 		require.NoError(t, err)
@@ -336,6 +370,7 @@ func FuzzDecodeResults(f *testing.F) {
 		if err != nil {
 			return
 		}
+
 		again, err := DecodeResults(EncodeResults(rs))
 		require.NoError(t, err)
 		require.Equal(t, EncodeResults(rs), EncodeResults(again))

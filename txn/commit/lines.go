@@ -63,18 +63,24 @@ func (l *Lines) begunAt(grain wire.ID) *Timestamp {
 // later than after.
 func (l *Lines) Enter(by Holder, steps []Step) (ok bool, after int64, out []Place) {
 	if l.begun == nil {
-		l.lines, l.plans, l.begun = map[wire.ID][]*linePlace{}, map[Attempt][]linePlace{}, make([]Timestamp, begunSlots)
+		l.lines = map[wire.ID][]*linePlace{}
+		l.plans = map[Attempt][]linePlace{}
+		l.begun = make([]Timestamp, begunSlots)
 	}
+
 	l.Leave(by.Attempt)
 	ok = true
 	for _, s := range steps {
 		if begun := *l.begunAt(s.Grain); !begun.Older(by.Timestamp) && !l.blind.On() {
-			ok, after = false, max(after, begun.Time)
+			ok = false
+			after = max(after, begun.Time)
 		}
 	}
+
 	if !ok {
 		return false, after, l.out
 	}
+
 	places := make([]linePlace, len(steps))
 	for i, s := range steps {
 		places[i] = linePlace{Step: s, by: by}
@@ -83,8 +89,10 @@ func (l *Lines) Enter(by Holder, steps []Step) (ok bool, after int64, out []Plac
 		for at > 0 && by.Timestamp.Older(line[at-1].by.Timestamp) {
 			at--
 		}
+
 		l.lines[s.Grain] = slices.Insert(line, at, &places[i])
 	}
+
 	l.plans[by.Attempt] = places
 	return true, 0, l.out
 }
@@ -96,6 +104,7 @@ func (l *Lines) find(at Place) *linePlace {
 			return p
 		}
 	}
+
 	return nil
 }
 
@@ -108,9 +117,12 @@ func (l *Lines) Go(at Place) bool {
 	if p == nil {
 		return true
 	}
-	if p.waits = l.lines[at.Grain][0] != p; p.waits {
+
+	p.waits = l.lines[at.Grain][0] != p
+	if p.waits {
 		return false
 	}
+
 	l.begin(p)
 	return true
 }
@@ -128,9 +140,12 @@ func (l *Lines) Returned(at Place) (last bool, out []Place) {
 	if p == nil {
 		return false, nil
 	}
-	if p.Calls--; p.Calls > 0 {
+
+	p.Calls--
+	if p.Calls > 0 {
 		return false, nil
 	}
+
 	l.remove(p)
 	return true, l.out
 }
@@ -142,6 +157,7 @@ func (l *Lines) Leave(a Attempt) []Place {
 	for i := range places {
 		l.remove(&places[i])
 	}
+
 	delete(l.plans, a)
 	return l.out
 }
@@ -157,9 +173,11 @@ func (l *Lines) Tick() []Place {
 		}
 		line[0].wasFirst = true
 	}
+
 	for _, p := range stuck {
 		l.remove(p)
 	}
+
 	return l.out
 }
 
@@ -172,6 +190,7 @@ func (l *Lines) remove(p *linePlace) {
 	if p.left {
 		return
 	}
+
 	p.left = true
 	l.wake(p)
 	line := l.lines[p.Grain]
@@ -179,11 +198,13 @@ func (l *Lines) remove(p *linePlace) {
 		delete(l.lines, p.Grain)
 		return
 	}
+
 	if i := slices.Index(line, p); i > 0 {
 		line = slices.Delete(line, i, i+1)
 	} else {
 		line[0], line = nil, line[1:]
 	}
+
 	l.lines[p.Grain] = line
 	if line[0].waits {
 		l.begin(line[0])

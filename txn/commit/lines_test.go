@@ -32,12 +32,14 @@ func walk(seed uint64, blind bool) error {
 	for i := range lines {
 		lines[i].blind = mutations.Switch(blind)
 	}
+
 	var all []*walker
 	wake := func(places []Place) {
 		for _, w := range all {
 			w.waiting = w.waiting && !slices.ContainsFunc(places, func(p Place) bool { return p.Attempt == w.by.Attempt })
 		}
 	}
+
 	last := map[int]Timestamp{}
 	for now, begun := int64(100), uint64(0); begun < 40 || len(all) > 0; now++ {
 		if begun < 40 && (len(all) == 0 || r.IntN(5) == 0) {
@@ -46,9 +48,11 @@ func walk(seed uint64, blind bool) error {
 			w.by.Timestamp.Time = now - r.Int64N(30) // clocks differ
 			all = append(all, w)
 		}
+
 		if !slices.ContainsFunc(all, func(w *walker) bool { return !w.waiting }) {
 			return fmt.Errorf("all %d wait", len(all))
 		}
+
 		i := r.IntN(len(all))
 		switch w := all[i]; {
 		case w.waiting:
@@ -59,11 +63,15 @@ func walk(seed uint64, blind bool) error {
 					steps = append(steps, Step{lineGrain(g), 1})
 				}
 			}
+
 			_, after, out := lines[w.asked].Enter(w.by, steps)
 			wake(out)
-			w.asked, w.after = w.asked+1, max(w.after, after)
+			w.asked = w.asked + 1
+			w.after = max(w.after, after)
 		case w.after != 0:
-			w.by.Timestamp.Time, w.asked, w.after = max(now, w.after+1), 0, 0
+			w.by.Timestamp.Time = max(now, w.after+1)
+			w.asked = 0
+			w.after = 0
 		case w.called == len(w.grains) || r.IntN(30) == 0:
 			for s := range lines {
 				wake(lines[s].Leave(w.by.Attempt))
@@ -72,38 +80,45 @@ func walk(seed uint64, blind bool) error {
 		default:
 			g := w.grains[w.called]
 			at := Place{w.by.Attempt, lineGrain(g)}
-			if w.waiting = !lines[g%silos].Go(at); w.waiting {
+			w.waiting = !lines[g%silos].Go(at)
+			if w.waiting {
 				break
 			}
 			if !last[g].Older(w.by.Timestamp) {
 				return fmt.Errorf("%v follows a younger one at grain %d", w.by.Attempt, g)
 			}
+
 			_, out := lines[g%silos].Returned(at)
 			wake(out)
 			last[g], w.called = w.by.Timestamp, w.called+1
 		}
 	}
+
 	for s := range lines {
 		if len(lines[s].lines)+lines[s].Len() > 0 {
 			return fmt.Errorf("silo %d keeps places", s)
 		}
 	}
+
 	return nil
 }
 
 func TestPlannedAttemptsPassAllGrainsInOneOrder(t *testing.T) {
 	t.Parallel()
+
 	mutations.Need(t)
 	caught := false
 	for seed := range uint64(300) {
 		require.NoError(t, walk(seed, false), "seed %d", seed)
 		caught = caught || walk(seed, true) != nil
 	}
+
 	require.True(t, caught, "nothing notices that a late attempt gets its places")
 }
 
 func TestAPlaceIsKeptForAllPlannedCallsAndTwoTicks(t *testing.T) {
 	t.Parallel()
+
 	var l Lines
 	var places []Place
 	for seq := range uint64(3) {
@@ -111,10 +126,12 @@ func TestAPlaceIsKeptForAllPlannedCallsAndTwoTicks(t *testing.T) {
 		places = append(places, Place{aged(seq + 1).Attempt, lineGrain(0)})
 		require.Equal(t, seq == 0, l.Go(places[seq]))
 	}
+
 	require.True(t, l.Go(Place{aged(9).Attempt, lineGrain(0)}), "it has no place")
 	last, _ := l.Returned(places[0])
 	require.False(t, last)
 	require.Empty(t, l.Tick())
+
 	last, out := l.Returned(places[0])
 	require.True(t, last)
 	require.Equal(t, places[1:2], out)

@@ -70,21 +70,27 @@ func (ls *lists) open(lister Lister, store Store) {
 	if lister.Of == nil {
 		return
 	}
+
 	*ls = lists{of: lister.Of, rows: store, lengths: map[string]map[string]int{}}
 	if store == nil {
 		ls.rows = newMemoryRows()
 		return
 	}
-	rows, current := store.CaptureRows(), false
+
+	rows := store.CaptureRows()
+	current := false
 	defer rows.Release()
+
 	_ = rows.Scan(versionRow, "", func(_, version string) bool {
 		current = version == lister.Version
 		return false
 	})
+
 	if current {
 		_ = rows.Scan(lengthRow, "", ls.readLength)
 		return
 	}
+
 	// Another Lister has made the lists, or none has. Drop all rows that can be made again from the states, those of a
 	// Derived too. Receipts and the log of a region stay.
 	_ = rows.Scan("", "", func(key, _ string) bool {
@@ -93,6 +99,7 @@ func (ls *lists) open(lister Lister, store Store) {
 		}
 		return true
 	})
+
 	ls.addAll(store)
 	store.PutRow(versionRow, lister.Version)
 }
@@ -101,6 +108,7 @@ func (ls *lists) open(lister Lister, store Store) {
 func (ls *lists) addAll(store Store) {
 	all := store.Capture(Range{})
 	defer all.Release()
+
 	_ = all.Scan(func(k StateKey, v Value) bool {
 		if marks := ls.of(k); marks != nil && len(v.Bytes) > 0 {
 			ls.move(k, nil, marks(v.Bytes))
@@ -139,12 +147,14 @@ func (ls *lists) move(k StateKey, from, to []Mark) {
 	key := func(m Mark) string { return markRow + listKey(family, m.List) + positionKey(m.Order, k.Grain.Key()) }
 	slices.SortFunc(from, Mark.Compare)
 	slices.SortFunc(to, Mark.Compare)
+
 	for _, m := range from {
 		if _, stays := slices.BinarySearchFunc(to, m, Mark.comparePosition); !stays {
 			ls.rows.RemoveRow(key(m))
 			ls.count(family, m.List, -1)
 		}
 	}
+
 	for _, m := range to {
 		if i, was := slices.BinarySearchFunc(from, m, Mark.comparePosition); !was {
 			ls.rows.AddRow(key(m), m.Brief)
@@ -156,11 +166,15 @@ func (ls *lists) move(k StateKey, from, to []Mark) {
 }
 
 func (ls *lists) count(family, list string, more int) {
-	lengths, key := ls.lengthsOf(family), lengthRow+listKey(family, list)
-	if lengths[list] += more; lengths[list] > 0 {
+	lengths := ls.lengthsOf(family)
+	key := lengthRow + listKey(family, list)
+	lengths[list] += more
+
+	if lengths[list] > 0 {
 		ls.rows.PutRow(key, strconv.Itoa(lengths[list]))
 		return
 	}
+
 	delete(lengths, list)
 	ls.rows.RemoveRow(key)
 }

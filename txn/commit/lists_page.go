@@ -49,20 +49,26 @@ func (a Listed) compare(b Listed) int {
 }
 
 // After has q ask for what follows a state.
-func (q *ListQuery) After(s Listed) { q.Order, q.Key = s.Order, s.Key+"\x00" }
+func (q *ListQuery) After(s Listed) {
+	q.Order = s.Order
+	q.Key = s.Key + "\x00"
+}
 
 // Merge adds the states of another answer to the same question, and keeps the first size. If either page has More, the
 // result ends at that page's last state at the latest, because states that follow it may be missing.
 func (p *ListPage) Merge(o ListPage, size int) {
 	all := slices.Concat(p.States, o.States)
 	slices.SortFunc(all, Listed.compare)
+
 	for _, part := range []*ListPage{p, &o} {
 		if n := len(part.States); part.More && n > 0 {
 			last, _ := slices.BinarySearchFunc(all, part.States[n-1], Listed.compare)
 			size = min(size, last+1)
 		}
 	}
-	p.States, p.More = all[:min(size, len(all))], p.More || o.More || len(all) > size
+
+	p.States = all[:min(size, len(all))]
+	p.More = p.More || o.More || len(all) > size
 }
 
 // Fit keeps the first state, and as many more as leave the encoded page within room bytes.
@@ -71,9 +77,12 @@ func (p *ListPage) Fit(room int) {
 	for _, l := range p.Lengths {
 		room -= len(l.List) + overhead
 	}
+
 	for i, s := range p.States {
-		if room -= len(s.Key) + len(s.Brief) + overhead; room < 0 && i > 0 {
-			p.States, p.More = p.States[:i], true
+		room -= len(s.Key) + len(s.Brief) + overhead
+		if room < 0 && i > 0 {
+			p.States = p.States[:i]
+			p.More = true
 			return
 		}
 	}
@@ -86,21 +95,27 @@ func (l *Ledger) List(q ListQuery) (page ListPage, _ error) {
 	for _, list := range q.Lists {
 		named[list] = true
 	}
+
 	var asked []string
 	l.mu.RLock()
 	for list, length := range l.states.lists.lengths[family] {
-		if page.Lengths = append(page.Lengths, ListLength{list, int64(length)}); named[list] {
+		page.Lengths = append(page.Lengths, ListLength{list, int64(length)})
+		if named[list] {
 			asked = append(asked, list)
 		}
 	}
+
 	if len(asked) == 0 || q.Size == 0 {
 		defer l.mu.RUnlock()
 		return page, l.states.err()
 	}
+
 	rows := l.states.lists.rows.CaptureRows()
 	l.mu.RUnlock()
 	defer rows.Release()
+
 	more := false
+
 	// Each list is scanned from the position, and merged into the page. The key of a row is the prefix, the order in 8 bytes
 	// with its sign bit flipped, and the grain's key. A scan ends when it fills a page, or passes the end of the full page
 	// so far.
@@ -114,16 +129,19 @@ func (l *Ledger) List(q ListQuery) (page ListPage, _ error) {
 				more = true
 				return false
 			}
+
 			one.States = append(one.States, next)
 			return true
 		})
 		if err != nil {
 			return ListPage{}, err
 		}
+
 		if len(one.States) > 0 {
 			page.Merge(one, q.Size)
 		}
 	}
+
 	page.More = page.More || more
 	return page, nil
 }

@@ -122,6 +122,7 @@ func (o *outbox) report(c Logged, pos uint64) Result {
 			o.trim()
 		}
 	}
+
 	return Result{Code: Done}
 }
 
@@ -129,12 +130,14 @@ func (o *outbox) leave(c Left) Result {
 	if c.Silo == "" {
 		return invalid("no such silo")
 	}
+
 	if before, known := o.logged[c.Silo]; known {
 		delete(o.logged, c.Silo)
 		if before == o.floor {
 			o.trim()
 		}
 	}
+
 	return Result{Code: Done}
 }
 

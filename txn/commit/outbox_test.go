@@ -25,28 +25,34 @@ func adds(seq uint64, n int) Decision {
 func owing(silos ...string) (r *rig, at []uint64) {
 	r = newRig(Config{Silos: append([]string{}, silos...)})
 	r.do(Register{})
+
 	for seq := uint64(1); seq <= 6; seq++ {
 		r.do(adds(seq, 2))
 		at = append(at, r.at)
 	}
+
 	return r, at
 }
 
 func TestOutboxKeepsDeltasUntilAllHaveLoggedThem(t *testing.T) {
 	t.Parallel()
+
 	r, at := owing("a", "b")
 	require.Len(t, r.Outbox(0), 12)
 	require.Len(t, r.Outbox(at[3]), 4)
 	require.Equal(t, Invalid, r.one(Logged{Silo: "a", Pos: r.at + 5}).Code, "a position that is still to come")
 	require.Equal(t, Invalid, r.one(Logged{Silo: "", Pos: 1}).Code)
+
 	r.do(Logged{Silo: "a", Pos: at[5]})
 	require.Len(t, r.Outbox(0), 12, "the other one has logged nothing")
 	r.do(Logged{Silo: "b", Pos: at[1]})
 	require.Len(t, r.Outbox(0), 8)
+
 	r.do(Logged{Silo: "b", Pos: at[0]}) // late
 	require.Equal(t, at[1], r.LoggedUpTo("b"))
 	r.do(Logged{Silo: "b", Pos: at[4] - 1})
 	require.Equal(t, at[4], r.Outbox(0)[0].Pos)
+
 	r.do(Logged{Silo: "b", Pos: at[5]})
 	require.Empty(t, r.variables.outbox.kept)
 }
@@ -123,6 +129,7 @@ func TestSnapshotKeepsWhoIsWaitedFor(t *testing.T) {
 // What no ledger writes about its silos and deltas is refused, though it be sealed.
 func TestForgedOutboxesAreRefused(t *testing.T) {
 	t.Parallel()
+
 	v := wire.NewID("test.Var", "v")
 	r := newRig(Config{Silos: []string{}})
 	r.at = 8

@@ -49,12 +49,14 @@ func (o *outcomes) mayCommit(a, call Attempt) (refusal Result, ok bool) {
 	if id.Seq == 0 || id.Seq > maxSeq || a.N == 0 || a.N == AllAttempts {
 		return invalid("no such attempt"), false
 	}
+
 	// A ledger after ledger 0 learns of client numbers only by meeting them. This admits all up to the greater one.
 	o.admit(max(id.Client, call.ID.Client))
 	c, known := o.clients.get(id.Client)
 	if !known || id.Seq <= c.horizon {
 		return Result{Code: Forgotten, Attempt: a}, false
 	}
+
 	if k, ok := o.kept.get(id); ok && !o.faults.commitTwice.On() {
 		if k.committed {
 			return k.result(AlreadyCommitted, id), false
@@ -63,10 +65,12 @@ func (o *outcomes) mayCommit(a, call Attempt) (refusal Result, ok bool) {
 			return Result{Code: Refused, Attempt: Attempt{ID: id, N: k.n}}, false
 		}
 	}
+
 	if o.callHasEnded(call) {
 		o.refuse(a, Result{}) // the answer names the call, so that the coordinator does not retry
 		return Result{Code: Refused, Attempt: call}, false
 	}
+
 	return Result{}, true
 }
 
@@ -96,6 +100,7 @@ func (o *outcomes) notePart(call ID) {
 	if call.IsZero() || !known || call.Seq <= c.horizon || call.Seq > maxSeq {
 		return
 	}
+
 	k, _ := o.kept.get(call)
 	k.part = true
 	o.keep(call, k)
@@ -106,10 +111,12 @@ func (o *outcomes) inquire(q Inquire) Result {
 	if q.ID.Seq == 0 || q.ID.Seq > maxSeq {
 		return invalid("no such sequence")
 	}
+
 	c, known := o.clients.get(q.ID.Client)
 	if !known || q.ID.Seq <= c.horizon {
 		return Result{Code: Forgotten, Attempt: Attempt{ID: q.ID}}
 	}
+
 	k, ok := o.kept.get(q.ID)
 	// A committed part counts only for a question about all attempts. A question about one attempt comes from a coordinator,
 	// which asks about its own block.
@@ -119,6 +126,7 @@ func (o *outcomes) inquire(q Inquire) Result {
 	if !ok && q.ID.Seq > c.highest && q.ID.Seq-c.highest > uint64(o.config.Window) {
 		return invalid("the sequence is too far ahead of its client's") // its record would push out live ones
 	}
+
 	return o.abort(Attempt{ID: q.ID, N: q.through(k.n)})
 }
 
@@ -132,6 +140,7 @@ func (q Inquire) through(n uint32) uint32 {
 	case q.N == 0:
 		return AllAttempts
 	}
+
 	return max(n, q.N)
 }
 
@@ -142,6 +151,7 @@ func (o *outcomes) abort(a Attempt) Result {
 	if !o.faults.answerUnlogged.On() {
 		o.keep(a.ID, keptOutcome{n: a.N})
 	}
+
 	return Result{Code: Aborted, Attempt: a}
 }
 
@@ -150,6 +160,7 @@ func (o *outcomes) peek(q Peek) Result {
 	if q.ID.Seq == 0 || q.ID.Seq > maxSeq {
 		return invalid("no such sequence")
 	}
+
 	c, known := o.clients.get(q.ID.Client)
 	if !known && !o.isNew(q.ID.Client) || q.ID.Seq <= c.horizon {
 		return Result{Code: Forgotten, Attempt: Attempt{ID: q.ID}}
@@ -157,6 +168,7 @@ func (o *outcomes) peek(q Peek) Result {
 	if k, _ := o.kept.get(q.ID); k.committed || k.part && q.Parts {
 		return k.result(Committed, q.ID)
 	}
+
 	return Result{Code: Done, After: c.highest}
 }
 
@@ -164,20 +176,25 @@ func (o *outcomes) peek(q Peek) Result {
 func (o *outcomes) keep(id ID, k keptOutcome) {
 	c, _ := o.clients.get(id.Client)
 	old, had := o.kept.get(id)
-	if k.part = k.part || old.part; !had {
+	k.part = k.part || old.part
+
+	if !had {
 		if c.records == 0 || id.Seq < c.lowest {
 			c.lowest = id.Seq
 		}
 		c.records++
 		o.bytes += outcomeCost
 	}
+
 	o.kept.put(id, k)
 	o.bytes += k.reply.len() - old.reply.len()
 	c.bytes += k.reply.len() - old.reply.len()
 	c.touched = o.progress.pos
+
 	if window := uint64(o.config.Window); id.Seq > c.horizon+window {
 		o.forgetUpTo(id.Client, &c, id.Seq-window)
 	}
+
 	c.highest = max(c.highest, id.Seq)
 	if o.progress.format >= formatV3 {
 		o.dropReplies(id, k.reply.len(), &c)
@@ -186,6 +203,7 @@ func (o *outcomes) keep(id ID, k keptOutcome) {
 			o.forgetUpTo(id.Client, &c, c.horizon+1)
 		}
 	}
+
 	o.clients.put(id.Client, c)
 }
 
@@ -196,6 +214,7 @@ func (o *outcomes) dropReplies(id ID, size int, c *client) {
 	if size > 0 {
 		c.replies = min(c.replies, id.Seq)
 	}
+
 	c.replies = max(c.replies, c.lowest)
 	for ; c.bytes > o.config.KeptBytes && c.replies < c.highest; c.replies++ {
 		id.Seq = c.replies
@@ -209,6 +228,7 @@ func (o *outcomes) dropReplies(id ID, size int, c *client) {
 func (o *outcomes) dropAllReplies() {
 	all := o.kept.capture()
 	defer o.kept.release()
+
 	for id, k := range all.all {
 		if k.reply.len() > 0 {
 			c, _ := o.clients.get(id.Client)
@@ -221,7 +241,8 @@ func (o *outcomes) dropAllReplies() {
 func (o *outcomes) dropReply(id ID, k keptOutcome, c *client) {
 	c.bytes -= k.reply.len()
 	o.bytes -= k.reply.len()
-	k.reply, k.hasReply = keptReply{}, false
+	k.reply = keptReply{}
+	k.hasReply = false
 	o.kept.put(id, k)
 }
 
@@ -231,6 +252,7 @@ func (o *outcomes) forgetUpTo(n uint64, c *client, to uint64) {
 	if to <= c.horizon {
 		return
 	}
+
 	last := min(to, c.highest)
 	for ; c.records > 0 && c.lowest <= last; c.lowest++ {
 		id := ID{Client: n, Seq: c.lowest}
@@ -241,6 +263,7 @@ func (o *outcomes) forgetUpTo(n uint64, c *client, to uint64) {
 			o.kept.remove(id)
 		}
 	}
+
 	c.horizon, c.lowest = to, max(c.lowest, to+1) // the next record may be far ahead
 	c.highest = max(c.highest, to)
 }

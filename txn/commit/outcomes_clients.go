@@ -46,13 +46,16 @@ func (o *outcomes) register(c Register) Result {
 	if o.config.Number > 0 {
 		return invalid("ledger 0 gives out numbers")
 	}
+
 	if o.clients.len() >= o.config.Clients {
 		o.makeRoom()
 	}
+
 	n := o.nextClient
 	o.nextClient++
 	o.clients.put(n, client{touched: o.progress.pos, owner: c.Owner})
 	o.bytes += clientCost
+
 	return Result{Code: Done, Client: n}
 }
 
@@ -64,6 +67,7 @@ func (o *outcomes) makeRoom() {
 		c, _ := o.clients.get(n)
 		quiet = append(quiet, one{n, c.touched})
 	}
+
 	slices.SortFunc(quiet, func(a, b one) int { return cmp.Or(cmp.Compare(a.touched, b.touched), cmp.Compare(a.n, b.n)) })
 	for _, c := range quiet[:max(len(quiet)-o.config.Clients+1, o.config.Clients/64)] {
 		o.forget(c.n)
@@ -76,9 +80,11 @@ func (o *outcomes) confirm(q Confirm) Result {
 	if !ok {
 		return Result{Code: Forgotten}
 	}
+
 	c.touched = o.progress.pos
 	o.forgetUpTo(q.Client, &c, min(q.UpTo, maxSeq))
 	o.clients.put(q.Client, c)
+
 	return Result{Code: Done}
 }
 
@@ -94,6 +100,7 @@ func (o *outcomes) forget(n uint64) {
 	if !ok {
 		return
 	}
+
 	o.forgetUpTo(n, &c, c.highest)
 	o.clients.remove(n)
 	o.bytes -= clientCost
@@ -112,10 +119,12 @@ func (o *outcomes) admit(number uint64) {
 	if !o.isNew(number) {
 		return
 	}
+
 	for n := max(o.nextClient, number-min(number, maxAdmitted)); n <= number; n++ {
 		o.clients.put(n, client{})
 		o.bytes += clientCost
 	}
+
 	o.nextClient = number + 1
 }
 
@@ -144,14 +153,19 @@ func (l *Ledger) Knows(number uint64) (live, sure bool) {
 // entry here after the position since, so that ledger 0 does not take them for quiet.
 func (l *Ledger) Follow(zero *Ledger, since uint64) (here, there []Command) {
 	zero.mu.RLock()
-	live, next := zero.outcomes.clients.clone(), zero.outcomes.nextClient
+	live := zero.outcomes.clients.clone()
+	next := zero.outcomes.nextClient
 	zero.mu.RUnlock()
+
 	l.mu.RLock()
-	mine, admitted := l.outcomes.clients.clone(), l.outcomes.nextClient
+	mine := l.outcomes.clients.clone()
+	admitted := l.outcomes.nextClient
 	l.mu.RUnlock()
+
 	if admitted < next {
 		here = append(here, Confirm{Client: next - 1}) // admits all numbers that ledger 0 has given out
 	}
+
 	for n := range mine.numbers() {
 		c, _ := mine.get(n)
 		if _, ok := live.get(n); !ok && n < next { // zero may lag, so a number from next on has not ended
@@ -160,5 +174,6 @@ func (l *Ledger) Follow(zero *Ledger, since uint64) (here, there []Command) {
 			there = append(there, Confirm{Client: n})
 		}
 	}
+
 	return here, there
 }

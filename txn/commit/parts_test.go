@@ -10,12 +10,14 @@ import (
 // No field leads from the rules for blocks to devices, quotas, erasure, regions, or the whole ledger.
 func TestTheRulesForBlocksKnowNoOtherPart(t *testing.T) {
 	t.Parallel()
+
 	reached := map[reflect.Type]bool{}
 	var follow func(reflect.Type)
 	follow = func(from reflect.Type) {
 		if reached[from] {
 			return
 		}
+
 		reached[from] = true
 		switch from.Kind() {
 		case reflect.Pointer, reflect.Slice, reflect.Array, reflect.Map:
@@ -26,9 +28,13 @@ func TestTheRulesForBlocksKnowNoOtherPart(t *testing.T) {
 			}
 		}
 	}
+
 	follow(reflect.TypeFor[decider]())
 	require.True(t, reached[reflect.TypeFor[outbox]()])
-	for _, part := range []any{&Ledger{}, &parts{}, &handIns{}, &devices{}, &groups{}, &usages{}, &taps{}, &eraser{}, &deletedVariables{}, &regions{}, &Region{}} {
+
+	for _, part := range []any{
+		&Ledger{}, &parts{}, &handIns{}, &devices{}, &groups{}, &usages{}, &taps{}, &eraser{}, &deletedVariables{}, &regions{}, &Region{},
+	} {
 		require.False(t, reached[reflect.TypeOf(part).Elem()], "%T", part)
 	}
 }

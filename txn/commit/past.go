@@ -56,10 +56,12 @@ func (p pages) with(d Delta) pages {
 	} else if last := p[n-1]; cap(last)-len(last) < size {
 		p = append(p, make([]byte, 0, max(size, min(2*cap(last), mostPage))))
 	}
+
 	b := binary.AppendUvarint(p[len(p)-1], d.Pos)
 	b = append(binary.AppendUvarint(b, uint64(len(kind))), kind...)
 	b = append(binary.AppendUvarint(b, uint64(len(key))), key...)
 	p[len(p)-1] = append(binary.AppendUvarint(b, uint64(len(d.Bytes))), d.Bytes...)
+
 	return p
 }
 
@@ -73,9 +75,13 @@ func (p pages) read(at pageOffset) (pos uint64, kind, key, delta []byte, behind 
 		b = b[end:]
 		return part
 	}
+
 	pos, n := binary.Uvarint(b)
 	b = b[n:]
-	kind, key, delta = next(), next(), next()
+	kind = next()
+	key = next()
+	delta = next()
+
 	return pos, kind, key, delta, pageOffset{at.page, int32(len(p[at.page]) - len(b))}
 }
 
@@ -94,13 +100,16 @@ func (p pages) from(at pageOffset) iter.Seq2[pageOffset, Delta] {
 				at = pageOffset{page: at.page + 1}
 				continue
 			}
+
 			pos, kind, key, delta, behind := p.read(at)
 			if string(kind) != name {
 				name = string(kind)
 			}
+
 			if !yield(at, Delta{Pos: pos, Variable: wire.NewID(name, string(key)), Bytes: delta}) {
 				return
 			}
+
 			at = behind
 		}
 	}
@@ -133,6 +142,7 @@ func (p *past) rotate(after uint64, limit int) {
 	if len(p.eras) == 0 || p.eras[len(p.eras)-1].bytes < limit/maxEras {
 		return
 	}
+
 	p.eras = append(p.eras, &era{after: after})
 	if len(p.eras) > maxEras {
 		p.eras = slices.Clone(p.eras[1:])
@@ -147,7 +157,8 @@ func (p *past) add(d Delta) {
 }
 
 func (e *era) add(d Delta) {
-	e.log, e.last = e.log.with(d), d.Pos
+	e.log = e.log.with(d)
+	e.last = d.Pos
 	e.bytes += d.cost()
 }
 
@@ -161,19 +172,25 @@ func (e *era) of(variable wire.ID) *changes {
 	if e == nil || len(e.log) == 0 {
 		return nil
 	}
+
 	e.mu.Lock()
 	defer e.mu.Unlock()
+
 	if e.index == nil {
 		e.index = map[wire.ID]*changes{}
 	}
+
 	for at, d := range e.log.from(e.indexed) {
 		c := e.index[d.Variable]
 		if c == nil {
 			c = &changes{}
 			e.index[d.Variable] = c
 		}
-		c.at, c.last = append(c.at, at), d.Pos
+
+		c.at = append(c.at, at)
+		c.last = d.Pos
 	}
+
 	last := len(e.log) - 1
 	e.indexed = pageOffset{int32(last), int32(len(e.log[last]))}
 	return e.index[variable]
@@ -186,6 +203,7 @@ func (e *era) since(variable wire.ID, pos uint64) *changes {
 			return c
 		}
 	}
+
 	return nil
 }
 
@@ -194,12 +212,14 @@ func (e *era) join(c *changes, empty func() wire.Object) (wire.Object, error) {
 	if c.state == nil {
 		c.state = empty()
 	}
+
 	for ; c.joined < len(c.at); c.joined++ {
 		_, _, _, delta, _ := e.log.read(c.at[c.joined])
 		if _, err := c.state.Join(delta); err != nil {
 			return nil, err
 		}
 	}
+
 	return c.state, nil
 }
 
@@ -216,6 +236,7 @@ func (e *era) remove(v wire.ID) {
 	if e.index != nil && e.of(v) == nil { // e.of also indexes all deltas, which the loop relies on
 		return
 	}
+
 	delete(e.index, v)
 	name := wire.AppendText(wire.AppendText(nil, v.Kind()), v.Key())
 	for i, page := range e.log {
@@ -223,19 +244,24 @@ func (e *era) remove(v wire.ID) {
 		if !bytes.Contains(page, name) {
 			continue
 		}
+
 		rest := pages{make([]byte, 0, len(page)+4*binary.MaxVarintLen64)} // with room, so it stays one page
 		for old, d := range (pages{page}).from(pageOffset{}) {
 			if d.Variable == v {
 				e.bytes -= d.cost()
 				continue
 			}
+
 			if c := e.index[d.Variable]; c != nil {
 				n, _ := slices.BinarySearchFunc(c.at, pageOffset{int32(i), old.offset}, pageOffset.compare)
 				c.at[n].offset = int32(len(rest[0]))
 			}
+
 			rest = rest.with(d)
 		}
-		if e.log[i] = rest[0]; e.index != nil && int(e.indexed.page) == i {
+
+		e.log[i] = rest[0]
+		if e.index != nil && int(e.indexed.page) == i {
 			e.indexed.offset = int32(len(rest[0]))
 		}
 	}
@@ -288,6 +314,7 @@ func (m operationPast) States() (states []wire.Object, err error) {
 	if !m.reaches() {
 		return nil, wire.ErrMissed
 	}
+
 	empty := func() wire.Object { return m.object(m.op.Variable) }
 	for _, e := range m.eras {
 		if c := e.of(m.op.Variable); c != nil {
@@ -298,6 +325,7 @@ func (m operationPast) States() (states []wire.Object, err error) {
 			states = append(states, state)
 		}
 	}
+
 	if c := m.made.of(m.op.Variable); c != nil {
 		state, err := m.made.join(c, empty)
 		if err != nil {
@@ -305,6 +333,7 @@ func (m operationPast) States() (states []wire.Object, err error) {
 		}
 		states = append(states, state)
 	}
+
 	return states, nil
 }
 
@@ -327,10 +356,12 @@ func (m operationPast) Changed() (bool, error) {
 	if !m.reaches() {
 		return false, wire.ErrMissed
 	}
+
 	for _, e := range m.eras {
 		if e.since(m.op.Variable, m.op.At) != nil {
 			return true, nil
 		}
 	}
+
 	return false, nil
 }

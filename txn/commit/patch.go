@@ -35,7 +35,9 @@ func Diff(old, value []byte) (patch []byte, ok bool) {
 	if len(old) < patchBlock {
 		return nil, false
 	}
+
 	patch = binary.LittleEndian.AppendUint64(nil, xxh3.Hash(value))
+
 	// At each offset of value, look for patchBlock equal bytes in old: first where the last copy suggests, then by the
 	// index. A match is extended in both directions, and becomes a step. The bytes that were passed over are the step's new
 	// bytes.
@@ -46,23 +48,32 @@ func Diff(old, value []byte) (patch []byte, ok bool) {
 		if from >= len(old) || shared(old[from:], value[at:]) < patchBlock {
 			from = blocks.find(value[at:])
 		}
+
 		n := shared(old[from:], value[at:])
 		if n < patchBlock {
-			if at++; len(patch)+at-done > len(value)/2+patchBlock {
+			at++
+			if len(patch)+at-done > len(value)/2+patchBlock {
 				return nil, false
 			}
 			continue
 		}
+
 		for at > done && from > 0 && old[from-1] == value[at-1] {
-			at, from, n = at-1, from-1, n+1
+			at = at - 1
+			from = from - 1
+			n = n + 1
 		}
+
 		patch = appendStep(patch, value[done:at], from, n)
 		at += n
-		done, next = at, from+n
+		done = at
+		next = from + n
 	}
+
 	if done < len(value) {
 		patch = appendStep(patch, value[done:], 0, 0)
 	}
+
 	return patch, len(patch) <= len(value)/2 && len(value) <= len(old)+len(patch)
 }
 
@@ -78,9 +89,11 @@ func shared(a, b []byte) (n int) {
 			return n + bits.TrailingZeros64(d)/8
 		}
 	}
+
 	for n < min(len(a), len(b)) && a[n] == b[n] {
 		n++
 	}
+
 	return n
 }
 
@@ -105,6 +118,7 @@ func Patched(old, patch []byte) ([]byte, error) {
 	if len(patch) < 8 {
 		return nil, errPatch
 	}
+
 	limit := len(old) + len(patch)
 	value, rest := make([]byte, 0, limit), patch[8:]
 	number := func(most int) int { // negative if there is none up to most
@@ -112,28 +126,36 @@ func Patched(old, patch []byte) ([]byte, error) {
 		if n <= 0 || most < 0 || v > uint64(most) {
 			return -1
 		}
+
 		rest = rest[n:]
 		return int(v)
 	}
+
 	for len(rest) > 0 {
 		fresh := number(limit - len(value))
 		if fresh < 0 || fresh > len(rest) {
 			return nil, errPatch
 		}
-		value, rest = append(value, rest[:fresh]...), rest[fresh:]
+
+		value = append(value, rest[:fresh]...)
+		rest = rest[fresh:]
 		n := number(limit - len(value))
 		if n < 0 {
 			return nil, errPatch
 		}
+
 		from := number(len(old) - n)
 		if from < 0 {
 			return nil, errPatch
 		}
+
 		value = append(value, old[from:from+n]...)
 	}
+
 	if xxh3.Hash(value) != binary.LittleEndian.Uint64(patch) {
 		return nil, errPatch
 	}
+
 	return value, nil
 }
 
@@ -146,11 +168,14 @@ func (s *states) applyPatches(writes []Write) (err error) {
 			return errDeletion
 		case w.Patch:
 			old, _ := s.get(w.Key)
-			if w.Value, err = Patched(old.value, w.Value); err != nil {
+			w.Value, err = Patched(old.value, w.Value)
+			if err != nil {
 				return err
 			}
+
 			w.Patch = false
 		}
 	}
+
 	return nil
 }

@@ -19,6 +19,7 @@ func noise(seed byte, n int) []byte {
 
 func TestAPatchIsAsLargeAsTheChange(t *testing.T) {
 	t.Parallel()
+
 	old, zeros := noise(1, 100_000), make([]byte, 100_000)
 	for name, c := range map[string]struct{ old, value []byte }{
 		"the same":            {old, old},
@@ -32,10 +33,12 @@ func TestAPatchIsAsLargeAsTheChange(t *testing.T) {
 		patch, ok := Diff(c.old, c.value)
 		require.True(t, ok, name)
 		require.Less(t, len(patch), 48, name)
+
 		value, err := Patched(c.old, patch)
 		require.NoError(t, err, name)
 		require.Equal(t, c.value, value, name)
 	}
+
 	for name, value := range map[string][]byte{"another": noise(2, 100_000), "empty": nil, "twice": slices.Concat(old, old)} {
 		_, ok := Diff(old, value)
 		require.False(t, ok, name)
@@ -52,11 +55,13 @@ func TestAPatchCannotMultiplyAState(t *testing.T) {
 
 func TestTheLedgerAppliesPatches(t *testing.T) {
 	t.Parallel()
+
 	r := newRig(Config{})
 	client := r.one(Register{}).Client
 	old := noise(1, 1000)
 	first := write(attempt(client, 1, 1), key("x"), Attempt{}, string(old))
 	require.Equal(t, Committed, r.one(first).Code)
+
 	value := slices.Concat(old, []byte("more"))
 	patched := func(seq uint64, from []byte) Decision {
 		patch, ok := Diff(from, slices.Concat(from, []byte("more")))
@@ -69,6 +74,7 @@ func TestTheLedgerAppliesPatches(t *testing.T) {
 	require.Equal(t, 5, Form(EncodeEntry(patched(3, old))))
 	require.Equal(t, Committed, r.one(patched(3, old)).Code)
 	require.Equal(t, Conflict, r.one(patched(4, old)).Code)
+
 	_, stored, _ := r.Get(key("x"))
 	require.Equal(t, value, stored)
 }
@@ -76,10 +82,12 @@ func TestTheLedgerAppliesPatches(t *testing.T) {
 func FuzzPatch(f *testing.F) {
 	f.Add(noise(1, 200), slices.Concat(noise(1, 200)[50:], []byte("x")))
 	f.Add(make([]byte, 100), make([]byte, 90))
+
 	f.Fuzz(func(t *testing.T, old, other []byte) {
 		if value, err := Patched(old, other); err == nil {
 			require.LessOrEqual(t, len(value), len(old)+len(other))
 		}
+
 		if patch, ok := Diff(old, other); ok {
 			value, err := Patched(old, patch)
 			require.NoError(t, err)

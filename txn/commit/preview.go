@@ -21,16 +21,19 @@ func PreviewOf(entry []byte, kinds map[string]wire.Lattice) (p Preview) {
 	if len(entry) == 0 {
 		return p
 	}
+
 	decision := func(b []byte) {
 		operates := false
 		eachValue(b, 4, func(operation []byte) { // Decision.Ops
 			eachValue(operation, 1, func(kind []byte) { operates = operates || kinds[string(kind)] != nil })
 		})
+
 		if operates {
 			p.Operates = true
 			eachValue(b, 6, func([]byte) { p.Late = true }) // Decision.Late
 		}
 	}
+
 	_ = eachField(entry[1:], func(f wire.Field) error {
 		switch _, body := f.Raw(); f.Number {
 		case tagImport:
@@ -40,8 +43,10 @@ func PreviewOf(entry []byte, kinds map[string]wire.Lattice) (p Preview) {
 		case tagConclude:
 			eachValue(body, 1, decision) // Conclude.Share
 		}
+
 		return nil
 	})
+
 	return p
 }
 
@@ -60,18 +65,22 @@ func eachValue(message []byte, number protowire.Number, do func([]byte)) {
 func (l *Ledger) Recent(variable wire.ID, use func(wire.Object) error) error {
 	l.mu.Lock() // joining changes the states that the eras cache
 	defer l.mu.Unlock()
+
 	for _, e := range l.variables.past.eras {
 		c := e.of(variable)
 		if c == nil {
 			continue
 		}
+
 		state, err := e.join(c, func() wire.Object { return l.config.Object(variable) })
 		if err == nil {
 			err = use(state)
 		}
+
 		if err != nil {
 			return err
 		}
 	}
+
 	return nil
 }

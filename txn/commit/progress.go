@@ -39,7 +39,10 @@ func (p *progress) raiseFormat(format byte) { p.format = max(p.format, format) }
 func (p *progress) setFormat(format byte) { p.format = format }
 
 // restore takes the position and the hash of a snapshot.
-func (p *progress) restore(at Point) { p.pos, p.hash = at.Pos, at.Hash }
+func (p *progress) restore(at Point) {
+	p.pos = at.Pos
+	p.hash = at.Hash
+}
 
 func (p *progress) point() Point { return Point{p.pos, p.hash} }
 
@@ -55,19 +58,23 @@ func (p *progress) chain(entry, result []byte, deltas []Delta) {
 		binary.LittleEndian.PutUint64(n[:], v)
 		_, _ = h.Write(n[:])
 	}
+
 	part := func(b []byte) {
 		num(uint64(len(b)))
 		_, _ = h.Write(b)
 	}
+
 	num(p.hash)
 	num(p.pos)
 	part(entry)
 	part(result)
+
 	for _, d := range deltas {
 		part([]byte(d.Variable.Kind()))
 		part([]byte(d.Variable.Key()))
 		part(d.Bytes)
 	}
+
 	p.hash = h.Sum64()
 }
 

@@ -101,6 +101,7 @@ func (r *Receipt) Became(run crdt.Run, ledger crdt.Actor, each func(crdt.Run)) e
 			each(crdt.Run{Actor: ledger, From: from - f.After + f.To, To: to - f.After + f.To})
 		}
 	}
+
 	first, _ := slices.BinarySearchFunc(r.Folds, run.From, func(f Fold, dot uint64) int { return cmp.Compare(f.Last, dot) })
 	for _, f := range r.Folds[first:] {
 		if f.After >= run.To {
@@ -108,10 +109,12 @@ func (r *Receipt) Became(run crdt.Run, ledger crdt.Actor, each func(crdt.Run)) e
 		}
 		move(f)
 	}
+
 	move(r.Newest)
 	if run.From <= r.Lost || run.To > r.Dots {
 		return ErrNameLost
 	}
+
 	return nil
 }
 
@@ -137,7 +140,11 @@ func (r *Receipt) precedes(c *Change) bool {
 }
 
 // advance counts the next change.
-func (r *Receipt) advance(c *Change) { r.Count, r.Sum, r.Dots = c.Number, c.Sum, c.Last }
+func (r *Receipt) advance(c *Change) {
+	r.Count = c.Number
+	r.Sum = c.Sum
+	r.Dots = c.Last
+}
 
 // fold adds a fold that ends after all others.
 func (r *Receipt) fold(f Fold) {
@@ -146,14 +153,17 @@ func (r *Receipt) fold(f Fold) {
 		return
 	case n.Last == 0: // the first fold
 	case f.After <= n.Last && f.To-f.After == n.To-n.After: // it continues the newest with the same shift: merge them
-		f.After, f.To = n.After, n.To
+		f.After = n.After
+		f.To = n.To
 	case f.After < n.Last: // only the receipt of a peer can contradict itself
 		return
 	default: // beyond maxFolds, the oldest quarter is dropped
-		if r.Folds = append(r.Folds, n); len(r.Folds) > maxFolds {
+		r.Folds = append(r.Folds, n)
+		if len(r.Folds) > maxFolds {
 			r.Lost, r.Folds = r.Folds[maxFolds/4-1].Last, slices.Clone(r.Folds[maxFolds/4:])
 		}
 	}
+
 	r.Newest = f
 }
 
@@ -166,6 +176,7 @@ func (r *Receipt) refuse(cause Cause, reason string) {
 	} else {
 		all = append(all, f)
 	}
+
 	r.Refusals = all
 }
 
@@ -191,15 +202,20 @@ func (r *Receipt) Merge(other Receipt) {
 	if other.Count <= r.Count {
 		return
 	}
+
 	for _, f := range other.Folds {
 		r.fold(f)
 	}
+
 	r.fold(other.Newest)
 	older := slices.DeleteFunc(slices.Clone(r.Refusals), func(f Refusal) bool {
 		return len(other.Refusals) > 0 && f.Last >= other.Refusals[0].First
 	})
 	r.Refusals = append(older[max(0, len(older)-maxRefusals):], other.Refusals...)
-	r.Count, r.Sum, r.Dots, r.Lost = other.Count, other.Sum, other.Dots, max(r.Lost, other.Lost)
+	r.Count = other.Count
+	r.Sum = other.Sum
+	r.Dots = other.Dots
+	r.Lost = max(r.Lost, other.Lost)
 }
 
 func (r *Receipt) appendFolds(b []byte, n protowire.Number) []byte {
@@ -211,6 +227,7 @@ func (r *Receipt) appendFolds(b []byte, n protowire.Number) []byte {
 			last = f.Last
 		}
 	}
+
 	return wire.AppendBytes(b, n, folds)
 }
 
@@ -223,6 +240,7 @@ func (r *Receipt) makeRoom(b []byte) error {
 		}
 		return nil
 	})
+
 	r.Refusals = meter.Grow(nil, r.Refusals, refusals)
 	return err
 }
@@ -232,29 +250,37 @@ func (r *Receipt) decodeFolds(f wire.Field) error {
 	if r.Newest.Last > 0 {
 		return fmt.Errorf("%w: two lists of folds", errMalformed)
 	}
+
 	numbers := 0
 	for _, c := range b { // the last byte of each is less than 0x80
 		numbers += int(^c >> 7)
 	}
+
 	r.Folds = meter.Grow(nil, r.Folds, max(0, numbers/3-1))
 	for len(b) > 0 {
 		var v [3]uint64
 		for i := range v {
 			var n int
-			if v[i], n = protowire.ConsumeVarint(b); n < 0 || v[i] > 2*maxDots {
+			v[i], n = protowire.ConsumeVarint(b)
+			if n < 0 || v[i] > 2*maxDots {
 				return errMalformed
 			}
+
 			b = b[n:]
 		}
+
 		after := r.Newest.Last + v[0]
 		if v[1] == 0 || after > 2*maxDots {
 			return errMalformed
 		}
+
 		if r.Newest.Last > 0 {
 			r.Folds = append(r.Folds, r.Newest)
 		}
+
 		r.Newest = Fold{after, after + v[1], v[2]}
 	}
+
 	return nil
 }
 

@@ -15,6 +15,7 @@ import (
 func (d *devices) hideReceipts(kind string, variable Tag) {
 	rows := d.rows.CaptureRows()
 	defer rows.Release()
+
 	eachReceipt(rows, variable.rows(), func(r receiptRecord) {
 		if r.Variable.Kind() == kind { // another region may have named the tag of a local variable
 			d.hideReceipt(r)
@@ -31,25 +32,32 @@ func (d *devices) hideReceipt(r receiptRecord) {
 		d.purge(r.deviceKey())
 		return
 	}
+
 	of.openings = slices.Clone(of.openings) // a snapshot may be reading them
 	defer d.all.put(r.deviceKey(), of)
+
 	o, refused := &of.openings[of.find(r.Opening)], r.receipt.beganRefused()
 	size, denied := ReceiptSize(r.Variable), int64(0)
 	if refused {
 		denied = int64(deniedSize(r.Variable))
 	}
-	o.bytes, o.denied = o.bytes-size, o.denied-denied
+
+	o.bytes = o.bytes - size
+	o.denied = o.denied - denied
 	d.usage.charge(r.owner, -size, -denied)
 	d.removeReceipt(r)
 
 	r.Variable = hiddenName(r.Variable)
+
 	// A live receipt has the hidden name already, because a device has made that name up. That receipt stays.
 	if other, taken := d.receipt(r.receiptKey); taken && !d.purge(other.deviceKey()) {
 		return
 	}
+
 	for i := range r.receipt.Refusals {
 		r.receipt.Refusals[i].Reason = wire.ErrDeleted.Error()
 	}
+
 	d.chargeReceipt(r.owner, o, r.Variable, refused)
 	d.putReceipt(r, true) // true: new, so its index rows are written too
 }
@@ -62,24 +70,34 @@ func (d *devices) dropReasons(from string) (next string) {
 	for len(d.gone) > 0 { // replicas may differ in how far they have purged, and next must be the same at all
 		d.purge(d.gone[0].deviceKey)
 	}
+
 	rows := d.rows.CaptureRows()
 	defer rows.Release()
-	plain, left := wire.ErrDenied.Error(), receiptsAtOnce
+
+	plain := wire.ErrDenied.Error()
+	left := receiptsAtOnce
 	_ = rows.Scan(receiptRow, from, func(key, row string) bool { // a failure halts the ledger
-		if left--; left < 0 {
+		left--
+		if left < 0 {
 			next = key[len(receiptRow):]
 			return false
 		}
-		r, changed := receiptOf(row), false
+
+		r := receiptOf(row)
+		changed := false
 		for i, refusal := range r.receipt.Refusals {
 			if refusal.Cause == CauseDenied && refusal.Reason != plain {
-				r.receipt.Refusals[i].Reason, changed = plain, true
+				r.receipt.Refusals[i].Reason = plain
+				changed = true
 			}
 		}
+
 		if changed {
 			d.putReceipt(r, false)
 		}
+
 		return true
 	})
+
 	return next
 }

@@ -85,6 +85,7 @@ func (d *devices) putReceipt(r receiptRecord, isNew bool) {
 func (d *devices) removeReceipts(k deviceKey, o opening) {
 	rows := d.rows.CaptureRows()
 	defer rows.Release()
+
 	prefix := k.rowsOf(o.name)
 	_ = rows.Scan(prefix, "", func(key, _ string) bool { // a failure halts the ledger
 		of := Sequence{o.name, variableIn(key[len(prefix):])}

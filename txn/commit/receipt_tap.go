@@ -23,6 +23,7 @@ func (l *Ledger) Receipts(tag Tag) []Owned {
 	var all []Owned
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	for {
 		generation := l.generation
 		l.readUnlocked(func(d capturedDevices, rows CapturedRows) { all = d.receiptsOf(rows, tag) })
@@ -44,11 +45,13 @@ func (l *Ledger) readUnlocked(read func(capturedDevices, CapturedRows)) {
 		read(capturedDevices{all: view[deviceKey, device]{all.base, all.over}, times: l.devices.times}, rows)
 		return
 	}
+
 	d := l.devices.capture()
 	defer l.devices.release() // these devices, even if a restore replaces them
 	l.mu.Unlock()
 	defer l.mu.Lock()
 	defer rows.Release()
+
 	read(d, rows)
 }
 
@@ -60,12 +63,15 @@ func (d capturedDevices) receiptsOf(rows CapturedRows, tag Tag) (all []Owned) {
 		if !known {
 			return
 		}
+
 		one := Owned{Owner: r.owner, Sequence: r.Sequence, Receipt: r.receipt}
 		if i := of.find(r.Opening); i >= 0 {
 			one.Shared = of.openings[i].shared && d.times.swept-d.times.skipped-of.openings[i].touched < sharedTime
 		}
+
 		all = append(all, one)
 	})
+
 	return all
 }
 
@@ -75,26 +81,33 @@ func (d capturedDevices) receiptsOf(rows CapturedRows, tag Tag) (all []Owned) {
 func (l *Ledger) Tap(variables []wire.ID, room int) (after uint64, end func() Tapped) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	t, generation := l.taps.open(variables, room), l.generation
+
+	t := l.taps.open(variables, room)
+	generation := l.generation
 	return l.progress.pos, func() Tapped {
 		l.mu.Lock()
 		defer l.mu.Unlock()
+
 		l.taps.close(t, variables)
 		if l.generation != generation {
 			return Tapped{Position: l.progress.pos}
 		}
+
 		for id, trace := range t.traces {
 			trace.Ties = l.groups.ties(TagOf(id))
 		}
+
 		pos := l.progress.pos
 		l.readUnlocked(func(d capturedDevices, rows CapturedRows) {
 			for id, trace := range t.traces {
 				trace.Receipts = d.receiptsOf(rows, TagOf(id))
 			}
 		})
+
 		if l.generation != generation || l.states.err() != nil { // receipts may be missing
 			return Tapped{Position: l.progress.pos}
 		}
+
 		return Tapped{pos, t.traces}
 	}
 }

@@ -52,11 +52,13 @@ func (r *Records) Of(grain wire.ID) *Record {
 		}
 		return nil
 	}
+
 	for i := range r.All {
 		if r.All[i].Participant.Grain == grain {
 			return &r.All[i]
 		}
 	}
+
 	return nil
 }
 
@@ -66,6 +68,7 @@ func (r *Records) Add(rec Record) {
 	if r.index == nil && len(r.All) > maxLinearSearch {
 		r.index = map[wire.ID]int{}
 	}
+
 	for i := len(r.index); r.index != nil && i < len(r.All); i++ {
 		r.index[r.All[i].Participant.Grain] = i
 	}

@@ -52,11 +52,13 @@ func (c *Recovery) Overdue() map[int][]Command {
 	rounds := make(map[Attempt]int, len(now.prepared))
 	overdue := map[int][]Command{}
 	for _, a := range sortedAttempts(now.prepared) {
-		if rounds[a] = c.rounds[a] + 1; rounds[a] > overdueRounds && !c.Router.faults.noRecovery.On() {
+		rounds[a] = c.rounds[a] + 1
+		if rounds[a] > overdueRounds && !c.Router.faults.noRecovery.On() {
 			home := now.prepared[a].Home
 			overdue[home] = append(overdue[home], Abort{Attempt: a, Sum: now.prepared[a].Sum, Bare: true})
 		}
 	}
+
 	c.rounds = rounds
 	return overdue
 }
@@ -68,6 +70,7 @@ func batches(commands map[int][]Command) (requests []Request) {
 			requests = append(requests, request(n, some...))
 		}
 	}
+
 	return requests
 }
 
@@ -82,6 +85,7 @@ func (c *Recovery) Recover(logs Logs, overdue map[int][]Command) {
 			finish = append(finish, Finish{Attempt: q.Attempt, Sum: q.Sum, Commit: isCommitted, Counted: r.Counted, Hashed: r.Hashed})
 		}
 	}
+
 	logs.Ask(batches(map[int][]Command{c.Replica.config.Number: finish})...)
 }
 
@@ -95,6 +99,7 @@ func (c *Recovery) Settle(logs Logs) {
 			finish[n] = append(finish[n], Finish{Attempt: a, Commit: true, Sum: decided[a].sum, Counted: decided[a].counted, Hashed: decided[a].hashed})
 		}
 	}
+
 	requests := batches(finish)
 	finished := map[Attempt]int{}
 	for i, reply := range logs.Ask(requests...) {
@@ -104,11 +109,13 @@ func (c *Recovery) Settle(logs Logs) {
 			}
 		}
 	}
+
 	var settled []Command
 	for _, a := range attempts {
 		if finished[a] == len(decided[a].participants) {
 			settled = append(settled, Settled{Attempt: a})
 		}
 	}
+
 	logs.Ask(batches(map[int][]Command{c.Replica.config.Number: settled})...)
 }

@@ -83,7 +83,8 @@ func (l *Ledger) Region() Region {
 // clone shares only what is never changed in place.
 func (r *Region) clone() Region {
 	c := *r
-	c.Others, c.Origins = slices.Clone(r.Others), slices.Clone(r.Origins)
+	c.Others = slices.Clone(r.Others)
+	c.Origins = slices.Clone(r.Origins)
 	return c
 }
 
@@ -119,6 +120,7 @@ func (r *Region) vector(number func(*Origin) uint64) Vector {
 			v = append(v, o.serial(number(o)))
 		}
 	}
+
 	return v
 }
 
@@ -138,6 +140,7 @@ func (r *Region) others(counts func(LinkedRegion) bool) (names []string) {
 			names = append(names, other.ID.Name)
 		}
 	}
+
 	return names
 }
 
@@ -156,6 +159,7 @@ func (r *Region) origin(id crdt.Actor) *Origin {
 			return &r.Origins[i]
 		}
 	}
+
 	return nil
 }
 
@@ -182,6 +186,7 @@ func (r *Region) Contradicts(v Vector) *LinkError {
 			return r.wentBack(s.Origin)
 		}
 	}
+
 	return nil
 }
 
@@ -192,6 +197,7 @@ func (r *Region) wentBack(origin crdt.Actor) *LinkError {
 			who = fmt.Sprintf("region %q", other.ID.Name)
 		}
 	}
+
 	return LinkWentBack.Errorf("%s has lost writes that another region has: its silos have started from copies of their directories. "+
 		"Restore it from a backup that is older than those copies, and also each region that has taken its later writes", who)
 }
@@ -249,5 +255,6 @@ func LinkErrorOf(r Result) *LinkError {
 	case len(r.Reply) == 1:
 		return &LinkError{LinkCause(r.Reply[0]), r.Reason}
 	}
+
 	return &LinkError{LinkInvalid, r.Reason}
 }

@@ -122,10 +122,12 @@ func sizeOfChanges(changes []GlobalChange) (size int) {
 // CostOf is the work of applying changes, counted as bytes. It bounds batches, because no block commits while one is applied.
 func CostOf(changes ...GlobalChange) (cost int) {
 	for _, c := range changes {
-		if cost += c.Size(); c.IsDeletion() {
+		cost += c.Size()
+		if c.IsDeletion() {
 			cost += deletionCost
 		}
 	}
+
 	return cost
 }
 
@@ -189,5 +191,6 @@ func decodeRegionCommand(tag protowire.Number, b []byte) (Command, error) {
 	case tagPurge:
 		return decodePurge(b)
 	}
+
 	return Tidy{}, eachField(b, unknownField)
 }

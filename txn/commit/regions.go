@@ -79,6 +79,7 @@ func (r *regions) apply(c Command) Result {
 		return invalid("the cluster is no region")
 	}
 	defer r.trim(trimAtOnce)
+
 	switch c := c.(type) {
 	case SetOther:
 		return r.setOther(c)
@@ -94,11 +95,13 @@ func (r *regions) apply(c Command) Result {
 		if len(c.Done) > 0 && r.Scrubbing() {
 			return invalid("the region's log still has deleted data. Try again in a moment")
 		}
+
 		r.Purged = r.Purged.With(c.Done...)
 		if c.Ask {
 			r.logOwn(GlobalEntry{Erases: true})
 		}
 	}
+
 	return Result{Code: Done}
 }
 
@@ -106,6 +109,7 @@ func (r *regions) set(c SetRegion) Result {
 	if reason := r.checkSettings(c); reason != "" {
 		return invalid(reason)
 	}
+
 	if c.Cluster != r.ID.Cluster {
 		r.found(c)
 	}
@@ -115,13 +119,16 @@ func (r *regions) set(c SetRegion) Result {
 	if c.LogLimit != 0 {
 		r.LogLimit = c.LogLimit
 	}
+
 	r.Families = sortedUnion(r.Families, c.Families)
 	r.drop(c.Drop)
+
 	for _, name := range c.Others {
 		if r.Other(name) == nil {
 			r.Others = append(r.Others, LinkedRegion{ID: RegionID{Name: name}})
 		}
 	}
+
 	return Result{Code: Done}
 }
 
@@ -131,15 +138,18 @@ func sortedUnion(a, b []string) []string {
 
 // checkSettings says why a SetRegion is refused, or returns "".
 func (r *regions) checkSettings(c SetRegion) string {
-	founds, others := c.Cluster != r.ID.Cluster, len(r.Others)
+	founds := c.Cluster != r.ID.Cluster
+	others := len(r.Others)
 	for _, name := range c.Others {
 		if name == "" || name == c.Name || c.Name == "" || len(name) > MaxRegionName {
 			return fmt.Sprintf("each linked region needs a name of its own, of at most %d bytes", MaxRegionName)
 		}
+
 		if r.Other(name) == nil {
 			others++
 		}
 	}
+
 	switch {
 	case c.Cluster == "" || r.config.Number != 0:
 		return "only ledger 0 of a cluster with an id can be a region"
@@ -154,15 +164,18 @@ func (r *regions) checkSettings(c SetRegion) string {
 	case others > MaxOthers:
 		return fmt.Sprintf("a region can know %d others, with those that are removed. Use the name of a removed one", MaxOthers)
 	}
+
 	added := slices.DeleteFunc(slices.Clone(c.Families), r.IsGlobal)
 	if len(added) == 0 {
 		return ""
 	}
+
 	// A kind for which the ledger has an own part was changed as a local variable, and no other region would get those
 	// changes.
 	if used := r.variables.ownedOf(func(kind string) bool { return slices.Contains(added, kind) }); len(used) > 0 {
 		return fmt.Sprintf("variable %q has data of this cluster alone, and cannot become global. Declare a new variable", used[0].Kind())
 	}
+
 	return ""
 }
 
@@ -176,11 +189,14 @@ func (r *regions) found(c SetRegion) {
 	if r.ID.Founder == "" {
 		r.ID.Founder, r.LogLimit = c.Cluster, DefaultLogLimit
 	}
+
 	r.ID.Cluster, r.ID.Since, r.Founded = c.Cluster, max(c.Now, r.ID.Since+1), true
 	r.Origins = append(r.Origins, Origin{ID: r.ID.Origin()})
+
 	for _, variable := range r.variables.ownedOf(r.IsGlobal) {
 		r.variables.forgetOwn(variable)
 	}
+
 	r.progress.raiseFormat(RegionFormat)
 }
 
@@ -189,12 +205,14 @@ func (r *regions) setOther(c SetOther) Result {
 	if other == nil {
 		return invalid(fmt.Sprintf("region %q does not know a region %q", r.ID.Name, c.Name))
 	}
+
 	if other.Removed != c.Removed {
 		*other = LinkedRegion{ID: RegionID{Name: c.Name}, Removed: c.Removed}
 	}
 	if c.Removed && r.Stage.Sender == c.Name && !r.Stage.Whole {
 		r.Stage.discard()
 	}
+
 	return Result{Code: Done}
 }
 
@@ -207,6 +225,7 @@ func (r *regions) take(c Import) *LinkError {
 	if err := r.checkPast(slices.Concat(c.Has, c.After)); err != nil {
 		return err
 	}
+
 	*r.Other(c.From.Name) = LinkedRegion{ID: c.From, Has: c.Has, Purged: c.Purged}
 	r.drop(c.Dropped)
 	if c.Piece != nil {
@@ -215,11 +234,13 @@ func (r *regions) take(c Import) *LinkError {
 	if !r.Has().Covers(c.After) {
 		return lostMessage()
 	}
+
 	for _, e := range c.Entries {
 		if err := r.takeEntry(e); err != nil {
 			return err
 		}
 	}
+
 	r.discardNeedlessStage()
 	return nil
 }
@@ -245,6 +266,7 @@ func (r *regions) takeEntry(e GlobalEntry) *LinkError {
 	if err := r.checkPast(Vector{e.Serial}); err != nil {
 		return err
 	}
+
 	o, err := r.addOrigin(e.Origin)
 	switch {
 	case err != nil || e.Number <= o.Number:
@@ -252,9 +274,12 @@ func (r *regions) takeEntry(e GlobalEntry) *LinkError {
 	case e.Number > o.Number+1:
 		return lostMessage()
 	}
-	if e.Changes, err = r.checkChanges(e.Changes); err != nil {
+
+	e.Changes, err = r.checkChanges(e.Changes)
+	if err != nil {
 		return err
 	}
+
 	r.log(o, e)
 	r.join(e.Changes)
 	return nil
@@ -270,6 +295,7 @@ func (r *regions) addOrigin(id crdt.Actor) (*Origin, *LinkError) {
 	case len(r.Origins) >= MaxOrigins:
 		return nil, tooManyOrigins()
 	}
+
 	r.Origins = append(r.Origins, Origin{ID: id})
 	return &r.Origins[len(r.Origins)-1], nil
 }
@@ -280,17 +306,20 @@ func (r *regions) checkChanges(changes []GlobalChange) ([]GlobalChange, *LinkErr
 	if sizeOfChanges(changes) > MaxGlobalBytes {
 		return nil, LinkInvalid.Errorf("an entry has more than %d bytes", MaxGlobalBytes)
 	}
+
 	changes = slices.DeleteFunc(changes, func(c GlobalChange) bool { return r.IsDropped(c.Variable.Kind()) })
 	for i, c := range changes {
 		switch {
 		case !r.IsGlobal(c.Variable.Kind()):
-			return nil, LinkLacks.Errorf("region %q has no global variable %.100q. Give all its silos a build that has it, or drop the variable", r.ID.Name, c.Variable.Kind())
+			return nil, LinkLacks.Errorf("region %q has no global variable %.100q. Give all its silos a build that has it, or drop the variable",
+				r.ID.Name, c.Variable.Kind())
 		case c.IsDeletion() != (len(c.Delta) == 0):
 			return nil, LinkInvalid.Errorf("a change of %.100q must be either a delta or a deletion", c.Variable.Kind())
 		case !c.IsDeletion() && r.deleted.at(c.Variable) != 0:
 			changes[i] = DeletionOf(c.Variable)
 		}
 	}
+
 	return changes, nil
 }
 
@@ -304,13 +333,16 @@ func (r *regions) join(changes []GlobalChange) {
 		if r.config.CanJoin != nil && r.progress.haltOn(r.config.CanJoin(c.Variable, c.Delta)) {
 			return
 		}
+
 		r.variables.publish(Delta{Pos: r.progress.pos, Variable: c.Variable, Bytes: bytes.Clone(c.Delta)})
 	}
+
 	var news []GlobalChange
 	for _, c := range changes {
 		if !c.IsDeletion() {
 			continue
 		}
+
 		// A deletion has only the tag. The ledger knows the variable's key if it has ever logged a delta of it.
 		switch name, named := r.nameOf(c.Deletes); {
 		case name.isDeleted():
@@ -320,8 +352,10 @@ func (r *regions) join(changes []GlobalChange) {
 		default:
 			r.eraser.deleteUnnamed(c.Variable.Kind(), c.Deletes)
 		}
+
 		news = append(news, c)
 	}
+
 	r.logDeletions(news)
 }
 
@@ -333,9 +367,11 @@ func (r *regions) erase(c Erase) Result {
 	if !r.Founded {
 		return invalid("the restored cluster is no region yet")
 	}
+
 	if name, _ := r.nameOf(TagOf(c.Grain)); !name.isDeleted() {
 		r.logDeletions([]GlobalChange{DeletionOf(c.Grain)})
 	}
+
 	return r.eraser.apply(c)
 }
 
@@ -346,6 +382,7 @@ func (r *regions) logDeletions(deletions []GlobalChange) {
 	if len(deletions) == 0 {
 		return
 	}
+
 	at := r.logOwn(GlobalEntry{Changes: deletions})
 	for _, c := range deletions {
 		r.scrub(c, at)
@@ -357,6 +394,7 @@ func (r *regions) logDeletions(deletions []GlobalChange) {
 func (l *Ledger) WatchRegion(f func()) (cancel func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	l.regionWatchers = append(l.regionWatchers, &f)
 	return func() {
 		l.mu.Lock()

@@ -14,10 +14,12 @@ import (
 // The sum covers all answers, hashes, deltas and snapshots. It was made by a build that knows nothing of regions.
 func TestALedgerWithoutRegionsKeepsItsBytes(t *testing.T) {
 	t.Parallel()
+
 	l := NewLedger(Config{Silos: []string{"a"}, Effect: func(_ wire.ID, own, op []byte) ([]byte, []byte, error) {
 		return append(bytes.Clone(own), op...), append(bytes.Clone(own), '.'), nil
 	}})
 	x, y := wire.NewID("words", "x"), wire.NewID("words", "y")
+
 	block := func(seq uint64, late bool, variables ...wire.ID) Decision {
 		d := Decision{Attempt: Attempt{ID{1, seq}, 1}, Late: late}
 		for _, v := range variables {
@@ -25,6 +27,7 @@ func TestALedgerWithoutRegionsKeepsItsBytes(t *testing.T) {
 		}
 		return d
 	}
+
 	var sum xxh3.Hasher
 	for i, entry := range [][]byte{
 		EncodeEntry(Register{}), EncodeEntry(block(1, false, x)), Exactly(EncodeEntry(block(2, true, x, y, x))),
@@ -37,7 +40,9 @@ func TestALedgerWithoutRegionsKeepsItsBytes(t *testing.T) {
 		require.NoError(t, s.Write(&sum))
 		s.Detach()
 		require.NoError(t, s.Write(&sum))
+
 		s.Release()
 	}
+
 	require.Equal(t, "d6f1dce15c5bb5c9", fmt.Sprintf("%x", sum.Sum64()))
 }

@@ -15,7 +15,10 @@ import (
 var adasWords = wire.NewID("words", "ada-lovelace")
 
 func (r *regionRig) loggedDeltas() (n int) {
-	require.NoError(r.t, r.regions.rows.CaptureRows().Scan(deltaRow, "", func(string, string) bool { n++; return true }))
+	require.NoError(r.t, r.regions.rows.CaptureRows().Scan(deltaRow, "", func(string, string) bool {
+		n++
+		return true
+	}))
 	return n
 }
 
@@ -33,6 +36,7 @@ func TestAWriteWithoutEffectLeavesNoKey(t *testing.T) {
 	absent := crdt.SetOp[string]{Remove: []string{"absent"}}
 	require.Equal(t, Committed, us.one(us.block(absent, adasWords)).Code)
 	require.Equal(t, Committed, us.one(us.block(absent, adasWords, wordsID)).Code)
+
 	eu.done(Erase{Grain: adasWords, Variable: true})
 	batch, _ := eu.exportTo(us, nil, 1)
 	us.done(batch)
@@ -47,11 +51,13 @@ func TestNoRegionDeletesALocalVariableOfAnother(t *testing.T) {
 		Erase{Grain: adasWords, Variable: true}, SetRegion{Name: "us", Cluster: "us-1", Families: []string{"global"}, Others: []string{"eu"}},
 		Import{From: from, Entries: []GlobalEntry{{Serial: Serial{9, 1, 1}, Changes: []GlobalChange{deletionOf("global", TagOf(wordsID))}}}},
 		Import{From: from, Dropped: []string{"words"}}, Tidy{}))
+
 	require.EqualValues(t, 1, c.regions.Has().Of(9))
 	require.False(t, c.IsDeleted(wordsID))
 	require.Zero(t, c.regions.closedAt(wordsID))
 	require.NotContains(t, c.Deleted(), TagOf(wordsID))
 	require.Len(t, c.Receipts(TagOf(wordsID)), 1)
+
 	c.Drain(func(d Delta) {
 		tag, _ := UnnamedTag(d.Variable)
 		require.NotEqual(t, TagOf(wordsID), tag)
@@ -63,9 +69,11 @@ func TestDeletionsShareTheBoundOfTrimming(t *testing.T) {
 	for range trimAtOnce {
 		us.add("word", wordsID)
 	}
+
 	for i := range 3 {
 		eu.done(Erase{Grain: wire.NewID("words", fmt.Sprint(i)), Variable: true})
 	}
+
 	batch, _ := eu.exportTo(us, nil, 1<<20)
 	batch.Has = batch.Has.With(us.regions.Has()...)
 	us.done(batch)
@@ -80,10 +88,12 @@ func TestManyDeltasOfADeletedVariableGoInSteps(t *testing.T) {
 	us.done(Import{From: from, Entries: []GlobalEntry{{Serial: Serial{9, 1, 1}, Changes: many}}})
 	us.done(Erase{Grain: adasWords, Variable: true})
 	require.Greater(t, us.loggedDeltas(), deltas-trimAtOnce)
+
 	us.done(Purge{Ask: true})
 	us.refuses(Purge{Done: us.regions.Erasures()}, "Try again")
 	require.Equal(t, 2, us.tidy())
 	require.NotRegexp(t, "ada-lovelace|Byron", string(snapshotBytes(t, us.Ledger)))
+
 	us.done(Purge{Done: us.regions.Erasures()})
 }
 
@@ -113,17 +123,20 @@ func TestADroppedFamilyLeavesNothing(t *testing.T) {
 		}
 		r.add("engine", adasWords, kept)
 	}
+
 	eu.done(SetRegion{Cluster: "eu-1", Drop: []string{"words"}})
 	require.Equal(t, Conflict, eu.add("again", wordsID))
 	batch, _ := eu.exportTo(us, nil, 1<<20)
 	us.drained()
 	us.done(batch)
 	require.Len(t, us.drained(), 1, "the delta of the other family")
+
 	for _, r := range []*regionRig{eu, us} {
 		require.Greater(t, r.tidy(), 2)
 		require.False(t, bytes.Contains(snapshotBytes(t, r.Ledger), []byte("ada-")))
 		require.Len(t, r.Deleted(), 201, "replicas drop these")
 		require.Equal(t, Committed, r.add("again", kept))
+
 		r.done(SetRegion{Cluster: r.Region().ID.Cluster, Families: []string{"words"}, Drop: []string{"words"}})
 		require.Zero(t, r.tidy())
 		require.Equal(t, Conflict, r.add("again", wordsID))

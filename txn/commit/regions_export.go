@@ -17,22 +17,28 @@ import (
 func (l *Ledger) Export(to RegionID, has Vector, room int) (_ Import, next Vector, _ error) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
+
 	r := l.regions
 	if err := l.mayExport(to, has); err != nil {
 		return Import{}, nil, err
 	}
+
 	c := r.emptyImport()
+
 	// The receiver has all entries of its own origin, whatever has says.
 	if theirs := r.origin(to.Origin()); theirs != nil {
 		has = has.With(theirs.serial(theirs.Number))
 	}
+
 	if !has.Covers(r.Trimmed()) {
 		return c, has, LinkTrimmed.Errorf("the log of region %q does not go back far enough, so region %q catches up by states", r.ID.Name, to.Name)
 	}
+
 	// After names the entries that are left out. The receiver takes the Import only if it has them all.
 	c.After = r.vector(func(o *Origin) uint64 { return min(o.Number, has.Of(o.ID)) })
 	entries, _, err := r.read(has, min(room, MaxGlobalBytes))
 	c.Entries = entries
+
 	return c, withEntries(has, entries), cmp.Or(l.halt(), err)
 }
 
@@ -42,11 +48,14 @@ func (l *Ledger) Export(to RegionID, has Vector, room int) (_ Import, next Vecto
 func (l *Ledger) ExportRest(to RegionID, has Vector, room int) (_ Import, next Vector, _ error) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
+
 	r := l.regions
 	if err := l.mayExport(to, nil); err != nil {
 		return Import{}, nil, err
 	}
+
 	c := r.emptyImport()
+
 	// The log may have dropped entries that the states lack, because the receiver has got them from another region. After names
 	// them. If the receiver lacks one, it discards the transfer.
 	c.After = slices.DeleteFunc(r.Trimmed(), func(s Serial) bool { return s.Number <= has.Of(s.Origin) })
@@ -56,9 +65,11 @@ func (l *Ledger) ExportRest(to RegionID, has Vector, room int) (_ Import, next V
 	for _, e := range entries {
 		c.Piece.Changes = append(c.Piece.Changes, e.Changes...)
 	}
+
 	if c.Piece.Last {
 		c.Piece.Origins = slices.Clone(r.Origins)
 	}
+
 	return c, withEntries(has, entries), cmp.Or(l.halt(), err)
 }
 
@@ -114,6 +125,7 @@ func (l *Ledger) GlobalVariables(after Tag, most int) (GlobalPage, error) {
 // readPage releases the rows.
 func readPage(rows CapturedRows, after Tag, most int) (page GlobalPage, _ error) {
 	defer rows.Release()
+
 	err := rows.Scan(nameRow, string(after[:])+"\x00", func(key, row string) bool {
 		copy(page.Last[:], key[len(nameRow):])
 		if name, _ := decodeGlobalName([]byte(row)); name.isDeleted() {
@@ -121,8 +133,10 @@ func readPage(rows CapturedRows, after Tag, most int) (page GlobalPage, _ error)
 		} else {
 			page.Alive = append(page.Alive, name.variable)
 		}
+
 		return len(page.Alive)+len(page.Deleted) < most
 	})
+
 	return page, err
 }
 

@@ -77,6 +77,7 @@ func (r *regions) log(o *Origin, e GlobalEntry) {
 	o.advance(e)
 	r.logged++
 	r.changed = true
+
 	if o.Trimmed+1 == o.Number && r.trimmableUpTo(o) == o.Number {
 		o.Trimmed++
 		r.putNames(e.Changes)
@@ -105,8 +106,10 @@ func (r *regions) putEntry(e GlobalEntry) (size int) {
 			tag = TagOf(c.Variable)
 			r.rows.AddRow(deltaKey(tag, name, i), string(c.body(nil)))
 		}
+
 		logged.changes = append(logged.changes, loggedChange{c.Variable.Kind(), tag, c.IsDeletion()})
 	}
+
 	r.putNames(e.Changes)
 	r.rows.AddRow(entryRow+name, string(logged.body(nil)))
 	return logged.size
@@ -127,6 +130,7 @@ func (r *regions) entryOf(origin crdt.Actor, number uint64, logged loggedEntry) 
 	if logged.size == 0 { // each entry counts globalCost at least, so its row was not found
 		return e, errLogRow
 	}
+
 	for i, c := range logged.changes {
 		change := deletionOf(c.kind, c.tag)
 		if !c.deletes {
@@ -136,19 +140,23 @@ func (r *regions) entryOf(origin crdt.Actor, number uint64, logged loggedEntry) 
 				return e, errLogRow
 			}
 		}
+
 		e.Changes = append(e.Changes, change)
 	}
+
 	return e, nil
 }
 
 // removeEntry removes the rows of an entry.
 func (r *regions) removeEntry(origin crdt.Actor, number uint64) loggedEntry {
-	name, e := entryName(origin, number), r.loggedAt(origin, number)
+	name := entryName(origin, number)
+	e := r.loggedAt(origin, number)
 	for i, c := range e.changes {
 		if !c.deletes {
 			r.rows.RemoveRow(deltaKey(c.tag, name, i))
 		}
 	}
+
 	r.rows.RemoveRow(entryRow + name)
 	return e
 }
@@ -161,6 +169,7 @@ func (r *Region) trimmableUpTo(o *Origin) uint64 {
 			number = min(number, other.Has.Of(o.ID))
 		}
 	}
+
 	return number
 }
 
@@ -171,6 +180,7 @@ func (r *Region) Untidy() bool {
 			return true
 		}
 	}
+
 	return r.Pressed()
 }
 
@@ -192,6 +202,7 @@ func (r *regions) trim(rows int) {
 			removed += r.trimOne(o)
 		}
 	}
+
 	for overflows() {
 		oldest := r.newLogReader(r.Trimmed()).first()
 		if oldest == nil { // the store has failed
@@ -225,6 +236,7 @@ func (r *regions) newLogReader(after Vector) (all logReader) {
 			all = append(all, nextEntry{o.ID, n + 1, o.Number, r.loggedAt(o.ID, n+1)})
 		}
 	}
+
 	return all
 }
 
@@ -235,6 +247,7 @@ func (all logReader) first() (first *nextEntry) {
 			first = e
 		}
 	}
+
 	return first
 }
 
@@ -246,14 +259,19 @@ func (r *regions) read(after Vector, room int) (entries []GlobalEntry, all bool,
 		if room < next.size && len(entries) > 0 {
 			return entries, false, nil
 		}
+
 		e, err := r.entryOf(next.origin, next.number, next.loggedEntry)
 		if err != nil {
 			return nil, false, err
 		}
-		entries, room = append(entries, e), room-globalCost-CostOf(e.Changes...)
-		if next.number++; next.number <= next.last {
+
+		entries = append(entries, e)
+		room = room - globalCost - CostOf(e.Changes...)
+		next.number++
+		if next.number <= next.last {
 			next.loggedEntry = r.loggedAt(next.origin, next.number)
 		}
 	}
+
 	return entries, true, nil
 }

@@ -21,11 +21,14 @@ func (r *regions) scrub(deletion GlobalChange, at Serial) {
 func (r *regions) removeDeltas(from string, most int) {
 	rows := r.rows.CaptureRows()
 	defer rows.Release()
+
 	_ = rows.Scan(deltaRow+from[:len(Tag{})], from[len(Tag{}):], func(key, _ string) bool { // a failure halts the ledger
-		if most--; most < 0 {
+		most--
+		if most < 0 {
 			r.unscrubbed = append(r.unscrubbed, []byte(key[len(deltaRow):]))
 			return false
 		}
+
 		r.rows.RemoveRow(key)
 		return true
 	})
@@ -47,6 +50,7 @@ func (r *regions) tidyDeleted() {
 	} else if r.sweeping {
 		page, _ := readPage(r.rows.CaptureRows(), r.swept, sweepAtOnce) // a failure halts the ledger
 		r.sweeping, r.swept = page.Last != Tag{}, page.Last
+
 		for _, variable := range page.Alive {
 			if r.IsDropped(variable.Kind()) {
 				r.join([]GlobalChange{DeletionOf(variable)})

@@ -56,25 +56,36 @@ func (r *regions) stage(sender string, after Vector, p *Piece) *LinkError {
 		return lostMessage()
 	case !r.Has().Covers(after): // the sender's log has dropped entries that neither the pieces nor this ledger have
 		s.discard()
-		return LinkTrimmed.Errorf("the log of region %q has overflowed while it sent its states, so they are sent again. If that repeats, raise the bound of its log", sender)
+		return LinkTrimmed.Errorf("the log of region %q has overflowed while it sent its states, so they are sent again. If that repeats, "+
+			"raise the bound of its log", sender)
 	}
+
 	changes, err := r.checkChanges(p.Changes)
 	if err == nil && p.Last {
 		err = r.checkOrigins(p.Origins)
 	}
+
 	if err != nil {
 		return err
 	}
+
 	if len(changes) > 0 {
-		s.last, s.unfinished = s.last+1, s.unfinished+1
+		s.last = s.last + 1
+		s.unfinished = s.unfinished + 1
 		r.putEntry(GlobalEntry{Serial: Serial{Origin: stageOrigin, Number: s.last}, Changes: changes})
 	}
-	if s.next++; s.Transfer.Done != p.Transfer.Done {
-		s.Transfer.Done, s.unfinished = p.Transfer.Done, 0
+
+	s.next++
+	if s.Transfer.Done != p.Transfer.Done {
+		s.Transfer.Done = p.Transfer.Done
+		s.unfinished = 0
 	}
+
 	if p.Last {
-		s.Whole, s.origins = true, p.Origins
+		s.Whole = true
+		s.origins = p.Origins
 	}
+
 	return nil
 }
 
@@ -84,10 +95,12 @@ func (r *regions) beginStream(sender string, p *Piece) *LinkError {
 	switch t := p.Transfer; {
 	case t.Done == Tag{}:
 		s.discard()
-		s.Sender, s.Transfer = sender, t
+		s.Sender = sender
+		s.Transfer = t
 	case sender != s.Sender || t.Era != s.Transfer.Era || t.Done != s.Transfer.Done || !slices.Equal(t.Start, s.Transfer.Start):
 		return lostMessage()
 	}
+
 	// Remove the pieces that came after Transfer.Done last moved, because the new stream sends their changes again.
 	for left := trimAtOnce; s.unfinished > 0; s.last, s.unfinished = s.last-1, s.unfinished-1 {
 		if left <= 0 { // too many for one command: refuse this stream, and the next one removes more
@@ -96,7 +109,9 @@ func (r *regions) beginStream(sender string, p *Piece) *LinkError {
 		}
 		left -= 1 + len(r.removeEntry(stageOrigin, s.last).changes)
 	}
-	s.stream, s.next = p.Stream, 1
+
+	s.stream = p.Stream
+	s.next = 1
 	return nil
 }
 
@@ -107,6 +122,7 @@ func (r *regions) discardNeedlessStage() {
 	if s.Sender == "" || s.Whole {
 		return
 	}
+
 	if has := r.Has(); has.Covers(s.Transfer.Start) || has.Covers(r.Other(s.Sender).Has) {
 		s.discard()
 	}
@@ -118,6 +134,7 @@ func (r *regions) checkOrigins(all []Origin) *LinkError {
 		if err := r.checkPast(Vector{theirs.serial(theirs.Number)}); err != nil {
 			return err
 		}
+
 		ours, err := r.addOrigin(theirs.ID)
 		if err != nil {
 			return err
@@ -126,6 +143,7 @@ func (r *regions) checkOrigins(all []Origin) *LinkError {
 			return r.wentBack(ours.ID)
 		}
 	}
+
 	return nil
 }
 
@@ -140,10 +158,12 @@ func (r *regions) tidyStage() *LinkError {
 		if err != nil {
 			return LinkInvalid.Errorf("%v", err)
 		}
+
 		changes, refusal := r.checkChanges(e.Changes) // some may be deleted or dropped by now
 		if refusal != nil {
 			return refusal
 		}
+
 		s.removed++
 		r.removeEntry(stageOrigin, s.removed)
 		r.join(changes)
@@ -154,8 +174,10 @@ func (r *regions) tidyStage() *LinkError {
 				ours.Trimmed = ours.Number
 			}
 		}
+
 		s.discard()
 	}
+
 	return nil
 }
 
@@ -171,5 +193,6 @@ func (r *regions) trimOvertaken() bool {
 			left -= r.trimOne(ours)
 		}
 	}
+
 	return true
 }

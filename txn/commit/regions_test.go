@@ -63,6 +63,7 @@ func (r *regionRig) block(op crdt.SetOp[string], variables ...wire.ID) Decision 
 	for _, v := range variables {
 		d.Ops = append(d.Ops, Operation{Variable: v, Op: crdt.AppendSetOp(nil, op, words), At: r.at})
 	}
+
 	return d
 }
 
@@ -113,10 +114,12 @@ func TestAForeignEntryLooksLikeALocalBlock(t *testing.T) {
 
 func TestAnEntryThatNobodyNeedsLeavesOnlyItsNames(t *testing.T) {
 	t.Parallel()
+
 	alone := newRegionRig(t, regionConfig(), "")
 	alone.regions.rows = withoutAdding{alone.regions.rows, t}
 	require.Equal(t, Committed, alone.add("one", wordsID))
 	require.Equal(t, alone.regions.Has(), alone.regions.Trimmed())
+
 	page, err := alone.GlobalVariables(Tag{}, 10)
 	require.NoError(t, err)
 	require.Equal(t, []wire.ID{wordsID}, page.Alive)
@@ -131,22 +134,28 @@ func (w withoutAdding) AddRow(key, _ string) { w.t.Errorf("the row %q is added",
 
 func TestABlockTrimsLittleUnlessTheLogOverflows(t *testing.T) {
 	t.Parallel()
-	eu, us := newRegionRig(t, regionConfig(), "eu", "us", "asia"), newRegionRig(t, regionConfig(), "us", "eu")
+
+	eu := newRegionRig(t, regionConfig(), "eu", "us", "asia")
+	us := newRegionRig(t, regionConfig(), "us", "eu")
 	us.add("oldest", wordsID)
 	batch, _ := us.exportTo(eu, nil, 1)
 	eu.done(batch)
+
 	for range trimAtOnce {
 		eu.add("one", wordsID)
 	}
+
 	own := Vector{eu.regions.Origins[0].serial(trimAtOnce)}
 	eu.regions.Other("asia").Has = own
 	eu.done(Import{From: batch.From, Has: own})
+
 	trimmedBy := func(word string) uint64 {
 		before := eu.regions.Origins[0].Trimmed
 		require.Equal(t, Committed, eu.add(word, wordsID))
 		return eu.regions.Origins[0].Trimmed - before
 	}
 	require.EqualValues(t, 2, trimmedBy("two"))
+
 	eu.regions.LogLimit = eu.regions.LogBytes / 2
 	require.Greater(t, trimmedBy("three"), uint64(2))
 	require.LessOrEqual(t, eu.regions.LogBytes, eu.regions.LogLimit)
@@ -160,11 +169,13 @@ func TestImportsThatAreRefused(t *testing.T) {
 	first, has := eu.exportTo(us, nil, 1)
 	second, _ := eu.exportTo(us, has, 1)
 	own := Serial{us.Region().ID.Origin(), 1, 1}
+
 	change := func(c GlobalChange) func(*Import) {
 		return func(i *Import) {
 			i.Entries = []GlobalEntry{{Serial: first.Entries[0].Serial, Changes: []GlobalChange{first.Entries[0].Changes[0], c}}}
 		}
 	}
+
 	for name, c := range map[string]struct {
 		spoil func(*Import)
 		want  LinkCause
@@ -190,16 +201,19 @@ func TestImportsThatAreRefused(t *testing.T) {
 		require.Empty(t, us.drained(), name)
 		require.NoError(t, us.Halted(), name)
 	}
+
 	us.done(first)
 	for origin := range crdt.Actor(MaxOrigins - 2) {
 		us.done(Import{From: first.From, Entries: []GlobalEntry{{Serial: Serial{origin + 1, 1, 1}}}})
 	}
+
 	us.refuses(Import{From: first.From, Entries: []GlobalEntry{{Serial: Serial{MaxOrigins, 1, 1}}}}, "the limit")
 	us.refuses(SetRegion{Cluster: "us-2"}, "the limit")
 }
 
 func TestTheLargestImportFitsItsBound(t *testing.T) {
 	t.Parallel()
+
 	const most = ^uint64(0)
 	name := string(make([]byte, MaxRegionName))
 	c := Import{From: RegionID{name, name, name, -1}, Piece: &Piece{Changes: []GlobalChange{{Delta: make([]byte, MaxGlobalBytes)}}}}
@@ -210,6 +224,7 @@ func TestTheLargestImportFitsItsBound(t *testing.T) {
 		}
 		c.Has, c.Piece.Origins = append(c.Has, Serial{o.ID, most, most}), append(c.Piece.Origins, o)
 	}
+
 	c.Purged, c.After, c.Piece.Transfer.Start = c.Has, c.Has, c.Has
 	require.Less(t, len(EncodeEntry(c)), MaxImport-1<<10)
 }
@@ -232,6 +247,7 @@ func TestStatesOfASenderThatWasRestoredAreDropped(t *testing.T) {
 	us.done(Import{From: batch.From, Has: has, Piece: &Piece{Number: 1, Changes: batch.Entries[0].Changes}})
 	us.done(Import{From: batch.From, Has: has})
 	require.EqualValues(t, 1, us.regions.Stage.Pieces())
+
 	us.done(Import{From: RegionID{"eu", "eu-1", "eu-2", 2}})
 	us.done(Tidy{})
 	require.False(t, us.regions.Untidy())
@@ -306,9 +322,11 @@ func TestAResumedTransferDropsWhatComesAgain(t *testing.T) {
 	}
 	require.Nil(t, piece(1, 0, Tag{}, 0))
 	require.Nil(t, piece(1, 1, Tag{}, 1))
+
 	for number := range uint64(4) {
 		require.Nil(t, piece(1, 2+number, Tag{1}, trimAtOnce/2))
 	}
+
 	require.Equal(t, lostMessage(), piece(2, 0, Tag{1}, 0), "it is too much for one command")
 	require.Equal(t, lostMessage(), piece(1, 6, Tag{2}, 1), "the pieces before it are gone")
 	require.Equal(t, lostMessage(), piece(2, 1, Tag{2}, 1))
@@ -325,6 +343,7 @@ func TestABackupHasNoOrigin(t *testing.T) {
 	s.Detach()
 	var backup bytes.Buffer
 	require.NoError(t, s.Write(&backup))
+
 	s.Release()
 	_, err := SnapshotRecords(bytes.NewReader(backup.Bytes()))
 	require.NoError(t, err)
@@ -337,6 +356,7 @@ func TestABackupHasNoOrigin(t *testing.T) {
 	own, _ := eu.Keeps(wordsID)
 	require.Nil(t, own)
 	require.Equal(t, Committed, eu.add("later", wordsID))
+
 	batch, _ := eu.exportTo(us, nil, 1<<20)
 	require.Equal(t, RegionID{"eu", "eu-1", "eu-2", 2}, batch.From)
 	require.Len(t, batch.Entries, 2)
@@ -350,6 +370,7 @@ func TestDevicesCannotWriteGlobalVariables(t *testing.T) {
 	why, refused := answer.Receipt.Refused(1)
 	require.True(t, refused)
 	require.Contains(t, why.Reason, "Write it through a grain")
+
 	c.holds()
 }
 
@@ -387,49 +408,70 @@ type rowStore struct {
 }
 
 func (s *rowStore) Row(key string) (string, bool) {
-	if s.uses++; s.err != nil {
+	s.uses++
+	if s.err != nil {
 		return "", false
 	}
 	return s.rows.Row(key)
 }
 
-func (s *rowStore) PutRow(key, value string)  { s.uses++; s.rows.PutRow(key, value) }
-func (s *rowStore) AddRow(key, value string)  { s.PutRow(key, value) }
-func (s *rowStore) RemoveRow(key string)      { s.uses++; s.rows.RemoveRow(key) }
+func (s *rowStore) PutRow(key, value string) {
+	s.uses++
+	s.rows.PutRow(key, value)
+}
+func (s *rowStore) AddRow(key, value string) { s.PutRow(key, value) }
+func (s *rowStore) RemoveRow(key string) {
+	s.uses++
+	s.rows.RemoveRow(key)
+}
 func (s *rowStore) CaptureRows() CapturedRows { return s.rows.CaptureRows() }
 func (s *rowStore) Checkpoint() Checkpoint    { return nil }
 func (s *rowStore) Err() error                { return s.err }
 func (s *rowStore) Close()                    {}
 
 func storedRegion(t *testing.T, name, other string) (*regionRig, *rowStore) {
-	c, store := regionConfig(), &rowStore{rows: newMemoryRows()}
+	c := regionConfig()
+	store := &rowStore{rows: newMemoryRows()}
 	c.NewStore = func() Store { return store }
 	return newRegionRig(t, c, name, other), store
 }
 
 func TestTheLogCostsInProportionAndIsOnDisk(t *testing.T) {
 	t.Parallel()
+
 	cost := func(writes int) (uses, inMemory int) {
 		eu, sender := storedRegion(t, "eu", "us")
 		us, receiver := storedRegion(t, "us", "eu")
+
 		for range writes {
 			eu.add("word", wordsID)
 		}
-		inMemory, sender.uses = len(eu.regions.Region.body(nil)), 0
+
+		inMemory = len(eu.regions.Region.body(nil))
+		sender.uses = 0
+
 		for batch, has := eu.exportTo(us, nil, 8<<10); len(batch.Entries) > 0; batch, has = eu.exportTo(us, has, 8<<10) {
 			us.done(batch)
 		}
+
 		report, _ := us.exportTo(eu, nil, 1)
 		eu.done(report)
+
 		for eu.regions.Untidy() {
 			eu.done(Tidy{})
 		}
+
 		left := 0
-		require.NoError(t, sender.CaptureRows().Scan("", "", func(string, string) bool { left++; return true }))
+		require.NoError(t, sender.CaptureRows().Scan("", "", func(string, string) bool {
+			left++
+			return true
+		}))
+
 		require.Equal(t, 1, left, "the name of the variable")
 		require.Zero(t, eu.Region().LogBytes)
 		return sender.uses + receiver.uses, inMemory
 	}
+
 	uses, inMemory := cost(500)
 	moreUses, moreInMemory := cost(5000)
 	t.Logf("rows used for 500 and 5,000 entries: %d and %d", uses, moreUses)
@@ -460,10 +502,12 @@ func TestACheckpointHasTheLogInItsFiles(t *testing.T) {
 func TestTheLogKeepsItsBound(t *testing.T) {
 	eu, us := twoRegions(t)
 	eu.done(SetRegion{Cluster: "eu-1", LogLimit: 1000})
+
 	for range 20 {
 		eu.add("word", wordsID)
 		require.LessOrEqual(t, eu.Region().LogBytes, uint64(1000))
 	}
+
 	_, _, err := eu.Export(us.Region().ID, nil, 1)
 	require.ErrorContains(t, err, "by states")
 	eu.exportTo(us, eu.regions.Trimmed(), 1)
@@ -473,11 +517,13 @@ func TestTheLogKeepsItsBound(t *testing.T) {
 
 func TestAnOriginKeepsItsLastEras(t *testing.T) {
 	t.Parallel()
+
 	var o Origin
 	for era := range uint64(2 * maxOriginEras) {
 		o.advance(GlobalEntry{Serial: Serial{Era: era + 1}})
 		o.advance(GlobalEntry{Serial: Serial{Era: era + 1}})
 	}
+
 	require.Len(t, o.Eras, maxOriginEras)
 	require.False(t, o.contradicts(Serial{Number: 1, Era: 7}), "that is forgotten")
 	require.False(t, o.contradicts(Serial{Number: o.Number - 1, Era: 2 * maxOriginEras}))

@@ -14,6 +14,7 @@ func keepReply(b []byte) (r keptReply) {
 		long := append([]byte(nil), b...)
 		return keptReply{long: &long}
 	}
+
 	r.n = uint8(copy(r.short[:], b))
 	return r
 }

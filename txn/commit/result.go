@@ -84,10 +84,12 @@ func AppendResults(rs []Result, b []byte) ([]Result, error) {
 	if len(b) == 0 || b[0] != formatV1 {
 		return nil, fmt.Errorf("commit: results: %w: unknown format", errMalformed)
 	}
+
 	err := eachField(b[1:], func(f wire.Field) error {
 		if f.Number != 1 {
 			return unknownField(f)
 		}
+
 		_, body := f.Raw()
 		rs = append(rs, Result{})
 		return takeResult(body, &rs[len(rs)-1])
@@ -95,6 +97,7 @@ func AppendResults(rs []Result, b []byte) ([]Result, error) {
 	if err != nil {
 		return nil, fmt.Errorf("commit: results: %w", err)
 	}
+
 	return rs, nil
 }
 
@@ -107,6 +110,7 @@ func appendResults(b []byte, rs []Result) []byte {
 		b = append(protowire.AppendTag(b, 1, protowire.BytesType), 0)
 		b = wire.Sealed(putResult(b, &rs[i]), len(b))
 	}
+
 	return b
 }
 

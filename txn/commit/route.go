@@ -84,6 +84,7 @@ func (r Router) LedgerOf(k StateKey) int {
 	case !OfApplication(k.State), !r.Whole && k.State >= wire.ReminderState:
 		return 0
 	}
+
 	return r.Of(k.Grain)
 }
 
@@ -116,6 +117,7 @@ func (r Router) home(d Decision) int {
 	case len(d.Reads) > 0:
 		return r.LedgerOf(d.Reads[0].Key)
 	}
+
 	// A block without reads and writes needs only its outcome recorded. Such blocks are spread over the ledgers after ledger
 	// 0.
 	return 1 + int((d.Attempt.ID.Client+d.Attempt.ID.Seq)%uint64(r.Ledgers))
@@ -126,8 +128,11 @@ func (r Router) divide(d Decision, home int, sum Sum, beside []Command) (Command
 	if !r.spans(d, home) {
 		return d, nil
 	}
+
 	own := d
-	own.Reads, own.Writes = nil, nil
+	own.Reads = nil
+	own.Writes = nil
+
 	shares := map[int]*Decision{home: &own}
 	share := func(k StateKey) *Decision {
 		n := r.LedgerOf(k)
@@ -136,20 +141,24 @@ func (r Router) divide(d Decision, home int, sum Sum, beside []Command) (Command
 		}
 		return shares[n]
 	}
+
 	for _, x := range d.Reads {
 		s := share(x.Key)
 		s.Reads = append(s.Reads, x)
 	}
+
 	for _, x := range d.Writes {
 		s := share(x.Key)
 		s.Writes = append(s.Writes, x)
 	}
+
 	delete(shares, home)
 	c := Conclude{Share: own, Sum: sum, Participants: slices.Sorted(maps.Keys(shares)), Counted: r.Counts, Hashed: r.Hashes}
 	prepares := make([]Request, len(c.Participants))
 	for i, n := range c.Participants {
 		prepares[i] = request(n, append([]Command{Prepare{Share: *shares[n], Home: home, Sum: sum}}, beside...)...)
 	}
+
 	return c, prepares
 }
 
@@ -165,10 +174,12 @@ func (r Router) Decide(logs Logs, d Decision, beside ...Command) (_ Result, fini
 	case !live:
 		return Result{Code: Forgotten, Attempt: d.Attempt}, nil, nil
 	}
+
 	x := decideCall{logs: logs, attempt: d.Attempt, home: r.home(d)}
 	if r.spans(d, x.home) && !r.faults.noSums.On() {
 		x.sum = sha256.Sum256(d.body(nil))
 	}
+
 	// If the client of the call has ended, no outcome of the call is kept, and the block commits by itself.
 	if !d.Call.IsZero() {
 		switch live, err := r.isLive(logs, d.Call.ID.Client); {
@@ -178,12 +189,14 @@ func (r Router) Decide(logs Logs, d Decision, beside ...Command) (_ Result, fini
 			d.Call = Attempt{}
 		}
 	}
+
 	decision, prepares := r.divide(d, x.home, x.sum, beside)
 	var result Result
 	if against, err := x.vote(prepares); against != nil || err != nil {
 		result, err = x.abort(against, err)
 		return r.ended(&x, prepares, result, err)
 	}
+
 	result, err = x.conclude(append([]Command{decision}, beside...))
 	return r.ended(&x, prepares, result, err)
 }
@@ -197,6 +210,7 @@ func (r Router) ended(x *decideCall, prepares []Request, result Result, err erro
 			finish = append(finish, request(p.Ledger, outcome))
 		}
 	}
+
 	if err == nil && result.Code == Refused && result.Attempt == (Attempt{ID: x.attempt.ID, N: AllAttempts}) {
 		// Somebody has asked for the outcome. A retry of the call may have committed in another ledger before that.
 		switch all, failed := r.abortAll(x.logs, Abort{Attempt: result.Attempt}); {
@@ -209,10 +223,15 @@ func (r Router) ended(x *decideCall, prepares []Request, result Result, err erro
 			result = all
 		}
 	}
+
 	if err == nil && result.Code == Forgotten && x.unsure {
 		err = unknown(ErrClientGone)
 	}
-	result.Decided, result.Counted, result.Hashed = false, false, false
+
+	result.Decided = false
+	result.Counted = false
+	result.Hashed = false
+
 	return result, finish, err
 }
 
@@ -225,10 +244,12 @@ func (r Router) isLive(logs Logs, number uint64) (bool, error) {
 	if live, sure := r.Zero.Knows(number); sure {
 		return live, nil
 	}
+
 	reply := askUntilAnswered(logs, request(0, Confirm{Client: number}))[0]
 	if reply.Err != nil {
 		return false, notExecuted(reply.Err)
 	}
+
 	return reply.Results[0].Code == Done, nil
 }
 
@@ -245,6 +266,7 @@ func askUntilAnswered(logs Logs, requests ...Request) []Reply {
 			replies[i] = logs.Ask(requests[i])[0]
 		}
 	}
+
 	return replies
 }
 
@@ -277,18 +299,22 @@ func (x *decideCall) vote(prepares []Request) (against *Result, err error) {
 				against.Stale = append(against.Stale, reply.Results[0].Stale...)
 			}
 		}
+
 		if against != nil {
 			slices.SortFunc(against.Stale, func(a, b Read) int { return a.Key.Compare(b.Key) })
 			return against, nil
 		}
+
 		if err != nil && !isRetryable(err) {
 			return nil, err
 		}
 		if err != nil || len(again) > 0 && (tries >= tuning.Get().MaxHeld || !x.logs.Pause(tries)) {
 			return &Result{Code: Conflict, Attempt: x.attempt}, nil
 		}
+
 		prepares = again
 	}
+
 	return nil, nil
 }
 
@@ -297,6 +323,7 @@ func (x *decideCall) conclude(cmds []Command) (Result, error) {
 	for tries := 1; ; tries++ {
 		reply := x.logs.Ask(request(x.home, cmds...))[0]
 		x.unsure = x.unsure || errors.Is(reply.Err, wire.ErrUnknown)
+
 		switch {
 		case reply.Err == nil && reply.Results[0].Code != Held:
 			x.decided = true
@@ -319,6 +346,7 @@ func (x *decideCall) abort(against *Result, cause error) (Result, error) {
 	if reply.Err != nil {
 		return Result{}, x.failure(cmp.Or(cause, reply.Err))
 	}
+
 	x.decided = true
 	r := reply.Results[0]
 	switch {
@@ -333,10 +361,12 @@ func (x *decideCall) abort(against *Result, cause error) (Result, error) {
 		// This attempt is surely aborted, so the vote is the answer. If that says the same attempt has committed at a
 		// participant, the id was used for two blocks.
 		x.unsure = false
-		if r = *against; r.Code == AlreadyCommitted && r.Attempt == x.attempt {
+		r = *against
+		if r.Code == AlreadyCommitted && r.Attempt == x.attempt {
 			r = invalid("another block has committed under the name of this one")
 		}
 	}
+
 	return r, nil
 }
 
@@ -348,6 +378,7 @@ func (x *decideCall) failure(cause error) error {
 	case isRetryable(cause):
 		return notExecuted(cause)
 	}
+
 	return cause
 }
 
@@ -361,6 +392,7 @@ func (r Router) Validate(logs Logs, reads []Read, checks []Check) (stale []Read,
 	if r.faults.validateOnce.On() {
 		rounds = 1
 	}
+
 	var first []Reply
 	for ; rounds > 0 && len(stale) == 0 && !since.Changed; rounds-- {
 		replies := askUntilAnswered(logs, requests...)
@@ -368,18 +400,23 @@ func (r Router) Validate(logs Logs, reads []Read, checks []Check) (stale []Read,
 			if reply.Err != nil {
 				return nil, Since{}, reply.Err
 			}
+
 			if len(requests[i].Checks) > 0 {
 				since = reply.Since
 			}
+
 			// Absence tells whether a state that was absent in both rounds may have been deleted in between. If so, all
 			// reads of absent states in this ledger count as stale.
 			if first != nil && len(reply.Stale) == 0 && !reply.Absence.lastsSince(first[i].Absence) {
 				reply.Stale = slices.DeleteFunc(slices.Clone(requests[i].Reads), func(x Read) bool { return !x.Version.IsZero() })
 			}
+
 			stale = append(stale, reply.Stale...)
 		}
+
 		first = replies
 	}
+
 	slices.SortFunc(stale, func(a, b Read) int { return a.Key.Compare(b.Key) })
 	return stale, since, nil
 }
@@ -390,15 +427,19 @@ func (r Router) questions(reads []Read, checks []Check) (requests []Request) {
 	if len(checks) > 0 {
 		by[0] = nil
 	}
+
 	for _, x := range reads {
 		n := r.LedgerOf(x.Key)
 		by[n] = append(by[n], x)
 	}
+
 	for _, n := range slices.Sorted(maps.Keys(by)) {
 		requests = append(requests, Request{Ledger: n, Reads: by[n]})
 	}
+
 	if len(checks) > 0 {
 		requests[0].Checks = checks
 	}
+
 	return requests
 }

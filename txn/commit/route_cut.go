@@ -20,37 +20,48 @@ func (r Router) Cut(logs Logs, reads []Read, checks []Check) Reply {
 	x := cutCall{logs: logs, requests: r.questions(reads, checks), absences: map[int]Absence{}}
 	all := make([]int, len(x.requests))
 	for i := range all {
-		all[i], x.requests[i].Cut = i, true
+		all[i] = i
+		x.requests[i].Cut = true
 	}
+
 	busy, ok := x.ask(all)
 	if !ok || len(all) == 0 {
 		return Reply{Err: x.err}
 	}
+
 	reply := Reply{Cut: CutAfter, Since: x.since}
 	if len(all) == 1 && x.requests[0].Ledger == 0 {
 		reply.Cut = CutAt
 	}
+
 	for tries, done := 0, len(all) == 1 || r.faults.cutOnce.On(); !done; tries++ {
 		if tries == cutTries {
 			return Reply{}
 		}
+
 		one := 0
 		if len(busy) > 0 {
 			one = busy[tries%len(busy)]
 		}
-		if _, ok = x.ask([]int{one}); ok {
+
+		_, ok = x.ask([]int{one})
+		if ok {
 			busy, ok = x.ask(slices.Delete(slices.Clone(all), one, one+1))
 		}
+
 		if !ok {
 			return Reply{Err: x.err}
 		}
+
 		done = len(busy) == 0
 	}
+
 	for _, read := range reads {
 		if version, ok := x.newer.Versions[read.Key]; ok && version != read.Version {
 			reply.Stale = append(reply.Stale, Read{Key: read.Key, Version: version})
 		}
 	}
+
 	return reply
 }
 
@@ -71,25 +82,32 @@ func (x *cutCall) ask(which []int) (changed []int, ok bool) {
 		if tries > cutTries {
 			return nil, false
 		}
+
 		requests := make([]Request, len(which))
 		for i, at := range which {
 			requests[i] = x.requests[at]
 		}
+
 		var again []int
 		for i, reply := range askUntilAnswered(x.logs, requests...) {
-			if x.err = reply.Err; x.err != nil {
+			x.err = reply.Err
+			if x.err != nil {
 				return nil, false
 			}
+
 			if reply.Cut == NoCut {
 				again = append(again, which[i])
 				continue
 			}
+
 			if x.take(&x.requests[which[i]], reply) {
 				changed = append(changed, which[i])
 			}
 		}
+
 		which = again
 	}
+
 	return changed, true
 }
 
@@ -98,8 +116,10 @@ func (x *cutCall) ask(which []int) (changed []int, ok bool) {
 // deleted between two answers without showing as stale, which only their Absence tells.
 func (x *cutCall) take(r *Request, reply Reply) (changed bool) {
 	if r.Ledger == 0 && x.since.Pos == 0 {
-		x.since, r.Checks = reply.Since, nil
+		x.since = reply.Since
+		r.Checks = nil
 	}
+
 	x.newer.Add(reply.Stale)
 	r.Reads = slices.Clone(r.Reads) // a request that was given up may still be on its way
 	for i, read := range r.Reads {
@@ -107,6 +127,7 @@ func (x *cutCall) take(r *Request, reply Reply) (changed bool) {
 			r.Reads[i].Version = version
 		}
 	}
+
 	earlier, asked := x.absences[r.Ledger]
 	x.absences[r.Ledger] = reply.Absence
 	return len(reply.Stale) > 0 || asked && !reply.Absence.lastsSince(earlier)

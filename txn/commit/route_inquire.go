@@ -20,6 +20,7 @@ import "cmp"
 // part of a call may have another. So every ledger records the abort before the answer is Aborted.
 func (r Router) Inquire(logs Logs, q Inquire) (Result, error) {
 	parts := q.N == 0
+
 	// A question about what has committed aborts nothing: the call may have more parts to run.
 	first := logs.Ask(r.toAll(Peek{ID: q.ID, Parts: parts})...)
 	live, _ := r.Zero.Knows(q.ID.Client)
@@ -30,24 +31,31 @@ func (r Router) Inquire(logs Logs, q Inquire) (Result, error) {
 		if known, ok := committedOf(first); ok && live && (known.HasReply || q.Past == 0) {
 			return known, nil
 		}
+
 		if isRetryable(first[n].Err) {
 			first[n] = askUntilAnswered(logs, request(n, Peek{ID: q.ID, Parts: parts}))[0]
 		}
+
 		if first[n].Err != nil {
 			return Result{}, unknown(first[n].Err)
 		}
+
 		a := first[n].Results[0]
 		if n == 0 && a.Code == Forgotten { // other ledgers may learn that later, and the number's owner is unknown now
 			return a, nil
 		}
-		live, highest = true, max(highest, a.After)
+
+		live = true
+		highest = max(highest, a.After)
 	}
+
 	if a := combine(first); a.Code != Done {
 		return a, nil
 	}
 	if q.ID.Seq > highest+uint64(r.Zero.config.Window) {
 		return invalid("the sequence is too far ahead of its client's"), nil // its record would push out live ones
 	}
+
 	through := Attempt{ID: q.ID, N: cmp.Or(q.N, AllAttempts)}
 	if q.Past > 0 { // ledger 0 gives out the names of attempts; the Abort lets it take a sequence that is far ahead there
 		reply := askUntilAnswered(logs, request(0, Abort{Attempt: Attempt{ID: q.ID, N: 1}, Parts: parts}, q))[0]
@@ -57,8 +65,10 @@ func (r Router) Inquire(logs Logs, q Inquire) (Result, error) {
 		if reply.Results[1].Code != Aborted {
 			return reply.Results[1], nil
 		}
+
 		through = reply.Results[1].Attempt
 	}
+
 	a, err := r.abortAll(logs, Abort{Attempt: through, Parts: parts || through.N == AllAttempts && q.Past > 0})
 	switch {
 	case err != nil || a.Code != Aborted || a.Attempt == through: // that is the answer
@@ -67,6 +77,7 @@ func (r Router) Inquire(logs Logs, q Inquire) (Result, error) {
 	case q.Past > 0: // the attempts after a later one belong to the coordinator that has taken the block over since
 		a.Attempt = through
 	}
+
 	return a, err
 }
 
@@ -84,12 +95,14 @@ func (r Router) abortAll(logs Logs, c Abort) (Result, error) {
 	if r.faults.askHomeOnly.On() {
 		requests = requests[:1]
 	}
+
 	replies := askUntilAnswered(logs, requests...)
 	for _, reply := range replies {
 		if reply.Err != nil {
 			return Result{}, unknown(reply.Err)
 		}
 	}
+
 	return combine(replies), nil
 }
 
@@ -97,9 +110,11 @@ func (r Router) abortAll(logs Logs, c Abort) (Result, error) {
 func committedOf(replies []Reply) (found Result, ok bool) {
 	for _, reply := range replies {
 		if reply.Err == nil && reply.Results[0].Code == Committed && !found.HasReply {
-			found, ok = reply.Results[0], true
+			found = reply.Results[0]
+			ok = true
 		}
 	}
+
 	return found, ok
 }
 
@@ -108,6 +123,7 @@ func combine(replies []Reply) Result {
 	if found, ok := committedOf(replies); ok {
 		return found
 	}
+
 	all := replies[0].Results[0]
 	for _, reply := range replies {
 		a := reply.Results[0]
@@ -116,5 +132,6 @@ func combine(replies []Reply) Result {
 		}
 		all.Attempt.N = max(all.Attempt.N, a.Attempt.N)
 	}
+
 	return all
 }

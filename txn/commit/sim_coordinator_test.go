@@ -71,6 +71,7 @@ func (c *coordinator) submit(cmd Command, got func(Result), lost func()) {
 	req := c.req
 	c.waits[req] = got
 	c.env.Send(logNode, submitMsg{req, EncodeEntry(cmd)})
+
 	c.env.After(submitTimeout, func() {
 		if c.waits[req] != nil {
 			delete(c.waits, req)
@@ -83,11 +84,13 @@ func (c *coordinator) begin() {
 	if c.w.stopped {
 		return
 	}
+
 	rnd := c.env.Rand()
 	if n := len(c.w.history.blocks); n > 0 && rnd.IntN(10) == 0 {
 		c.takeOver(c.w.history.blocks[n-1-rnd.IntN(min(n, 12))])
 		return
 	}
+
 	c.seq++
 	id := ID{c.client, c.seq}
 	r := &simRun{c: c, told: c.w.history.begin(id, c.w.sim.Now()),
@@ -105,12 +108,14 @@ func (c *coordinator) takeOver(b *told) {
 		later()
 		return
 	}
+
 	b.takers++
 	taker := b.takers
 	q := Inquire{ID: b.id, Past: 1000}
 	if c.w.sharedNames {
 		q = Inquire{ID: b.id, N: 1}
 	}
+
 	c.submit(q, func(r Result) {
 		switch {
 		case r.Code == Committed:
@@ -137,8 +142,11 @@ func (r *simRun) plan() {
 		return
 	}
 	defer func() { r.told.steps = r.steps }()
+
 	rnd := r.c.env.Rand()
-	from, to, n := rnd.IntN(simGrains), rnd.IntN(simGrains), 1+rnd.IntN(40)
+	from := rnd.IntN(simGrains)
+	to := rnd.IntN(simGrains)
+	n := 1 + rnd.IntN(40)
 	switch rnd.IntN(5) {
 	case 0:
 		for g := range simGrains {
@@ -155,7 +163,10 @@ func (r *simRun) plan() {
 }
 
 func (r *simRun) start() {
-	r.at, r.where, r.tries, r.asked = 0, map[int]machine.NodeID{}, r.tries+1, 0
+	r.at = 0
+	r.where = map[int]machine.NodeID{}
+	r.tries = r.tries + 1
+	r.asked = 0
 	r.c.mine[r.block.Attempt()] = true
 	r.trace = &trace{saw: map[int][]Attempt{}, writes: map[int]bool{}}
 	r.next()
@@ -171,6 +182,7 @@ func (r *simRun) next() {
 		r.submit()
 		return
 	}
+
 	step := r.steps[r.at]
 	rnd := r.c.env.Rand()
 	node, ok := r.where[step.grain]
@@ -181,10 +193,13 @@ func (r *simRun) next() {
 		}
 		r.where[step.grain] = node
 	}
+
 	r.block.Join(Participant{Node: fmt.Sprint(uint64(node)), Grain: simKey(step.grain).Grain})
 	r.no++
-	a, no := r.block.Attempt(), r.no
+	a := r.block.Attempt()
+	no := r.no
 	r.c.env.Send(node, callMsg{simCall{r.block.Holder(), no, r.c.env.ID(), step.grain, step.add, step.write}})
+
 	r.c.env.After(callTimeout, func() {
 		if r.live(a, no) && r.block.Phase() == Running {
 			_ = r.block.Doom(errors.New("a call's fate is unknown"))
@@ -197,23 +212,28 @@ func (r *simRun) answered(m replyMsg) {
 	if !r.live(m.attempt, m.no) || r.block.Phase() != Running {
 		return
 	}
+
 	if r.block.Merge(m.record) != nil {
 		r.abandon(false)
 		return
 	}
+
 	if m.refused {
 		r.abandon(true)
 		return
 	}
+
 	step := r.steps[r.at]
 	if _, ok := r.trace.saw[step.grain]; !ok {
 		r.trace.saw[step.grain] = m.saw.By
 		r.trace.sum += m.saw.Balance
 	}
+
 	if step.write {
 		r.trace.writes[step.grain] = true
 		r.trace.ops++
 	}
+
 	r.at++
 	r.no++
 	r.next()
@@ -225,16 +245,20 @@ func (r *simRun) submit() {
 		r.abandon(false)
 		return
 	}
+
 	r.told.tried[d.Attempt.N] = r.trace
 	r.c.w.number(d)
 	r.pending = d
+
 	for _, g := range r.grains() {
 		r.c.env.Send(r.where[g], submittedMsg{d.Attempt, g})
 	}
+
 	if len(d.Writes) == 0 && r.c.env.Rand().IntN(2) == 0 {
 		r.validate()
 		return
 	}
+
 	r.decide()
 }
 
@@ -245,6 +269,7 @@ func (r *simRun) grains() []int {
 			gs = append(gs, g)
 		}
 	}
+
 	return gs
 }
 
@@ -261,6 +286,7 @@ func (r *simRun) validate() {
 		result.Stale = stale
 		r.verdict(r.block.Resolved(result))
 	}
+
 	c.env.Send(logNode, validateMsg{req, r.pending.Reads})
 	c.env.After(submitTimeout, func() {
 		if c.valids[req] != nil {
@@ -277,14 +303,17 @@ func (r *simRun) resolved(result Result) { r.verdict(r.block.Resolved(result)) }
 // lost asks for the outcome, or submits the same decision again: both must give one answer.
 func (r *simRun) lost() {
 	v := r.block.Lost()
-	if r.asked++; r.asked > 5 {
+	r.asked++
+	if r.asked > 5 {
 		r.verdict(r.block.GiveUp(nil))
 		return
 	}
+
 	if r.c.env.Rand().IntN(3) == 0 {
 		r.decide()
 		return
 	}
+
 	r.c.submit(v.Inquire, r.resolved, r.lost)
 }
 
@@ -307,6 +336,7 @@ func (r *simRun) verdict(v Verdict) {
 		}
 		r.told.answer(o, a, now)
 	}
+
 	switch v.Action {
 	case Answer:
 		r.c.over[v.Attempt] = true
@@ -318,6 +348,7 @@ func (r *simRun) verdict(v Verdict) {
 			r.again()
 			return
 		}
+
 		said(saidAborted)
 	case Fail:
 		r.tell(false, nil)
@@ -327,21 +358,26 @@ func (r *simRun) verdict(v Verdict) {
 		for g := range simGrains {
 			all = append(all, Read{Key: simKey(g)})
 		}
+
 		r.tell(false, all)
 		said(saidInDoubt)
 	}
+
 	r.end()
 }
 
 func (r *simRun) again() {
 	at := r.block.Retry()
 	r.no++
-	r.at, r.where = 0, map[int]machine.NodeID{}
+	r.at = 0
+	r.where = map[int]machine.NodeID{}
+
 	r.c.env.After(time.Duration(1+r.c.env.Rand().IntN(20*r.tries))*time.Millisecond, func() {
 		if r.block.Attempt() == at && r.block.Err() == nil {
 			r.start()
 			return
 		}
+
 		if r.block.Attempt() == at { // wounded by a late ask: nothing had begun
 			r.block.Abandon(nil)
 			r.again()
@@ -364,6 +400,7 @@ func (r *simRun) verdictOfAbandon(v Verdict) {
 		r.again()
 		return
 	}
+
 	r.verdict(v)
 }
 
@@ -371,6 +408,7 @@ func (r *simRun) end() {
 	c := r.c
 	delete(c.runs, r.told.id)
 	r.told.active--
+
 	if rnd := c.env.Rand(); rnd.IntN(5) == 0 { // results are needed only while a block is on its way
 		upTo := c.seq
 		for _, b := range c.w.history.blocks {
@@ -378,8 +416,10 @@ func (r *simRun) end() {
 				upTo = min(upTo, b.id.Seq-1)
 			}
 		}
+
 		c.submit(Confirm{c.client, upTo}, func(Result) {}, func() {})
 	}
+
 	c.env.After(time.Duration(c.env.Rand().IntN(20))*time.Millisecond, c.begin)
 }
 
@@ -398,6 +438,7 @@ func (c *coordinator) Receive(from machine.NodeID, m message) {
 			if err != nil {
 				panic(err)
 			}
+
 			got(rs[0])
 		}
 	case validatedMsg:

@@ -97,6 +97,7 @@ func decodeAccount(b []byte) account {
 			panic(err)
 		}
 	}
+
 	return a
 }
 
@@ -147,6 +148,7 @@ func (s *silo) activation(grain int) *activation {
 		a.ts.earlyRelease = &earlyRelease{relock: s.w.relock}
 		s.acts[grain] = a
 	}
+
 	return a
 }
 
@@ -175,6 +177,7 @@ func (s *silo) ask() {
 		for _, at := range wounded {
 			s.env.Send(a.asks[at], askMsg{at, g, true})
 		}
+
 		if h, ok := a.ts.Held(); ok && !slices.Contains(wounded, h.Attempt) {
 			s.env.Send(a.asks[h.Attempt], askMsg{h.Attempt, g, false})
 		}
@@ -192,6 +195,7 @@ func (a *activation) arrive(c simCall) {
 	if a.seen[once] {
 		return
 	}
+
 	a.seen[once] = true
 	a.last++
 	id := a.last
@@ -201,6 +205,7 @@ func (a *activation) arrive(c simCall) {
 	if granted {
 		a.inTurn[id] = true
 	}
+
 	a.signals(out)
 	if granted {
 		a.lock(id)
@@ -230,6 +235,7 @@ func (a *activation) signals(out []Signal) {
 				a.signals(a.ts.Leave(s.Call))
 				continue
 			}
+
 			a.inTurn[s.Call] = true
 			a.lock(s.Call)
 		}
@@ -247,11 +253,13 @@ func (a *activation) exec(id CallID) {
 			a.s.env.Send(logNode, loadMsg{a.grain})
 			return
 		}
+
 		w = &working{saw: a.value, now: a.value}
 		w.record.Participant = Participant{Node: fmt.Sprint(uint64(a.s.env.ID())), Grain: simKey(a.grain).Grain, Activation: a.id}
 		w.record.Reads = []Read{{simKey(a.grain), version}}
 		a.work[at] = w
 	}
+
 	reply := replyMsg{attempt: at, no: c.no, saw: w.saw}
 	switch {
 	case !c.write:
@@ -261,14 +269,17 @@ func (a *activation) exec(id CallID) {
 		if len(w.record.Writes) == 0 {
 			w.now.By = append(slices.Clone(w.now.By), at)
 		}
+
 		w.now.Balance += c.add
 		w.record.Writes = []Write{{Key: simKey(a.grain), Value: w.now.encode()}}
 		w.record.Ops = append(slices.Clone(w.record.Ops), Operation{Variable: simVariable, Op: fmt.Append(nil, at)})
 	}
+
 	w.record.Revision++
 	reply.record = w.record
 	a.s.env.Send(c.from, reply)
 	a.leave(id)
+
 	if c.write && a.s.env.Rand().IntN(3) == 0 {
 		if passed, out := a.ts.Pass(at); passed {
 			a.s.w.passes++
@@ -291,6 +302,7 @@ func (a *activation) loaded(m loadedMsg) {
 	if a.versions.Loaded(m.version) {
 		a.value = decodeAccount(m.value)
 	}
+
 	for _, id := range slices.Sorted(maps.Keys(a.calls)) {
 		if c := a.calls[id]; c != nil && a.inTurn[id] {
 			a.exec(id)
@@ -304,6 +316,7 @@ func (a *activation) submitted(at Attempt) {
 	if w == nil || w.submitted {
 		return
 	}
+
 	w.submitted = true
 	if len(w.record.Writes) > 0 && a.versions.Submitted(at) {
 		a.value = w.now
@@ -314,6 +327,7 @@ func (a *activation) finished(m finishedMsg) {
 	if m.committed {
 		a.submitted(m.attempt)
 	}
+
 	a.versions.Finished(m.attempt, m.committed, m.stale)
 	delete(a.work, m.attempt)
 	a.end(func(at Attempt) bool { return at == m.attempt })
@@ -327,6 +341,7 @@ func (a *activation) end(over func(Attempt) bool) {
 		if c == nil || !over(c.holder.Attempt) {
 			continue
 		}
+
 		delete(a.calls, id)
 		a.signals(a.ts.Cancel(id))
 		if a.inTurn[id] {

@@ -42,10 +42,12 @@ func newOutboxWorld(seed uint64, break_ func(*outboxWorld)) *outboxWorld {
 	break_(w)
 	w.tip = w.newLedger()
 	w.submit(Register{})
+
 	for _, name := range []string{"a", "b", "c"} {
 		w.silos[name] = &outboxSilo{name: name, durable: map[string]bool{}, whole: true}
 		w.boot(w.silos[name])
 	}
+
 	return w
 }
 
@@ -67,7 +69,8 @@ func (w *outboxWorld) drain(s *outboxSilo) {
 
 // boot starts a silo with what is on its disk.
 func (w *outboxWorld) boot(s *outboxSilo) {
-	s.ledger, s.drained = w.newLedger(), map[string]bool{}
+	s.ledger = w.newLedger()
+	s.drained = map[string]bool{}
 	if s.snapshot != nil {
 		w.restore(s, s.snapshot)
 	}
@@ -91,9 +94,11 @@ func (s *outboxSilo) capture() []byte {
 	var b bytes.Buffer
 	snapshot := s.ledger.Snapshot()
 	defer snapshot.Release()
+
 	if err := snapshot.Write(&b); err != nil {
 		panic(err)
 	}
+
 	return b.Bytes()
 }
 
@@ -160,14 +165,18 @@ func (w *outboxWorld) join(name string) {
 		w.admit(s)
 		return
 	}
+
 	s := &outboxSilo{name: name, durable: map[string]bool{}}
 	from := w.silos[slices.Sorted(maps.Keys(w.silos))[0]]
-	if s.snapshot = from.capture(); from.ledger.Pos() == 0 {
+	s.snapshot = from.capture()
+	if from.ledger.Pos() == 0 {
 		s.snapshot = nil
 	}
+
 	w.silos[name] = s
 	w.boot(s)
 	w.follow(s, uint64(len(w.log)))
+
 	if w.comparesFast {
 		w.compare(s)
 	} else {
@@ -184,6 +193,7 @@ func (w *outboxWorld) admit(s *outboxSilo) {
 	default:
 		w.compare(s)
 	}
+
 	s.whole = true
 }
 
@@ -195,6 +205,7 @@ func (w *outboxWorld) leave(s *outboxSilo) {
 			replicas++
 		}
 	}
+
 	if replicas > 2 {
 		delete(w.silos, s.name)
 		w.submit(Left{s.name})
@@ -216,6 +227,7 @@ func (w *outboxWorld) check() error {
 	for _, d := range w.tip.Outbox(0) {
 		kept[string(d.Bytes)] = true
 	}
+
 	for _, d := range w.made {
 		for _, s := range w.silos {
 			if s.whole && !kept[string(d.Bytes)] && !s.durable[string(d.Bytes)] {
@@ -223,6 +235,7 @@ func (w *outboxWorld) check() error {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -233,8 +246,10 @@ func (w *outboxWorld) run() error {
 			return err
 		}
 	}
+
 	w.late = nil
 	w.tidy()
+
 	for _, name := range slices.Sorted(maps.Keys(w.silos)) {
 		s := w.silos[name]
 		w.admit(s)
@@ -242,6 +257,7 @@ func (w *outboxWorld) run() error {
 		w.follow(s, uint64(len(w.log)))
 		w.submit(w.report(s))
 	}
+
 	for _, s := range w.silos {
 		for _, d := range w.made {
 			if !s.durable[string(d.Bytes)] {
@@ -249,18 +265,22 @@ func (w *outboxWorld) run() error {
 			}
 		}
 	}
+
 	if left := w.tip.Outbox(0); len(left) > 0 {
 		return fmt.Errorf("%d deltas are kept for nobody", len(left))
 	}
+
 	return nil
 }
 
 func TestDeltasReachAllWhoStay(t *testing.T) {
 	t.Parallel()
+
 	seeds := uint64(100)
 	if testing.Short() {
 		seeds = 20
 	}
+
 	for seed := range seeds {
 		require.NoError(t, newOutboxWorld(seed, func(*outboxWorld) {}).run(), "seed %d", seed)
 	}
@@ -269,6 +289,7 @@ func TestDeltasReachAllWhoStay(t *testing.T) {
 func TestDeltasAreLostWithoutTheRules(t *testing.T) {
 	t.Parallel()
 	mutations.Need(t)
+
 	for name, break_ := range map[string]func(*outboxWorld){
 		"a silo that has not logged is not waited for": func(w *outboxWorld) { w.faults.firstToLog = true },
 		"who joins compares replicas before it is in":  func(w *outboxWorld) { w.comparesFast = true },
@@ -281,6 +302,7 @@ func TestDeltasAreLostWithoutTheRules(t *testing.T) {
 					return
 				}
 			}
+
 			t.Fatal("no seed showed it")
 		})
 	}

@@ -49,16 +49,20 @@ func newSimWorld(s *sim.Sim[message], break_ func(*simWorld)) *simWorld {
 	for g := range simGrains {
 		w.numbers[simKey(g)] = map[Attempt]int{{}: 0}
 	}
+
 	if break_ != nil {
 		break_(w)
 	}
+
 	s.AddNode(logNode, w.bootLog)
 	for i := range simSilos {
 		s.AddNode(firstSilo+machine.NodeID(i), w.bootSilo)
 	}
+
 	for i := range 3 {
 		s.AddNode(firstClient+machine.NodeID(i), w.bootCoordinator)
 	}
+
 	// One of them is far from the log: what it submits may come after its own question.
 	s.SetLink(firstClient, logNode, sim.Quality{MinDelay: time.Millisecond, MaxDelay: 250 * time.Millisecond, Loss: 0.05, Duplicate: 0.1})
 	return w
@@ -78,6 +82,7 @@ func (w *simWorld) newLedger() *Ledger {
 		},
 		Silos: []string{"a"},
 	})
+
 	l.faults = w.faults
 	return l
 }
@@ -96,14 +101,17 @@ func (w *simWorld) bootLog(env *sim.Env[message]) sim.Handler[message] {
 			if err := snapshot.Write(&buf); err != nil {
 				panic(err)
 			}
+
 			snapshot.Release()
 			if err := l.Restore(&buf); err != nil {
 				panic(err)
 			}
 		}
+
 		pos++
 		l.Apply(pos, r.([]byte))
 	}
+
 	w.ledger = l
 	return sim.HandlerFunc[message](func(from machine.NodeID, m message) {
 		switch m := m.(type) {
@@ -127,12 +135,14 @@ func (w *simWorld) run() error {
 		Crash: 600 * time.Millisecond, Pause: 700 * time.Millisecond, OneWay: 900 * time.Millisecond,
 		Partition: 1500 * time.Millisecond, Lasting: 150 * time.Millisecond,
 	})
+
 	w.sim.RunFor(3 * time.Second)
 	w.sim.Calm()
 	quiet := len(w.history.blocks)
 	if !w.sim.RunUntil(func() bool { return w.commits(quiet) > 30 }, 20*time.Second) {
 		return fmt.Errorf("no progress in peace: %d committed of %d begun since", w.commits(quiet), len(w.history.blocks)-quiet)
 	}
+
 	w.stopped = true
 	w.sim.RunFor(5 * time.Second)
 	return w.check()
@@ -145,20 +155,24 @@ func (w *simWorld) commits(from int) int {
 			n++
 		}
 	}
+
 	return n
 }
 
 func (w *simWorld) check() error {
 	l := w.ledger
+
 	// Whoever is left in doubt, or whose coordinator died, asks now.
 	for _, b := range w.history.blocks {
 		if b.outcome != saidInDoubt && b.outcome != saidNothing {
 			continue
 		}
+
 		rs, err := DecodeResults(l.Apply(l.Pos()+1, EncodeEntry(Inquire{ID: b.id})))
 		if err != nil {
 			return err
 		}
+
 		switch rs[0].Code {
 		case Committed:
 			b.answer(saidCommitted, rs[0].Attempt, w.sim.Now())
@@ -168,41 +182,50 @@ func (w *simWorld) check() error {
 			return fmt.Errorf("%v in doubt: %v", b.id, rs[0].Code)
 		}
 	}
+
 	final := make([][]Attempt, simGrains)
-	sum, want := 0, map[string]int{}
+	sum := 0
+	want := map[string]int{}
 	for g := range final {
 		_, value, _ := l.Get(simKey(g))
 		a := decodeAccount(value)
 		final[g] = a.By
 		sum += a.Balance
+
 		for _, at := range a.By {
 			if b := w.history.byID[at.ID]; b != nil && b.tried[at.N] != nil {
 				want[at.String()] = b.tried[at.N].ops
 			}
 		}
 	}
+
 	if err := w.history.check(final, simGrains*startBalance); err != nil {
 		return err
 	}
 	if sum != simGrains*startBalance {
 		return fmt.Errorf("%d in all accounts, not %d", sum, simGrains*startBalance)
 	}
+
 	got := map[string]int{}
 	for _, d := range l.Outbox(0) {
 		got[string(d.Bytes)]++
 	}
+
 	if !maps.Equal(got, want) {
 		return fmt.Errorf("effects on the variable %v, not %v", got, want)
 	}
+
 	return nil
 }
 
 func TestCommitProtocolUnderFaults(t *testing.T) {
 	t.Parallel()
+
 	seeds := 60
 	if testing.Short() {
 		seeds = 10
 	}
+
 	sim.Run(t, seeds, simNetwork(), func(t *testing.T, s *sim.Sim[message]) {
 		w := newSimWorld(s, nil)
 		require.NoError(t, w.run())
@@ -210,6 +233,7 @@ func TestCommitProtocolUnderFaults(t *testing.T) {
 		for _, b := range w.history.blocks {
 			outcomes[b.outcome]++
 		}
+
 		require.Greater(t, outcomes[saidCommitted], 30)
 		require.Positive(t, outcomes[saidAborted])
 		require.Positive(t, w.passes)
@@ -220,6 +244,7 @@ func TestCommitProtocolUnderFaults(t *testing.T) {
 func TestCommitProtocolSeesBrokenLedgers(t *testing.T) {
 	t.Parallel()
 	mutations.Need(t)
+
 	for name, break_ := range map[string]func(*simWorld){
 		"versions are not checked":                 func(w *simWorld) { w.faults.skipVersions = true },
 		"aborted is said without recording it":     func(w *simWorld) { w.faults.answerUnlogged = true },
@@ -240,6 +265,7 @@ func TestCommitProtocolSeesBrokenLedgers(t *testing.T) {
 					return
 				}
 			}
+
 			t.Fatal("no seed showed it")
 		})
 	}
@@ -247,9 +273,11 @@ func TestCommitProtocolSeesBrokenLedgers(t *testing.T) {
 
 func TestHistoryChecker(t *testing.T) {
 	t.Parallel()
+
 	a, b := attempt(1, 1, 1), attempt(2, 1, 1)
 	second := time.Second
 	type lists = map[int][]Attempt
+
 	wrote := func(gs ...int) map[int]bool {
 		m := map[int]bool{}
 		for _, g := range gs {
@@ -257,14 +285,21 @@ func TestHistoryChecker(t *testing.T) {
 		}
 		return m
 	}
+
 	for name, c := range map[string]struct {
 		a, b  trace
 		aSaid outcome
 		final [][]Attempt
 		want  string
 	}{
-		"fine":              {trace{saw: lists{0: nil}, writes: wrote(0)}, trace{saw: lists{0: {a}}}, saidCommitted, [][]Attempt{{a}, nil}, ""},
-		"lost update":       {trace{saw: lists{0: nil}, writes: wrote(0)}, trace{saw: lists{0: nil}, writes: wrote(0)}, saidCommitted, [][]Attempt{{b}, nil}, "said to be committed and is not"},
+		"fine": {trace{saw: lists{0: nil}, writes: wrote(0)}, trace{saw: lists{0: {a}}}, saidCommitted, [][]Attempt{{a}, nil}, ""},
+		"lost update": {
+			trace{saw: lists{0: nil}, writes: wrote(0)},
+			trace{saw: lists{0: nil}, writes: wrote(0)},
+			saidCommitted,
+			[][]Attempt{{b}, nil},
+			"said to be committed and is not",
+		},
 		"aborted and there": {trace{saw: lists{0: nil}, writes: wrote(0)}, trace{}, saidAborted, [][]Attempt{{a}, nil}, "said to be aborted"},
 		"half of it":        {trace{saw: lists{0: nil, 1: nil}, writes: wrote(0, 1)}, trace{}, saidCommitted, [][]Attempt{{a}, nil}, "is not next"},
 		"stale read":        {trace{saw: lists{0: nil}, writes: wrote(0)}, trace{saw: lists{0: nil}}, saidCommitted, [][]Attempt{{a}, nil}, "not serializable"},
@@ -275,6 +310,7 @@ func TestHistoryChecker(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			h := newHistory()
 			one, two := h.begin(a.ID, 0), h.begin(b.ID, 2*second)
 			one.tried[1], two.tried[1] = &c.a, &c.b
@@ -285,9 +321,11 @@ func TestHistoryChecker(t *testing.T) {
 				require.NoError(t, err)
 				return
 			}
+
 			require.ErrorContains(t, err, c.want)
 		})
 	}
+
 	h := newHistory()
 	h.begin(a.ID, 0).tried[1] = &trace{saw: lists{0: nil}, writes: wrote(0)}
 	h.byID[a.ID].tried[2] = &trace{saw: lists{0: {a}}, writes: wrote(0)}

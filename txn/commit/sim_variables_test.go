@@ -53,11 +53,14 @@ func newVariablesWorld(seed uint64, break_ func(*variablesWorld)) *variablesWorl
 		rand: rand.New(rand.NewPCG(seed, 11)), entries: map[string]string{},
 		sets: map[string]map[string]bool{"set": {}, "rwset": {}, "drafts": {}},
 	}
+
 	break_(w)
 	w.tip = w.newDesk().Ledger
+
 	for range 3 {
 		w.follow = append(w.follow, w.newDesk())
 	}
+
 	w.submit(Register{})
 	return w
 }
@@ -74,6 +77,7 @@ func (w *variablesWorld) submit(c Command) Result {
 	if err != nil {
 		panic(err)
 	}
+
 	return rs[0]
 }
 
@@ -93,6 +97,7 @@ func (w *variablesWorld) prepare(b *varBlock, d *desk) {
 		if s.remove {
 			of = crdt.SetOp[string]{Remove: []string{s.elem}}
 		}
+
 		switch s.kind {
 		case "set", "rwset":
 			op = setOp(of)
@@ -111,20 +116,24 @@ func (w *variablesWorld) prepare(b *varBlock, d *desk) {
 					before = append(before, o.Op)
 				}
 			}
+
 			seen, err := lattices[s.kind].(wire.LateLattice).With(d.object(s.kind), before)
 			if err != nil {
 				panic(err)
 			}
+
 			set, err := crdt.DecodeSet(seen.State(), textCodec)
 			if err != nil {
 				panic(err)
 			}
+
 			if s.remove {
 				op = set.Remove(s.elem).Append(nil, textCodec)
 			} else {
 				op = set.Add(crdt.NewDraft(), s.elem).Append(nil, textCodec)
 			}
 		}
+
 		b.ops = append(b.ops, d.prepare(s.kind, op))
 	}
 }
@@ -136,6 +145,7 @@ func (w *variablesWorld) begin() {
 		kinds := []string{"set", "rwset", "register", "map", "drafts"}
 		b.steps = append(b.steps, varStep{kinds[w.rand.IntN(len(kinds))], string(rune('a' + w.rand.IntN(4))), w.rand.IntN(2) == 0})
 	}
+
 	w.prepare(b, w.follow[w.rand.IntN(len(w.follow))])
 	w.open = append(w.open, b)
 }
@@ -157,6 +167,7 @@ func (w *variablesWorld) decide(b *varBlock) error {
 	default:
 		return fmt.Errorf("%v: %v %s", b.at, r.Code, r.Reason)
 	}
+
 	return nil
 }
 
@@ -189,6 +200,7 @@ func (w *variablesWorld) run() error {
 				i := w.rand.IntN(len(w.open))
 				b := w.open[i]
 				w.open = slices.Delete(w.open, i, i+1)
+
 				if err := w.decide(b); err != nil {
 					return err
 				}
@@ -200,23 +212,28 @@ func (w *variablesWorld) run() error {
 			if from == d || from.Pos() < d.Pos() || from.Pos() == 0 {
 				continue
 			}
+
 			var b bytes.Buffer
 			s := from.Snapshot()
 			if err := s.Write(&b); err != nil {
 				return err
 			}
+
 			s.Release()
 			if err := d.Restore(&b); err != nil {
 				return err
 			}
+
 			for kind, o := range from.replica { // replicas compare what they have
 				if _, err := d.object(kind).Join(o.State()); err != nil {
 					return err
 				}
 			}
+
 			d.catchUp()
 		}
 	}
+
 	for i, d := range w.follow {
 		w.advance(d, uint64(len(w.log)))
 		if d.Hash() != w.tip.Hash() {
@@ -226,6 +243,7 @@ func (w *variablesWorld) run() error {
 			return fmt.Errorf("replica %d: %w", i, err)
 		}
 	}
+
 	return nil
 }
 
@@ -236,28 +254,37 @@ func (w *variablesWorld) check(d *desk) error {
 		if !slices.Equal(got, want) {
 			return fmt.Errorf("%s holds %v, not %v", kind, got, want)
 		}
+
 		return nil
 	}
+
 	set, err := crdt.DecodeSet(d.object("set").State(), textCodec)
 	if err == nil {
 		err = same("set", slices.Collect(set.All()), slices.Collect(maps.Keys(w.sets["set"])))
 	}
+
 	if err != nil {
 		return err
 	}
-	if set, err = crdt.DecodeSet(d.object("drafts").State(), textCodec); err == nil {
+
+	set, err = crdt.DecodeSet(d.object("drafts").State(), textCodec)
+	if err == nil {
 		err = same("drafts", slices.Collect(set.All()), slices.Collect(maps.Keys(w.sets["drafts"])))
 	}
+
 	if err != nil {
 		return err
 	}
+
 	rw, err := crdt.DecodeRWSet(d.object("rwset").State(), textCodec)
 	if err == nil {
 		err = same("rwset", slices.Collect(rw.All()), slices.Collect(maps.Keys(w.sets["rwset"])))
 	}
+
 	if err != nil {
 		return err
 	}
+
 	r, err := crdt.DecodeRegister(d.object("register").State(), textCodec)
 	if err != nil {
 		return err
@@ -265,31 +292,38 @@ func (w *variablesWorld) check(d *desk) error {
 	if v, _ := r.Get(); v != w.register {
 		return fmt.Errorf("register holds %q, not %q", v, w.register)
 	}
+
 	m, err := crdt.DecodeRegisterMap(d.object("map").State(), textCodec, textCodec)
 	if err == nil && !maps.Equal(maps.Collect(m.All()), w.entries) {
 		err = fmt.Errorf("map holds %v, not %v", maps.Collect(m.All()), w.entries)
 	}
+
 	return err
 }
 
 func TestVariablesChangeInTheOrderOfTheLog(t *testing.T) {
 	t.Parallel()
+
 	seeds := uint64(100)
 	if testing.Short() {
 		seeds = 20
 	}
+
 	committed, conflicts := 0, 0
 	for seed := range seeds {
 		w := newVariablesWorld(seed, func(*variablesWorld) {})
 		require.NoError(t, w.run(), "seed %d", seed)
-		committed, conflicts = committed+w.committed, conflicts+w.conflicts
+		committed = committed + w.committed
+		conflicts = conflicts + w.conflicts
 	}
+
 	require.Positive(t, conflicts)
 	require.Greater(t, committed, conflicts)
 }
 
 func TestChangesAreLostWithoutThePast(t *testing.T) {
 	t.Parallel()
+
 	mutations.Need(t)
 	for seed := range uint64(100) {
 		if err := newVariablesWorld(seed, func(w *variablesWorld) { w.faults.blindOps = true }).run(); err != nil {
@@ -297,5 +331,6 @@ func TestChangesAreLostWithoutThePast(t *testing.T) {
 			return
 		}
 	}
+
 	t.Fatal("no seed showed it")
 }

@@ -44,11 +44,13 @@ type Snapshot struct {
 func (l *Ledger) Snapshot() *Snapshot {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	s := l.capture()
 	s.devices.rows = l.devices.rows.CaptureRows()
 	if l.states.store != nil {
 		s.stored = l.states.store.Capture(Range{})
 	}
+
 	return s
 }
 
@@ -84,6 +86,7 @@ func (s *Snapshot) Release() {
 	if l == nil {
 		return
 	}
+
 	s.ledger = nil
 	if s.stored != nil {
 		s.stored.Release()
@@ -94,12 +97,15 @@ func (s *Snapshot) Release() {
 	if s.files != nil {
 		s.files.Release()
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	// A restore has replaced the parts. The captures are of the old tables, so the present ones must not be released.
 	if l.generation != s.generation {
 		return
 	}
+
 	l.outcomes.release()
 	l.states.memory.release()
 	l.variables.release()
@@ -202,30 +208,37 @@ func (s *Snapshot) Write(w io.Writer) error {
 	if s.format >= formatV2 {
 		end = recPastEnd
 	}
+
 	magic := magics[s.format]
 	if s.region.exists() {
 		magic = snapshotMagicRegion
 	}
+
 	e.raw([]byte(magic))
 	e.record(recHead, head{s.at.Pos, s.at.Hash, s.outcomes.nextClient}.body)
 	s.outcomes.write(&e)
 	s.writeStates(&e)
 	s.variables.write(&e, s.devices.rows, s.detached)
+
 	if s.format >= formatV4 {
 		s.devices.write(&e)
 		end = recEdgeEnd
 	}
+
 	if s.format >= formatV5 {
 		s.spans.write(&e)
 		end = recSpansEnd
 	}
+
 	if s.format >= formatV7 {
 		end = recTallyEnd
 	}
+
 	if s.region.exists() {
 		s.region.write(&e, s.devices.rows)
 		end = recRegionEnd
 	}
+
 	e.record(end, func(b []byte) []byte { return protowire.AppendFixed64(b, e.sum.Sum64()) })
 	if e.err != nil {
 		return fmt.Errorf("commit: write snapshot at %d: %w", s.at.Pos, e.err)
@@ -233,6 +246,7 @@ func (s *Snapshot) Write(w io.Writer) error {
 	if err := e.w.Flush(); err != nil {
 		return fmt.Errorf("commit: write snapshot at %d: %w", s.at.Pos, err)
 	}
+
 	return nil
 }
 
@@ -242,14 +256,17 @@ func (s *Snapshot) writeStates(e *recordWriter) {
 		e.record(recState, func(b []byte) []byte { return putStateRecord(b, &stateRecord{k, st}) })
 		return e.err == nil
 	}
+
 	// A detached snapshot is a backup, and has only the records that AllStored declares for backups.
 	inMemory := sortedStates(only(s.devices.withTombstones(s.states), func(k StateKey) bool { return !s.detached || StoredAs(k).Backup }))
 	if s.stored == nil {
 		inMemory(write)
 		return
 	}
+
 	next, stop := iter.Pull2(inMemory)
 	defer stop()
+
 	key, st, more := next()
 	err := s.stored.Scan(func(k StateKey, v Value) bool {
 		for ; more && key.Compare(k) < 0; key, st, more = next() {
@@ -257,6 +274,7 @@ func (s *Snapshot) writeStates(e *recordWriter) {
 		}
 		return write(k, state{v.Version, v.Bytes})
 	})
+
 	for e.err = cmp.Or(e.err, err); more; key, st, more = next() {
 		write(key, st)
 	}
@@ -267,9 +285,11 @@ func (s *Snapshot) eachState(each func(StateKey, state)) error {
 	for k, st := range s.states.all {
 		each(k, st)
 	}
+
 	if s.stored == nil {
 		return nil
 	}
+
 	return s.stored.Scan(func(k StateKey, v Value) bool {
 		each(k, state{v.Version, v.Bytes})
 		return true

@@ -50,23 +50,28 @@ func (d *capturedDevices) write(e *recordWriter) {
 		if d.rows != nil { // a stream has no byte counts: earlier releases read it, and readReceipt adds them up
 			one.openings = slices.Clone(one.openings)
 			for i := range one.openings {
-				one.openings[i].bytes, one.openings[i].denied = 0, 0
+				one.openings[i].bytes = 0
+				one.openings[i].denied = 0
 			}
 		}
+
 		e.record(recDevice, deviceRecord{k, one, false}.body)
 	}
+
 	if d.rows == nil {
 		for _, r := range d.gone {
 			e.record(recDevice, r.body)
 		}
 		return
 	}
+
 	err := d.rows.Scan(receiptRow, "", func(_, row string) bool { // also reports a store that failed in withTombstones
 		if r := receiptOf(row); !d.gone.has(r.deviceKey()) {
 			e.record(recReceipt, func(b []byte) []byte { return append(b, row...) })
 		}
 		return e.err == nil
 	})
+
 	e.err = cmp.Or(e.err, err)
 }
 
@@ -79,10 +84,12 @@ func (d *devices) readDevice(b []byte) error {
 		d.gone = append(d.gone, r)
 		return err
 	}
+
 	d.put(r.deviceKey, r.device)
 	for _, o := range r.openings {
 		d.usage.charge(r.owner, o.bytes, o.denied)
 	}
+
 	return err
 }
 
@@ -92,11 +99,13 @@ func (d *devices) readReceipt(b []byte) error {
 	if err != nil {
 		return err
 	}
+
 	one, _ := d.all.get(deviceKey{k.owner, r.device})
 	at := one.find(k.Opening)
 	if at < 0 {
 		return fmt.Errorf("%w: a receipt of %v without its opening", errMalformed, k.Variable)
 	}
+
 	d.chargeReceipt(k.owner, &one.openings[at], k.Variable, r.receipt.beganRefused())
 	d.putReceipt(r, true)
 	return nil

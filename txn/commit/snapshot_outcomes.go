@@ -27,6 +27,7 @@ func (s *capturedOutcomes) write(e *recordWriter) {
 		c, _ := s.clients.get(n)
 		e.record(recClient, clientRecord{n, c}.body)
 	}
+
 	writeAll(e, recKept, sortedByID(s.kept), func(b []byte, id ID, k keptOutcome) []byte {
 		return putKeptRecord(b, &keptRecord{Attempt{ID: id, N: k.n}, k.reply.bytes(), k})
 	})
@@ -39,13 +40,17 @@ func (o *outcomes) restoreNextClient(n uint64) { o.nextClient = n }
 // sequences that do not fit the window. The client's counts and its lowest sequence are not stored: readKept rebuilds them.
 func (o *outcomes) readClient(b []byte) error {
 	r, err := decodeClient(b)
-	num, c := r.number, r.client
+	num := r.number
+	c := r.client
+
 	if err != nil {
 		return err
 	}
-	if num == 0 || num >= o.nextClient || o.progress.format < formatV3 && c.owner != (Owner{}) || c.highest > maxSeq || c.highest < c.horizon || c.highest-c.horizon > uint64(o.config.Window) {
+	if num == 0 || num >= o.nextClient || o.progress.format < formatV3 && c.owner != (Owner{}) ||
+		c.highest > maxSeq || c.highest < c.horizon || c.highest-c.horizon > uint64(o.config.Window) {
 		return fmt.Errorf("%w: client %d", errMalformed, num)
 	}
+
 	o.clients.put(num, c)
 	o.bytes += clientCost
 	return nil
@@ -56,27 +61,34 @@ func (o *outcomes) readKept(b []byte) error {
 	if err != nil || r.part && o.progress.format < formatV3 {
 		return cmp.Or(err, errMalformed)
 	}
-	a, k := r.attempt, r.keptOutcome
+
+	a := r.attempt
+	k := r.keptOutcome
 	if k.hasReply {
 		k.reply = keepReply(r.bytes)
 	}
+
 	c, ok := o.clients.get(a.ID.Client)
 	if !ok || a.ID.Seq <= c.horizon || a.ID.Seq > c.highest {
 		return fmt.Errorf("%w: a result of %v", errMalformed, a.ID)
 	}
+
 	k.n = a.N
 	if _, twice := o.kept.get(a.ID); twice {
 		return fmt.Errorf("%w: two results of %v", errMalformed, a.ID)
 	}
+
 	if c.records == 0 {
 		c.lowest = a.ID.Seq // they come in order
 	}
+
 	c.lowest = min(c.lowest, a.ID.Seq)
 	c.records++
 	c.bytes += k.reply.len()
 	o.bytes += outcomeCost + k.reply.len()
 	o.clients.put(a.ID.Client, c)
 	o.kept.put(a.ID, k)
+
 	return nil
 }
 
@@ -85,10 +97,12 @@ func (o *outcomes) copyFrom(s *capturedOutcomes) {
 	o.nextClient = s.nextClient
 	for n := range s.clients.numbers() {
 		c, _ := s.clients.get(n)
-		c.touched, c.owner = 0, Owner{}
+		c.touched = 0
+		c.owner = Owner{}
 		o.clients.put(n, c)
 		o.bytes += c.cost()
 	}
+
 	for id, k := range s.kept.all {
 		o.kept.put(id, k)
 	}
@@ -107,18 +121,23 @@ func (o *outcomes) absorb(s *capturedOutcomes) {
 			o.forget(n)
 		}
 	}
+
 	for id, theirs := range sortedByID(s.kept) {
 		if c, known := o.clients.get(id.Client); !known || id.Seq <= c.horizon {
 			continue
 		}
+
 		k, _ := o.kept.get(id)
 		part := k.part || theirs.part
 		if !k.committed && (theirs.committed || theirs.n > k.n) {
 			k = theirs
 		}
-		if k.part = part; part {
+
+		k.part = part
+		if part {
 			o.progress.raiseFormat(formatV3)
 		}
+
 		o.keep(id, k)
 	}
 }

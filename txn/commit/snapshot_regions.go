@@ -23,15 +23,18 @@ func (r *Region) write(e *recordWriter, rows CapturedRows) {
 	if rows == nil {
 		return
 	}
+
 	err := rows.Scan(regionRows, "", func(key, value string) bool {
 		e.record(recRegionRow, regionRow{[]byte(key), []byte(value)}.body)
 		return e.err == nil
 	})
+
 	e.err = cmp.Or(e.err, err)
 }
 
 func (r *regions) readRegion(b []byte) (err error) {
-	if r.Region, err = decodeRegion(b); err == nil && r.origin(r.ID.Origin()) == nil {
+	r.Region, err = decodeRegion(b)
+	if err == nil && r.origin(r.ID.Origin()) == nil {
 		return fmt.Errorf("%w: a region without its origin", errMalformed)
 	}
 	return err
@@ -42,6 +45,7 @@ func (r *regions) readRow(b []byte) error {
 	if err != nil || !strings.HasPrefix(string(row.key), regionRows) {
 		return cmp.Or(err, errMalformed)
 	}
+
 	r.rows.PutRow(string(row.key), string(row.value))
 	return nil
 }

@@ -28,6 +28,7 @@ func (l *Ledger) RestoreWith(r io.Reader, store Store) error {
 		next.states.close()
 		return fmt.Errorf("commit: restore: %w", err)
 	}
+
 	l.replaceParts(next).states.close()
 	return nil
 }
@@ -36,8 +37,11 @@ func (l *Ledger) RestoreWith(r io.Reader, store Store) error {
 func (l *Ledger) replaceParts(next parts) (old parts) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	old, l.parts = l.parts, next
+
+	old = l.parts
+	l.parts = next
 	l.generation++
+
 	// A snapshot does not say when states were deleted, or when the last group was applied. Both count as having happened at
 	// its position. Listeners are told that they have missed entries.
 	l.decider.spans.inheritWaiters(&old.decider.spans)
@@ -46,6 +50,7 @@ func (l *Ledger) replaceParts(next parts) (old parts) {
 	l.tellFeed(nil, true)
 	l.watchers.tellRestored(l.progress.point())
 	l.tellRegion()
+
 	return old
 }
 
@@ -56,36 +61,48 @@ func (p *parts) read(r io.Reader) error {
 	if err := d.full(magic); err != nil {
 		return err
 	}
-	end, format := uint64(recEnd), p.progress.format
+
+	end := uint64(recEnd)
+	format := p.progress.format
 	switch string(magic) {
 	case snapshotMagic:
 	case snapshotMagicPast:
-		end, format = recPastEnd, formatV2
+		end = recPastEnd
+		format = formatV2
 	case snapshotMagicOwners:
-		end, format = recPastEnd, formatV3
+		end = recPastEnd
+		format = formatV3
 	case snapshotMagicEdge:
-		end, format = recEdgeEnd, formatV4
+		end = recEdgeEnd
+		format = formatV4
 	case snapshotMagicSpans:
-		end, format = recSpansEnd, formatV5
+		end = recSpansEnd
+		format = formatV5
 	case snapshotMagicTally:
-		end, format = recTallyEnd, formatV7
+		end = recTallyEnd
+		format = formatV7
 	case snapshotMagicRegion:
-		end, format = recRegionEnd, RegionFormat
+		end = recRegionEnd
+		format = RegionFormat
 	default:
 		return fmt.Errorf("%w: it begins with %q", ErrSnapshot, magic)
 	}
+
 	p.progress.setFormat(format)
 	p.variables.forgetFounders()
+
 	for last, silo := uint64(0), ""; ; {
 		before := d.sum.Sum64() // the checksum covers all before the last record
 		tag, body, err := d.record()
 		if err != nil {
 			return err
 		}
+
 		// Records come in the order of their numbers. The head is the first, and comes once.
 		if tag < last || tag > end || (tag == recHead) != (last == 0) {
 			return fmt.Errorf("%w: record %d after %d", ErrSnapshot, tag, last)
 		}
+
 		last = tag
 		if tag == end {
 			if sum, n := protowire.ConsumeFixed64(body); n != len(body) || sum != before {
@@ -94,11 +111,13 @@ func (p *parts) read(r io.Reader) error {
 			p.variables.redrainOutbox()
 			return nil
 		}
+
 		if tag == recLogged {
 			silo, err = p.variables.readLogged(body, silo)
 		} else {
 			err = p.readRecord(tag, body)
 		}
+
 		if err != nil {
 			return fmt.Errorf("%w: record %d: %w", ErrSnapshot, tag, err)
 		}
@@ -123,13 +142,15 @@ func SnapshotStates(r io.Reader, each func(Write) bool) error {
 }
 
 func eachStateRecord(r io.Reader, each func(stateRecord) bool) error {
-	d, magic := recordReader{r: bufio.NewReaderSize(r, 64<<10)}, make([]byte, len(snapshotMagic))
+	d := recordReader{r: bufio.NewReaderSize(r, 64<<10)}
+	magic := make([]byte, len(snapshotMagic))
 	if err := d.full(magic); err != nil {
 		return err
 	}
 	if !slices.Contains(slices.Collect(maps.Values(magics)), string(magic)) && string(magic) != snapshotMagicRegion {
 		return fmt.Errorf("%w: it begins with %q", ErrSnapshot, magic)
 	}
+
 	for {
 		tag, body, err := d.record()
 		if err != nil || tag > recState {
@@ -138,6 +159,7 @@ func eachStateRecord(r io.Reader, each func(stateRecord) bool) error {
 		if tag < recState {
 			continue
 		}
+
 		var s stateRecord
 		if err := takeStateRecord(body, &s); err != nil {
 			return fmt.Errorf("%w: a state: %w", ErrSnapshot, err)
@@ -188,6 +210,7 @@ func (p *parts) readRecord(tag uint64, b []byte) error {
 	case recRegionRow:
 		return p.regions.readRow(b)
 	}
+
 	return errMalformed
 }
 
@@ -224,23 +247,29 @@ func (d *recordReader) varint() (uint64, error) {
 		if err != nil {
 			return 0, tooShort(err)
 		}
-		if b = append(b, c); c < 0x80 || len(b) == 10 {
+
+		b = append(b, c)
+		if c < 0x80 || len(b) == 10 {
 			break
 		}
 	}
+
 	_, _ = d.sum.Write(b)
 	v, n := protowire.ConsumeVarint(b)
 	if n < 0 {
 		return 0, fmt.Errorf("%w: %w", ErrSnapshot, errMalformed)
 	}
+
 	return v, nil
 }
 
 // record reads one; memory grows with what is there, not with what a length claims.
 func (d *recordReader) record() (tag uint64, body []byte, err error) {
-	if tag, err = d.varint(); err != nil {
+	tag, err = d.varint()
+	if err != nil {
 		return 0, nil, err
 	}
+
 	size, err := d.varint()
 	if err != nil {
 		return 0, nil, err
@@ -248,14 +277,18 @@ func (d *recordReader) record() (tag uint64, body []byte, err error) {
 	if size > maxRecord {
 		return 0, nil, fmt.Errorf("%w: a record of %d bytes", ErrSnapshot, size)
 	}
+
 	if size <= 64<<10 {
 		body = make([]byte, size)
 		return tag, body, d.full(body)
 	}
+
 	var buf bytes.Buffer
-	if _, err = io.CopyN(&buf, d.r, int64(size)); err != nil {
+	_, err = io.CopyN(&buf, d.r, int64(size))
+	if err != nil {
 		return 0, nil, tooShort(err)
 	}
+
 	_, _ = d.sum.Write(buf.Bytes())
 	return tag, buf.Bytes(), nil
 }

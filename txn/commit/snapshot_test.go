@@ -17,18 +17,21 @@ import (
 func filled(n int) *rig {
 	r := newRig(Config{})
 	r.do(Register{}, Register{})
+
 	for i := 1; i <= n; i++ {
 		d := write(attempt(1, uint64(i), 1), key(string(rune('a'+i%26))), Attempt{}, "v")
 		d.Reads[0].Version, _, _ = r.Get(d.Reads[0].Key)
 		d.Ops = []Operation{operation(wire.NewID("test.Var", "v"), "add")}
 		r.do(d)
 	}
+
 	r.do(Logged{"a", 2}, Logged{"b", 3})
 	return r
 }
 
 func TestRestoreReplacesAndDrainsAgain(t *testing.T) {
 	t.Parallel()
+
 	from, to := filled(40), filled(3)
 	to.do(write(attempt(2, 1, 1), key("gone"), Attempt{}, "1"))
 	b := snapshotBytes(t, from.Ledger)
@@ -37,9 +40,11 @@ func TestRestoreReplacesAndDrainsAgain(t *testing.T) {
 	old.Release() // of the state before: gives nothing back
 	require.Equal(t, b, snapshotBytes(t, to.Ledger))
 	require.Equal(t, from.Pos(), to.Pos())
+
 	_, _, ok := to.Get(key("gone"))
 	require.False(t, ok)
 	require.Equal(t, from.Outbox(0), drain(to))
+
 	from.at, to.at = from.Pos(), from.Pos()
 	next := Decision{Attempt: attempt(1, 41, 1), Ops: []Operation{operation(wire.NewID("test.Var", "v"), "add")}}
 	require.Equal(t, from.one(next), to.one(next))
@@ -48,15 +53,18 @@ func TestRestoreReplacesAndDrainsAgain(t *testing.T) {
 
 func TestDamagedSnapshotsAreRefused(t *testing.T) {
 	t.Parallel()
+
 	b := snapshotBytes(t, filled(5).Ledger)
 	r := filled(2)
 	before := snapshotBytes(t, r.Ledger)
+
 	for i := range b {
 		require.ErrorIs(t, r.Restore(bytes.NewReader(b[:i])), ErrSnapshot, "torn at %d", i)
 		bad := bytes.Clone(b)
 		bad[i] ^= 0x41
 		require.ErrorIs(t, r.Restore(bytes.NewReader(bad)), ErrSnapshot, "damaged at %d", i)
 	}
+
 	require.Equal(t, before, snapshotBytes(t, r.Ledger))
 }
 
@@ -75,6 +83,7 @@ func (w failingWriter) Write([]byte) (int, error) { return 0, w.err }
 // Readers and snapshots run beside the one that applies.
 func TestReadersBesideApply(t *testing.T) {
 	t.Parallel()
+
 	r := filled(1)
 	done := make(chan struct{})
 	var wg sync.WaitGroup
@@ -82,18 +91,21 @@ func TestReadersBesideApply(t *testing.T) {
 		wg.Add(1)
 		go func() {
 			defer wg.Done()
+
 			for {
 				select {
 				case <-done:
 					return
 				default:
 				}
+
 				_, _, _ = r.Get(key("b"))
 				_ = r.Validate([]Read{{Key: key("c")}})
 				_ = snapshotBytes(t, r.Ledger)
 			}
 		}()
 	}
+
 	for i := uint64(2); i < 300; i++ {
 		r.do(Decision{Attempt: attempt(1, i, 1), Ops: []Operation{operation(wire.NewID("test.Var", "v"), "add")}})
 		drain(r)
@@ -101,6 +113,7 @@ func TestReadersBesideApply(t *testing.T) {
 			require.NoError(t, r.Restore(bytes.NewReader(snapshotBytes(t, r.Ledger))))
 		}
 	}
+
 	close(done)
 	wg.Wait()
 }
@@ -118,6 +131,7 @@ func FuzzRestore(f *testing.F) {
 	f.Add(b[len(snapshotMagic) : len(b)-10])
 	f.Add([]byte("\x01\x00"))
 	require.NoError(f, newRig(Config{}).Restore(bytes.NewReader(sealed(b[len(snapshotMagic):len(b)-10]))))
+
 	f.Fuzz(func(t *testing.T, records []byte) {
 		r := newRig(Config{})
 		require.ErrorIs(t, r.Restore(bytes.NewReader(records)), ErrSnapshot)
@@ -126,10 +140,13 @@ func FuzzRestore(f *testing.F) {
 			require.Zero(t, r.Pos())
 			return
 		}
+
 		for _, d := range r.Outbox(0) {
 			require.True(t, slices.ContainsFunc(r.Silos(), func(silo string) bool { return r.LoggedUpTo(silo) < d.Pos }))
 		}
-		if r.at = r.Pos(); r.at < maxSeq {
+
+		r.at = r.Pos()
+		if r.at < maxSeq {
 			r.do(Register{}, write(attempt(1, 4, 1), key("b"), Attempt{}, "1"), Confirm{1, 9}, End{2}, Logged{"a", 1}, Left{"b"})
 		}
 	})

@@ -33,12 +33,15 @@ func (s *capturedVariables) write(e *recordWriter, rows CapturedRows, detached b
 	writeAll(e, recOwn, sortedByName(s.own.all, func(v wire.ID) wire.ID { return v }, compareID), func(b []byte, v wire.ID, own []byte) []byte {
 		return appendDelta(b, Delta{Variable: v, Bytes: own})
 	})
+
 	if !detached {
 		s.writeOutbox(e, rows)
 	}
+
 	for _, p := range s.past {
 		e.record(recEra, (&era{after: p.after}).body)
 	}
+
 	for _, p := range s.past {
 		for _, d := range p.log.from(pageOffset{}) {
 			e.record(recPast, func(b []byte) []byte { return appendDelta(b, d) })
@@ -84,10 +87,12 @@ func (v *variables) readLogged(b []byte, after string) (silo string, err error) 
 	if err != nil {
 		return "", err
 	}
+
 	switch {
 	case s.Silo <= after, len(v.outbox.logged) >= maxSilos, s.Pos > 0 && s.Pos >= v.progress.pos, !bytes.Equal(s.body(nil), b):
 		return "", fmt.Errorf("%w: silo %q", errMalformed, s.Silo)
 	}
+
 	v.outbox.enter(s.Silo, s.Pos)
 	return s.Silo, nil
 }
@@ -99,11 +104,13 @@ func (v *variables) readOwed(b []byte) error {
 	if err != nil {
 		return err
 	}
+
 	kept := v.outbox.kept
 	switch {
 	case d.Pos <= v.outbox.floor, d.Pos > v.progress.pos, len(kept) > 0 && kept[len(kept)-1].Pos > d.Pos, !bytes.Equal(appendDelta(nil, d), b):
 		return fmt.Errorf("%w: a delta of %v at %d", errMalformed, d.Variable, d.Pos)
 	}
+
 	v.outbox.add(d)
 	return nil
 }
@@ -115,6 +122,7 @@ func (p *past) readEra(b []byte, pos uint64) error {
 	if n := len(p.eras); err == nil && (n == maxEras || e.after >= pos || n > 0 && p.eras[n-1].after >= e.after) {
 		err = fmt.Errorf("%w: an era after %d", errMalformed, e.after)
 	}
+
 	p.eras = append(p.eras, e)
 	return err
 }
@@ -126,17 +134,21 @@ func (p *past) readDelta(b []byte, pos uint64) error {
 	if err != nil {
 		return err
 	}
+
 	i := len(p.eras) - 1
 	for i >= 0 && p.eras[i].after >= d.Pos {
 		i--
 	}
+
 	if i < 0 || d.Pos > pos || i+1 < len(p.eras) && len(p.eras[i+1].log) > 0 {
 		return fmt.Errorf("%w: a past delta of %v at %d", errMalformed, d.Variable, d.Pos)
 	}
+
 	e := p.eras[i]
 	if e.last > d.Pos {
 		return fmt.Errorf("%w: a past delta of %v at %d", errMalformed, d.Variable, d.Pos)
 	}
+
 	e.add(d)
 	return nil
 }

@@ -23,6 +23,7 @@ func sortedByID(v view[ID, keptOutcome]) iter.Seq2[ID, keptOutcome] {
 		for id, k := range v.all {
 			all = append(all, pair[ID, keptOutcome]{id, k})
 		}
+
 		slices.SortFunc(all, func(a, b pair[ID, keptOutcome]) int { return a.k.Compare(b.k) })
 		for _, p := range all {
 			if !yield(p.k, p.v) {
@@ -42,8 +43,10 @@ func sortedByName[K, V any](table iter.Seq2[K, V], name func(K) wire.ID, compare
 				of = new(pagedList[pair[K, V]])
 				kinds[name(k).Kind()] = of
 			}
+
 			of.add(pair[K, V]{k, v})
 		}
+
 		for _, kind := range slices.Sorted(maps.Keys(kinds)) {
 			all := kinds[kind]
 			key := func(i int) string { return name(all.at(i).k).Key() }

@@ -49,13 +49,17 @@ type hold struct {
 // its state. Each write has a read of the same state, so release finds all holds by the reads.
 func (s *spans) hold(c Prepare) {
 	if s.prepared == nil {
-		s.prepared, s.holds = map[Attempt]*prepared{}, map[StateKey]hold{}
+		s.prepared = map[Attempt]*prepared{}
+		s.holds = map[StateKey]hold{}
 	}
+
 	p := &prepared{Prepare: c, finished: make(chan struct{})}
 	s.prepared[c.Share.Attempt] = p
+
 	for _, r := range c.Share.Reads {
 		s.holds[r.Key] = hold{reads: s.holds[r.Key].reads + 1}
 	}
+
 	for _, w := range c.Share.Writes {
 		s.holds[w.Key] = hold{writer: p, reads: 1}
 	}
@@ -69,6 +73,7 @@ func (s *spans) release(p *prepared) {
 			delete(s.holds, r.Key)
 		}
 	}
+
 	delete(s.prepared, p.Share.Attempt)
 	close(p.finished)
 }
@@ -83,7 +88,10 @@ func (s *spans) decide(c Conclude) {
 func (s *spans) settle(a Attempt) { delete(s.decided, a) }
 
 // forgetCommits drops the commits and the tallies, when no other ledger is left to ask for them.
-func (s *spans) forgetCommits() { s.decided, s.tallies = nil, nil }
+func (s *spans) forgetCommits() {
+	s.decided = nil
+	s.tallies = nil
+}
 
 // Await returns when the prepares have finished that write one of the states now. Their home may have committed them: so call
 // it before [Ledger.Load]. The error is the cause of ctx.
@@ -92,15 +100,18 @@ func (l *Ledger) Await(ctx context.Context, keys ...StateKey) error {
 		l.mu.RLock()
 		p := l.decider.spans.holds[k].writer
 		l.mu.RUnlock()
+
 		if p == nil {
 			continue
 		}
+
 		select {
 		case <-p.finished:
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
 	}
+
 	return nil
 }
 
@@ -114,6 +125,7 @@ func (l *Ledger) AwaitState(ctx context.Context, state uint32) error {
 		}
 	}
 	l.mu.RUnlock()
+
 	return l.Await(ctx, keys...)
 }
 
@@ -122,11 +134,13 @@ func (l *Ledger) AwaitReads(ctx context.Context, reads []Read) error {
 	if l.config.Number == 0 { // ledger 0 is always the home, and has no prepares
 		return nil
 	}
+
 	for _, r := range reads {
 		if err := l.Await(ctx, r.Key); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -135,6 +149,7 @@ func (l *Ledger) AwaitPrepared(ctx context.Context) error {
 	l.mu.RLock()
 	all := slices.Collect(maps.Values(l.decider.spans.prepared))
 	l.mu.RUnlock()
+
 	for _, p := range all {
 		select {
 		case <-p.finished:
@@ -142,6 +157,7 @@ func (l *Ledger) AwaitPrepared(ctx context.Context) error {
 			return context.Cause(ctx)
 		}
 	}
+
 	return nil
 }
 
@@ -171,10 +187,12 @@ func (s capturedSpans) write(e *recordWriter) {
 	for _, a := range sortedAttempts(s.prepared) {
 		e.record(recPrepared, s.prepared[a].body)
 	}
+
 	for _, a := range sortedAttempts(s.decided) {
 		d := s.decided[a]
 		e.record(recDecided, Conclude{Share: Decision{Attempt: a}, Participants: d.participants, Sum: d.sum, Counted: d.counted, Hashed: d.hashed}.body)
 	}
+
 	for _, other := range slices.Sorted(maps.Keys(s.tallies)) {
 		e.record(recTally, s.tallies[other].body)
 	}

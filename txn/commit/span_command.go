@@ -113,6 +113,7 @@ func ShareOf(c Command) Decision {
 	case Conclude:
 		return c.Share
 	}
+
 	return Decision{}
 }
 
@@ -135,8 +136,10 @@ func decodeSpanCommand(tag protowire.Number, b []byte, format byte) (Command, er
 		case tag == tagConclude && len(ledgers) > 0 && !slices.Contains(ledgers, 0):
 			return c, nil
 		}
+
 		return nil, fmt.Errorf("%w: command %d with the ledgers %v", errMalformed, tag, ledgers)
 	}
+
 	a, err := decodeAbort(b)
 	switch tag {
 	case tagFinish:
@@ -147,6 +150,7 @@ func decodeSpanCommand(tag protowire.Number, b []byte, format byte) (Command, er
 	case tagPeek:
 		return Peek{ID: a.Attempt.ID, Parts: a.Parts}, err
 	}
+
 	return Settled{Attempt: a.Attempt}, err
 }
 

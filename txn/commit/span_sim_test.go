@@ -131,6 +131,7 @@ func (w *spanWorld) plan() spanPlan {
 	if p.writes == 0 && r.IntN(3) == 0 {
 		p.accounts = r.Perm(spanAccounts)
 	}
+
 	return p
 }
 
@@ -145,28 +146,36 @@ func (w *spanWorld) draft(t *task, a Attempt, p spanPlan) (rec Record) {
 		if !w.reuse && (t.chance(35) && len(w.tentative[i].writers) > len(v.writers) || t.chance(2) && w.tentative[i].writers != nil) {
 			v = w.tentative[i]
 		}
-		tr.saw[i], tr.sum = v.writers, tr.sum+v.balance
+
+		tr.saw[i] = v.writers
+		tr.sum = tr.sum + v.balance
 		rec.Reads = append(rec.Reads, Read{Key: spanKey(i), Version: v.version()})
+
 		if n >= p.writes {
 			continue
 		}
+
 		v = spanValue{writers: append(slices.Clip(v.writers), a), balance: v.balance + 1}
 		if n == 0 {
 			v.balance -= p.writes
 		}
+
 		tr.writes[i], made[i], w.numbers[Read{spanKey(i), a}] = true, v, len(v.writers)
 		rec.Writes = append(rec.Writes, Write{Key: spanKey(i), Value: binary.AppendUvarint(nil, uint64(len(w.values)))})
 		w.versions[Read{spanKey(i), a}] = len(w.values)
 		w.values = append(w.values, v)
 	}
+
 	for i, v := range made {
 		w.tentative[i] = v
 	}
+
 	if b := w.history.byID[a.ID]; b.tried[a.N] != nil && !w.reuse {
 		w.fail("two coordinators have made %v", a)
 	} else {
 		b.tried[a.N] = tr
 	}
+
 	return rec
 }
 
@@ -182,7 +191,8 @@ func (w *spanWorld) submit(t *task, b *Block, d Decision, beside ...Command) Ver
 	var r Result
 	var err error
 	if t.chance(70) {
-		if r, err = w.decide(t, d, beside...); errors.Is(err, wire.ErrNotExecuted) {
+		r, err = w.decide(t, d, beside...)
+		if errors.Is(err, wire.ErrNotExecuted) {
 			return b.Abandon(nil)
 		}
 	} else {
@@ -193,15 +203,20 @@ func (w *spanWorld) submit(t *task, b *Block, d Decision, beside ...Command) Ver
 			}
 			return r
 		}}})[0]
-		if r, _ = a.(Result); a == nil {
+
+		r, _ = a.(Result)
+		if a == nil {
 			err = wire.ErrUnknown
 		}
 	}
+
 	if err != nil {
-		if r, err = w.routerAt(t).Inquire(t, b.Lost().Inquire); err != nil {
+		r, err = w.routerAt(t).Inquire(t, b.Lost().Inquire)
+		if err != nil {
 			return b.GiveUp(err)
 		}
 	}
+
 	return b.Resolved(r)
 }
 
@@ -213,11 +228,13 @@ func (w *spanWorld) execute(t *task, b *Block, p spanPlan, call Attempt, beside 
 		if err != nil {
 			panic(err)
 		}
+
 		d.Call = call
 		v := w.submit(t, b, d, beside...)
 		if v.Action != InDoubt && !v.Committed {
 			w.refuted = append(w.refuted, d.Attempt)
 		}
+
 		switch {
 		case v.Action == Answer:
 			if v.HasReply && string(v.Reply) != v.Attempt.String() {
@@ -228,9 +245,11 @@ func (w *spanWorld) execute(t *task, b *Block, p spanPlan, call Attempt, beside 
 		case v.Action == Fail && errors.Is(v.Err, ErrRefused):
 			w.said(d.Attempt.ID, saidAborted, Attempt{})
 		}
+
 		if v.Action != Again || !t.Pause(tries) {
 			return Attempt{}
 		}
+
 		b.Retry()
 	}
 }
@@ -271,6 +290,7 @@ func (w *spanWorld) call(t *task, id ID, p spanPlan) {
 			w.at(t, "twin", func(t *task) bool { return !w.execute(t, NewBlock(id, Timestamp{}), twin, Attempt{}).IsZero() })
 		})
 	}
+
 	done := w.at(t, "call", once(func(t *task) bool {
 		return !w.execute(t, NewBlock(id, Timestamp{}), p, Attempt{}, answered).IsZero()
 	}))
@@ -279,6 +299,7 @@ func (w *spanWorld) call(t *task, id ID, p spanPlan) {
 		if t.chance(65) {
 			q.Past = spanPast
 		}
+
 		done = w.at(t, "ask", func(t *task) bool {
 			switch r, err := w.routerAt(t).Inquire(t, q); {
 			case err != nil:
@@ -290,6 +311,7 @@ func (w *spanWorld) call(t *task, id ID, p spanPlan) {
 			case r.Code == Aborted:
 				return !w.execute(t, NewBlockAfter(id, Timestamp{}, r.Attempt.N), again, Attempt{}, answered).IsZero()
 			}
+
 			return true
 		})
 	}
@@ -306,6 +328,7 @@ func (w *spanWorld) look(t *task, id ID, p spanPlan) {
 				break
 			}
 		}
+
 		return true
 	}))
 }
@@ -316,14 +339,18 @@ func (w *spanWorld) readCut(t *task, a Attempt, p spanPlan, reads []Read) bool {
 	if reply.Cut == NoCut {
 		return false
 	}
+
 	var cut Cut
 	cut.Add(reads)
 	cut.Add(reply.Stale)
+
 	tr := &trace{saw: map[int][]Attempt{}}
 	for _, i := range p.accounts {
 		v := w.versions[Read{spanKey(i), cut.Versions[spanKey(i)]}]
-		tr.saw[i], tr.sum = w.values[v].writers, tr.sum+w.values[v].balance
+		tr.saw[i] = w.values[v].writers
+		tr.sum = tr.sum + w.values[v].balance
 	}
+
 	w.history.byID[a.ID].tried[a.N] = tr
 	w.cuts++
 	return true
@@ -333,16 +360,20 @@ func (w *spanWorld) readCut(t *task, a Attempt, p spanPlan, reads []Read) bool {
 func (w *spanWorld) callInParts(t *task, id ID, parts uint64) {
 	c := &spanCall{id: id}
 	w.calls = append(w.calls, c)
+
 	w.at(t, "parts", once(func(t *task) bool {
 		for i := range uint64(2) {
-			part, p := ID{Client: parts, Seq: 2*id.Seq + i}, w.plan()
+			part := ID{Client: parts, Seq: 2*id.Seq + i}
+			p := w.plan()
 			p.writes = max(p.writes, 1)
 			c.parts = append(c.parts, part)
 			w.history.begin(part, w.Now())
 			w.execute(t, NewBlock(part, Timestamp{}), p, Attempt{id, spanPast - 1})
 		}
+
 		return true
 	}))
+
 	w.at(t, "ask", once(func(t *task) bool {
 		r, _ := w.routerAt(t).Inquire(t, Inquire{ID: id})
 		c.said = r.Code
@@ -368,11 +399,13 @@ func (w *spanWorld) use(t *task) {
 		default:
 			w.call(t, id, p)
 		}
+
 		if t.chance(8) {
 			w.lead(nil, request(0, End{Client: id.Client}))
 			id = ID{Client: w.register()}
 		}
 	}
+
 	w.working--
 }
 
@@ -382,15 +415,18 @@ func (w *spanWorld) backUp() (accounts []spanValue) {
 	for _, l := range w.ledgers {
 		copies = append(copies, copyOf(l, NewLedger(l.config)))
 	}
+
 	if err := copies[0].Absorb(copies[1:]); err != nil {
 		panic(err)
 	}
 	if w.coin != nil {
 		w.coin.count(copies[0])
 	}
+
 	for i := range spanAccounts {
 		accounts = append(accounts, w.valueIn(copies[0], i))
 	}
+
 	return accounts
 }
 
@@ -410,37 +446,47 @@ var spanNetwork = sim.Config[letter]{
 func runSpans(s *sim.Sim[letter], mutate func(*spanWorld)) (*spanWorld, error) {
 	w := &spanWorld{Sim: s, history: newHistory(), values: []spanValue{{balance: spanBalance}}, numbers: map[Read]int{}, seen: map[answerTo]int{}}
 	w.versions = map[Read]int{}
+
 	defer func() {
 		for _, stop := range w.stops {
 			stop()
 		}
 	}()
+
 	count := 2 + s.Rand().IntN(4)
 	for n := range 1 + count {
 		w.ledgers = append(w.ledgers, NewLedger(Config{Number: n}))
 	}
+
 	w.router = Router{Ledgers: count, Zero: w.ledgers[0], Of: func(grain wire.ID) int { return 1 + int(grain.Key()[0])%count }}
 	mutate(w)
+
 	for n := range w.ledgers {
 		w.addLedger(n)
 	}
+
 	for n := range spanSilos {
 		w.addNode(firstRouter+machine.NodeID(n), func(*host) {})
 	}
+
 	frail := s.Nodes()
 	w.working = spanUsers
+
 	w.addNode(usersNode, func(h *host) {
 		for range spanUsers {
 			h.spawn(w.use)
 		}
+
 		if w.coin != nil {
 			w.coin.start(h)
 		}
 	})
+
 	var backup []spanValue
 	s.After(time.Duration(s.Rand().Int64N(int64(time.Second))), func() { backup = w.backUp() })
 	s.After(300*time.Millisecond, func() { w.router.Counts = true }) // an upgrade ends
 	s.After(600*time.Millisecond, func() { w.router.Hashes = true }) // and another
+
 	for w.working > 0 || backup == nil {
 		before := talliesOf(w.ledgers)
 		s.RunFor(time.Duration(s.Rand().Int64N(int64(160 * time.Millisecond))))
@@ -450,6 +496,7 @@ func runSpans(s *sim.Sim[letter], mutate func(*spanWorld)) (*spanWorld, error) {
 		if err := checkNoneIsAhead(before); err != nil {
 			w.gap = err
 		}
+
 		id, lasting := frail[s.Rand().IntN(len(frail))], time.Duration(s.Rand().Int64N(int64(250*time.Millisecond)))
 		switch fault := s.Rand().IntN(4); {
 		case !s.Up(id):
@@ -465,49 +512,64 @@ func runSpans(s *sim.Sim[letter], mutate func(*spanWorld)) (*spanWorld, error) {
 			s.After(lasting, func() { s.Restart(id) })
 		}
 	}
+
 	w.calm = true
 	s.RunFor(2 * time.Second) // what is late arrives, and what runs ends
 	if !s.RunUntil(w.isIdle, 10*time.Second) {
 		w.fail("states are held for ever")
 	}
+
 	return w, errors.Join(w.wrong, w.check(backup), w.gap)
 }
 
 func (w *spanWorld) check(backup []spanValue) error {
 	var final [][]Attempt
-	wrote, blocks := map[Attempt]bool{}, map[ID]bool{}
+	wrote := map[Attempt]bool{}
+	blocks := map[ID]bool{}
 	sum, sumOfBackup := 0, 0
 	for i := range spanAccounts {
-		v, then := w.committed(i), backup[i].writers
-		final, sum, sumOfBackup = append(final, v.writers), sum+v.balance, sumOfBackup+backup[i].balance
+		v := w.committed(i)
+		then := backup[i].writers
+		final = append(final, v.writers)
+		sum = sum + v.balance
+		sumOfBackup = sumOfBackup + backup[i].balance
+
 		for _, a := range v.writers {
-			wrote[a], blocks[a.ID] = true, true
+			wrote[a] = true
+			blocks[a.ID] = true
 		}
+
 		if len(then) > len(v.writers) || !slices.Equal(then, v.writers[:len(then)]) {
 			return fmt.Errorf("a backup has %v in account %d, which became %v", then, i, v.writers)
 		}
 	}
+
 	if want := spanAccounts * spanBalance; sum != want || sumOfBackup != want {
 		return fmt.Errorf("the accounts hold %d, and %d in a backup, not %d", sum, sumOfBackup, want)
 	}
+
 	if w.reuse {
 		for i, list := range final {
 			if len(slices.Compact(slices.SortedFunc(slices.Values(list), Attempt.Compare))) != len(list) {
 				return fmt.Errorf("two versions of account %d have one name: %v", i, list)
 			}
 		}
+
 		return nil
 	}
+
 	for _, a := range w.refuted {
 		if wrote[a] {
 			return fmt.Errorf("%v was said not to commit, and has", a)
 		}
 	}
+
 	for _, c := range w.calls {
 		if some := slices.ContainsFunc(c.parts, func(id ID) bool { return blocks[id] }); c.said == Aborted && some || c.said == Committed && !some {
 			return fmt.Errorf("the call %v was said to be %v; a part has committed: %v", c.id, c.said, some)
 		}
 	}
+
 	return w.history.check(final, spanAccounts*spanBalance)
 }
 
@@ -530,19 +592,24 @@ func TestSeveralLedgersWithIDsThatAreUsedTwice(t *testing.T) {
 // A simulation in which little commits, or nothing goes wrong, would prove nothing.
 func TestTheSimulationOfSeveralLedgersReachesEveryAnswer(t *testing.T) {
 	t.Parallel()
+
 	const seeds = 30
-	seen, cuts := map[answerTo]int{}, 0
+	seen := map[answerTo]int{}
+	cuts := 0
 	for seed := range uint64(seeds) {
 		w, err := runSpans(sim.New(seed, spanNetwork), func(*spanWorld) {})
 		require.NoError(t, err)
 		cuts += w.cuts
+
 		for a, n := range w.seen {
 			seen[a] += n
 		}
 	}
+
 	t.Log(seen, cuts)
 	require.Greater(t, cuts, seeds)
 	require.Greater(t, seen[answerTo{tagConclude, Committed}], 5*seeds)
+
 	for command, codes := range map[protowire.Number][]Code{
 		tagDecision: {Committed, AlreadyCommitted, Conflict, Refused, Held},
 		tagPrepare:  {Done, Conflict, Refused, Held, Forgotten},
@@ -558,6 +625,7 @@ func TestTheSimulationOfSeveralLedgersReachesEveryAnswer(t *testing.T) {
 
 func TestSeveralLedgersSeeBrokenRules(t *testing.T) {
 	t.Parallel()
+
 	mutations.Need(t)
 	inLedgers := func(set func(*faults)) func(*spanWorld) {
 		return func(w *spanWorld) {
@@ -566,6 +634,7 @@ func TestSeveralLedgersSeeBrokenRules(t *testing.T) {
 			}
 		}
 	}
+
 	for name, mutate := range map[string]func(*spanWorld){
 		"version check": inLedgers(func(f *faults) { f.skipVersions = true }),
 		"versions named by attempt": func(w *spanWorld) {
@@ -575,16 +644,25 @@ func TestSeveralLedgersSeeBrokenRules(t *testing.T) {
 				}
 			})(w)
 		},
-		"deduplication":              inLedgers(func(f *faults) { f.commitTwice = true }),
-		"sums of decisions":          func(w *spanWorld) { w.reuse, w.router.faults.noSums = true, true },
-		"logged abort":               inLedgers(func(f *faults) { f.answerUnlogged = true }),
-		"abort in every ledger":      func(w *spanWorld) { w.router.faults.askHomeOnly = true },
-		"validation of reads":        func(w *spanWorld) { w.skipValidation = true },
-		"validation minds prepares":  inLedgers(func(f *faults) { f.seePastPrepares = true }),
-		"cuts mind prepares":         inLedgers(func(f *faults) { f.cutPastPrepares = true }),
-		"cuts are confirmed":         func(w *spanWorld) { w.router.faults.cutOnce = true },
-		"floors in validations":      func(w *spanWorld) { withCoin(w, false); inLedgers(func(f *faults) { f.noFloors = true })(w) },
-		"floors in cuts":             func(w *spanWorld) { withCoin(w, true); inLedgers(func(f *faults) { f.noFloors = true })(w) },
+		"deduplication": inLedgers(func(f *faults) { f.commitTwice = true }),
+		"sums of decisions": func(w *spanWorld) {
+			w.reuse = true
+			w.router.faults.noSums = true
+		},
+		"logged abort":              inLedgers(func(f *faults) { f.answerUnlogged = true }),
+		"abort in every ledger":     func(w *spanWorld) { w.router.faults.askHomeOnly = true },
+		"validation of reads":       func(w *spanWorld) { w.skipValidation = true },
+		"validation minds prepares": inLedgers(func(f *faults) { f.seePastPrepares = true }),
+		"cuts mind prepares":        inLedgers(func(f *faults) { f.cutPastPrepares = true }),
+		"cuts are confirmed":        func(w *spanWorld) { w.router.faults.cutOnce = true },
+		"floors in validations": func(w *spanWorld) {
+			withCoin(w, false)
+			inLedgers(func(f *faults) { f.noFloors = true })(w)
+		},
+		"floors in cuts": func(w *spanWorld) {
+			withCoin(w, true)
+			inLedgers(func(f *faults) { f.noFloors = true })(w)
+		},
 		"prepares hold reads":        inLedgers(func(f *faults) { f.freeReads = true }),
 		"recovery of prepares":       func(w *spanWorld) { w.router.faults.noRecovery = true },
 		"recovery obeys the home":    func(w *spanWorld) { w.router.faults.presumeAbort = true },
@@ -598,6 +676,7 @@ func TestSeveralLedgersSeeBrokenRules(t *testing.T) {
 					return
 				}
 			}
+
 			t.Fatal("nothing notices")
 		})
 	}

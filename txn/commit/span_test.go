@@ -25,6 +25,7 @@ func newShelf(t *testing.T) *shelf {
 	for n := range 3 {
 		s.ledgers = append(s.ledgers, NewLedger(Config{Number: n}))
 	}
+
 	s.Router = Router{Ledgers: 2, Zero: s.ledgers[0], Of: func(grain wire.ID) int { return int(grain.Key()[0] - '0') }}
 	s.apply(0, Register{})
 	return s
@@ -39,12 +40,14 @@ func (s *shelf) apply(ledger int, cmds ...Command) []Result {
 
 func (s *shelf) Ask(requests ...Request) (replies []Reply) {
 	for _, r := range requests {
-		if s.before(r); len(r.Commands) > 0 {
+		s.before(r)
+		if len(r.Commands) > 0 {
 			replies = append(replies, Reply{Results: s.apply(r.Ledger, r.Commands...)})
 		} else {
 			replies = append(replies, Reply{Stale: s.ledgers[r.Ledger].Validate(r.Reads), Since: s.ledgers[r.Ledger].Since(r.Checks, 0)})
 		}
 	}
+
 	return replies
 }
 
@@ -75,6 +78,7 @@ func (s *shelf) change(seq uint64, ledgers ...int) Decision {
 		d.Reads = append(d.Reads, Read{Key: inLedger(n), Version: version})
 		d.Writes = append(d.Writes, Write{Key: inLedger(n), Value: bytes.Repeat([]byte{byte(seq)}, PatchFrom)})
 	}
+
 	return d
 }
 
@@ -83,9 +87,11 @@ func (s *shelf) change(seq uint64, ledgers ...int) Decision {
 func TestReadsInSeveralLedgersAreValidatedTwice(t *testing.T) {
 	t.Parallel()
 	mutations.Need(t)
+
 	for _, once := range []bool{false, true} {
 		s := newShelf(t)
 		s.faults.validateOnce = mutations.Switch(once)
+
 		s.before = func(r Request) {
 			if r.Ledger == 2 {
 				s.before = func(Request) {}
@@ -93,6 +99,7 @@ func TestReadsInSeveralLedgersAreValidatedTwice(t *testing.T) {
 				require.Equal(t, Committed, s.decide(s.change(2, 2)).Code)
 			}
 		}
+
 		stale, _, err := s.Validate(s, []Read{{Key: inLedger(1)}, {Key: inLedger(2), Version: firstOf(2)}}, nil)
 		require.NoError(t, err)
 		require.Equal(t, once, len(stale) == 0)
@@ -105,19 +112,23 @@ func TestALoadWaitsForAPrepare(t *testing.T) {
 		s := newShelf(t)
 		_, finish, err := s.Decide(s, s.change(1, 1, 2))
 		require.NoError(t, err)
-		l, loaded := s.ledgers[2], make(chan Attempt, 1)
+		l := s.ledgers[2]
+		loaded := make(chan Attempt, 1)
 		go func() {
 			_ = l.Await(t.Context(), inLedger(2))
 			version, _, _ := l.Get(inLedger(2))
 			loaded <- version
 		}()
+
 		synctest.Wait()
 		copyOf(l, l)
 		synctest.Wait()
 		require.Empty(t, loaded)
+
 		over, cancel := context.WithCancel(t.Context())
 		cancel()
 		require.ErrorIs(t, l.AwaitReads(over, []Read{{Key: inLedger(2)}}), context.Canceled)
+
 		s.Ask(finish...)
 		require.Equal(t, firstOf(1), <-loaded)
 	})
@@ -133,7 +144,8 @@ func TestPatchesAndChecksOverSeveralLedgers(t *testing.T) {
 	patch, ok := Diff(first.Writes[1].Value, value)
 	require.True(t, ok)
 	d.Writes[1] = Write{Key: inLedger(2), Value: patch, Patch: true}
-	d.Late, d.Checks = true, []Check{{Variable: wire.NewID("v", ""), At: s.Zero.Pos()}}
+	d.Late = true
+	d.Checks = []Check{{Variable: wire.NewID("v", ""), At: s.Zero.Pos()}}
 	require.Equal(t, Committed, s.decide(d).Code)
 	_, got, _ := s.ledgers[2].Get(inLedger(2))
 	require.Equal(t, value, got)
@@ -217,6 +229,7 @@ func (w without) Ask(requests ...Request) []Reply {
 			replies[i] = Reply{Err: wire.ErrNotExecuted}
 		}
 	}
+
 	return replies
 }
 
@@ -224,8 +237,10 @@ func (without) Pause(int) bool { return false }
 
 func TestACommitIsToldWhileAnotherLedgerIsAway(t *testing.T) {
 	t.Parallel()
+
 	s := newShelf(t)
 	s.decide(s.change(1, 2))
+
 	for away := range 2 {
 		r, err := s.Inquire(without{s, away}, Inquire{ID: firstOf(1).ID})
 		require.NoError(t, err)
@@ -260,6 +275,7 @@ func TestOtherLedgersFollowTheClientsOfLedger0(t *testing.T) {
 
 func TestLedgersAreJoinedAndSplit(t *testing.T) {
 	t.Parallel()
+
 	s := newShelf(t)
 	_, _, err := s.Decide(s, s.change(1, 1, 2)) // committed, and not finished
 	require.NoError(t, err)
@@ -271,14 +287,17 @@ func TestLedgersAreJoinedAndSplit(t *testing.T) {
 	for n := 1; n <= 2; n++ {
 		s.ledgers[n] = copyOf(s.Zero.Part(n, s.LedgerOf), NewLedger(Config{Number: n}))
 	}
+
 	s.Zero.Shed(s.LedgerOf)
 	copyOf(s.Zero, s.Zero)
+
 	for n := 1; n <= 2; n++ {
 		version, _, _ := s.ledgers[n].Get(inLedger(n))
 		require.Equal(t, firstOf(1), version)
 		_, _, stays := s.Zero.Get(inLedger(n))
 		require.False(t, stays)
 	}
+
 	require.Equal(t, AlreadyCommitted, s.decide(s.change(1, 2)).Code)
 	require.Equal(t, Refused, s.decide(s.change(3, 2)).Code)
 	require.Equal(t, Committed, s.decide(s.change(4, 1, 2)).Code)
@@ -286,6 +305,7 @@ func TestLedgersAreJoinedAndSplit(t *testing.T) {
 
 func TestCommandsOfSeveralLedgersHaveFormat5(t *testing.T) {
 	t.Parallel()
+
 	d := newShelf(t).change(1, 1)
 	for _, c := range []Command{
 		Prepare{Share: d}, Prepare{Share: d, Home: 3, Sum: Sum{1}}, Conclude{Share: d, Participants: []int{1, 64}, Sum: Sum{2}},
@@ -297,10 +317,12 @@ func TestCommandsOfSeveralLedgersHaveFormat5(t *testing.T) {
 		got, err := DecodeEntry(entry)
 		require.NoError(t, err)
 		require.Equal(t, []Command{c}, got)
+
 		entry[0] = formatV4
 		_, err = DecodeEntry(entry)
 		require.ErrorIs(t, err, errMalformed)
 	}
+
 	for _, participants := range [][]int{nil, {0}, {2, 2}, {maxLedger + 1}} {
 		_, err := DecodeEntry(EncodeEntry(Conclude{Share: d, Participants: participants}))
 		require.ErrorIs(t, err, errMalformed)

@@ -37,10 +37,12 @@ func (h *host) Receive(from machine.NodeID, m letter) {
 		}
 		return
 	}
+
 	var late time.Duration
 	if !h.world.calm && h.Rand().IntN(25) == 0 {
 		late = time.Duration(h.Rand().Int64N(int64(600 * time.Millisecond)))
 	}
+
 	h.After(late, func() {
 		h.spawn(func(t *task) { h.Send(from, letter{what: "answer", ticket: m.ticket, answer: m.serve(t)}) })
 	})
@@ -65,9 +67,11 @@ func (h *host) spawn(f func(*task)) {
 				panic(p)
 			}
 		}()
+
 		t.yield = yield
 		f(t)
 	})
+
 	h.world.stops = append(h.world.stops, stop)
 	t.resume()
 }
@@ -87,20 +91,24 @@ func (t *task) chance(percent int) bool { return t.Rand().IntN(100) < percent }
 
 // exchange sends letters and returns their answers, nil for those that did not come in time.
 func (t *task) exchange(within time.Duration, to []machine.NodeID, letters []letter) []any {
-	answers, open := make([]any, len(letters)), len(letters)
+	answers := make([]any, len(letters))
+	open := len(letters)
 	for i, m := range letters {
 		t.world.tickets++
 		m.ticket = t.world.tickets
 		t.waiting[m.ticket] = func(a any) {
 			if open > 0 {
 				answers[i] = a
-				if open--; open == 0 {
+				open--
+				if open == 0 {
 					t.resume()
 				}
 			}
 		}
+
 		t.Send(to[i], m)
 	}
+
 	if open > 0 {
 		t.After(within, func() {
 			if open > 0 {
@@ -108,8 +116,10 @@ func (t *task) exchange(within time.Duration, to []machine.NodeID, letters []let
 				t.resume()
 			}
 		})
+
 		t.suspend()
 	}
+
 	return answers
 }
 
@@ -124,21 +134,28 @@ func (t *task) Ask(requests ...Request) []Reply {
 	var letters []letter
 	var sent []int
 	for i, r := range requests {
-		if replies[i].Err = wire.ErrNotExecuted; !t.world.calm && t.chance(2) { // it has no leader
+		replies[i].Err = wire.ErrNotExecuted
+		if !t.world.calm && t.chance(2) { // it has no leader
 			continue
 		}
+
 		what := "validate"
 		if len(r.Commands) > 0 {
-			what, replies[i].Err = fmt.Sprintf("%T %v", r.Commands[0], ShareOf(r.Commands[0]).Attempt), wire.ErrUnknown
+			what = fmt.Sprintf("%T %v", r.Commands[0], ShareOf(r.Commands[0]).Attempt)
+			replies[i].Err = wire.ErrUnknown
 		}
-		to, sent = append(to, ledgerNode(r.Ledger)), append(sent, i)
+
+		to = append(to, ledgerNode(r.Ledger))
+		sent = append(sent, i)
 		letters = append(letters, letter{what: what, serve: func(t *task) any { return t.world.lead(t, r) }})
 	}
+
 	for i, a := range t.exchange(60*time.Millisecond, to, letters) {
 		if a != nil {
 			replies[sent[i]] = a.(Reply)
 		}
 	}
+
 	return replies
 }
 
@@ -154,24 +171,30 @@ func (w *spanWorld) lead(t *task, r Request) Reply {
 		if w.skipValidation {
 			return Reply{}
 		}
+
 		if len(l.decider.spans.holds) > 0 && t.chance(50) { // as AwaitReads may
 			t.sleep(20 * time.Millisecond)
 		}
+
 		if r.Cut {
 			return cutOf(l, r.Reads)
 		}
+
 		return Reply{Stale: l.Validate(r.Reads), Absence: l.Absence(r.Reads)}
 	}
+
 	results, err := DecodeResults(l.Apply(l.Pos()+1, EncodeEntry(r.Commands...)))
 	if err != nil || len(results) != len(r.Commands) {
 		panic(fmt.Sprintf("%v: %v: %v", r, results, err))
 	}
+
 	for i, c := range r.Commands {
 		if results[i].Code == Invalid && !w.reuse {
 			w.fail("%+v is invalid: %s", c, results[i].Reason)
 		}
 		w.seen[answerTo{c.tag(), results[i].Code}]++
 	}
+
 	return Reply{Results: results}
 }
 
@@ -188,12 +211,15 @@ func copyOf(l, into *Ledger) *Ledger {
 	var b bytes.Buffer
 	s := l.Snapshot()
 	err := s.Write(&b)
-	if s.Release(); err == nil {
+	s.Release()
+
+	if err == nil {
 		err = into.Restore(&b)
 	}
 	if err != nil {
 		panic(err)
 	}
+
 	return into
 }
 
@@ -212,6 +238,7 @@ func (w *spanWorld) addLedger(n int) {
 		if l.Pos() > 0 {
 			copyOf(l, l)
 		}
+
 		h.spawn(func(t *task) {
 			recovery := Recovery{Router: w.router, Replica: l}
 			for round := 1; ; round++ {

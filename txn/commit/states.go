@@ -41,10 +41,12 @@ func (s *states) get(k StateKey) (_ state, ok bool) {
 	if !s.isStored(k) {
 		return s.memory.get(k)
 	}
+
 	v, ok, err := s.store.Get(k)
 	if err != nil {
 		return state{version: unreadable}, true
 	}
+
 	return state{v.Version, v.Bytes}, ok
 }
 
@@ -56,11 +58,13 @@ func (s *states) commit(a Attempt, w Write, pos uint64) {
 	} else {
 		s.put(w.Key, state{version: a, value: w.Value})
 	}
+
 	s.derived.queue(w, pos)
 }
 
 func (s *states) put(k StateKey, to state) {
-	if s.updateLists(k, to.value); s.isStored(k) {
+	s.updateLists(k, to.value)
+	if s.isStored(k) {
 		s.store.Put(k, Value{to.version, to.value})
 	} else {
 		s.memory.put(k, to)
@@ -68,7 +72,8 @@ func (s *states) put(k StateKey, to state) {
 }
 
 func (s *states) remove(k StateKey) {
-	if s.updateLists(k, nil); s.isStored(k) {
+	s.updateLists(k, nil)
+	if s.isStored(k) {
 		s.store.Remove(k)
 	} else {
 		s.memory.remove(k)
@@ -81,6 +86,7 @@ func (s *states) updateLists(k StateKey, value []byte) {
 	if marks == nil {
 		return
 	}
+
 	var from, to []Mark
 	if old, _ := s.get(k); len(old.value) > 0 {
 		from = marks(old.value)
@@ -88,6 +94,7 @@ func (s *states) updateLists(k StateKey, value []byte) {
 	if len(value) > 0 {
 		to = marks(value)
 	}
+
 	s.lists.move(k, from, to)
 }
 
@@ -149,10 +156,12 @@ func (l *Ledger) Load(k StateKey) (version Attempt, value []byte, err error) {
 func (l *Ledger) Get(k StateKey) (version Attempt, value []byte, ok bool) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
+
 	s, ok := l.states.get(k)
 	if s.version == unreadable {
 		panic(l.states.err())
 	}
+
 	return s.version, s.value, ok
 }
 
@@ -182,15 +191,19 @@ func (l *Ledger) Scan(r Range, each func(Write) bool) error {
 		return stored.Scan(func(k StateKey, v Value) bool { return each(Write{Key: k, Value: v.Bytes}) })
 	}
 	l.mu.RUnlock()
+
 	all, whole, release := l.captureTable()
 	defer release()
+
 	if !whole { // a restore has just brought a store
 		return l.Scan(r, each)
 	}
+
 	some := only(all, func(k StateKey) bool { return OfApplication(k.State) && r.Has(k) })
 	if r.Sorted {
 		some = sortedStates(some)
 	}
+
 	some(func(k StateKey, s state) bool { return each(Write{Key: k, Value: s.value}) })
 	return nil
 }
@@ -215,6 +228,7 @@ func (l *Ledger) States(each func(Write)) {
 func (l *Ledger) captureTable() (_ view[StateKey, state], whole bool, release func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	table := l.states.memory
 	return table.capture(), l.states.store == nil, func() {
 		l.mu.Lock()
@@ -231,6 +245,7 @@ func (l *Ledger) Grains(number uint32) (all []wire.ID) {
 		}
 		return true
 	})
+
 	return all
 }
 

@@ -107,12 +107,14 @@ func StoredAs(k StateKey) Stored {
 	case OfApplication(k.State):
 		return applicationStates
 	}
+
 	if s, ok := declared(k.Grain.Kind(), k.State); ok {
 		return s
 	}
 	if s, ok := declared("", k.State); ok {
 		return s
 	}
+
 	return Stored{Backup: true} // a later build may know it
 }
 

@@ -13,10 +13,12 @@ import "slices"
 func (l *Ledger) Surplus(since uint64, most, limit int) (forget []Command) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
+
 	// All clients together are within both bounds, so the quiet ones are too.
 	if l.outcomes.bytes <= min(most*outcomeCost, limit) {
 		return nil
 	}
+
 	var quiet []numbered
 	full, bytes := 0, 0 // full: clients with outcomes
 	for n := range l.outcomes.clients.numbers() {
@@ -26,16 +28,20 @@ func (l *Ledger) Surplus(since uint64, most, limit int) (forget []Command) {
 			bytes += c.cost()
 		}
 	}
+
 	if full <= most && bytes <= limit {
 		return nil
 	}
+
 	if full > most {
 		most = most * 3 / 4 // so that it is not looked at again at once
 	}
 	if bytes > limit {
 		limit = limit * 3 / 4
 	}
+
 	slices.SortFunc(quiet, byQuiet)
+
 	// First drop outcomes, by Confirm. Then, if that is not enough, end the numbers of clients that had no outcomes.
 	for _, c := range largeOwnersFirst(quiet, max(most/16, 1)) {
 		if c.records > 0 && (full > most || bytes > limit) {
@@ -44,12 +50,14 @@ func (l *Ledger) Surplus(since uint64, most, limit int) (forget []Command) {
 			bytes -= c.cost() - clientCost
 		}
 	}
+
 	for _, c := range quiet {
 		if c.records == 0 && bytes > limit {
 			forget = append(forget, End{Client: c.n})
 			bytes -= clientCost
 		}
 	}
+
 	return forget
 }
 
@@ -60,6 +68,7 @@ func largeOwnersFirst(all []numbered, few int) (first []numbered) {
 	for _, c := range all {
 		left[c.owner] += min(c.records, 1)
 	}
+
 	var last []numbered
 	for _, c := range all {
 		switch {
@@ -71,6 +80,7 @@ func largeOwnersFirst(all []numbered, few int) (first []numbered) {
 			last = append(last, c)
 		}
 	}
+
 	return append(first, last...)
 }
 

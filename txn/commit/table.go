@@ -32,6 +32,7 @@ func (t *table[K, V]) get(k K) (V, bool) {
 			return c.v, !c.dead
 		}
 	}
+
 	v, ok := t.base[k]
 	return v, ok
 }
@@ -50,6 +51,7 @@ func (t *table[K, V]) remove(k K) {
 		t.over[k] = change[V]{v: zero, dead: true}
 		return
 	}
+
 	t.removeBase(k)
 }
 
@@ -59,7 +61,8 @@ func (t *table[K, V]) removeBase(k K) {
 	if n := len(t.base); t.removed >= max(renewAfter, 8*n) && n <= mostRenewed {
 		base := make(map[K]V, n)
 		maps.Copy(base, t.base)
-		t.base, t.removed = base, 0
+		t.base = base
+		t.removed = 0
 	}
 }
 
@@ -71,6 +74,7 @@ func (t *table[K, V]) capture() view[K, V] {
 	if t.over == nil {
 		t.over = map[K]change[V]{}
 	}
+
 	return v
 }
 
@@ -80,6 +84,7 @@ func (t *table[K, V]) release() {
 	if t.frozen > 0 {
 		return
 	}
+
 	for k, c := range t.over {
 		if c.dead {
 			t.removeBase(k)
@@ -87,6 +92,7 @@ func (t *table[K, V]) release() {
 			t.base[k] = c.v
 		}
 	}
+
 	t.over = nil
 }
 
@@ -107,6 +113,7 @@ func (v view[K, V]) all(yield func(K, V) bool) {
 			return
 		}
 	}
+
 	for k, c := range v.over {
 		if !c.dead && !yield(k, c.v) {
 			return

@@ -94,8 +94,10 @@ func (s Sum) hashIf(isHashed bool) uint64 {
 func (l *Ledger) Tallies() (now Tallies) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
+
 	all := map[int]Tally{}
 	maps.Copy(all, l.decider.spans.tallies)
+
 	for _, d := range l.decider.spans.decided {
 		for _, other := range d.participants {
 			if t := all[other]; d.counted {
@@ -107,14 +109,17 @@ func (l *Ledger) Tallies() (now Tallies) {
 			}
 		}
 	}
+
 	for _, p := range l.decider.spans.prepared {
 		t := all[p.Home]
 		t.Other, t.Prepared = p.Home, append(t.Prepared, p.Sum.start())
 		all[p.Home] = t
 	}
+
 	for _, other := range slices.Sorted(maps.Keys(all)) {
 		now.All = append(now.All, all[other])
 	}
+
 	return now
 }
 
@@ -133,12 +138,14 @@ func FindGap(first, second map[int]Tallies) (_ Gap, found bool) {
 			if !answered {
 				continue
 			}
+
 			after := tallies.With(has)
 			// A participant finishes a commit only after the home has logged it. So the other ledger has lost commits as the
 			// home.
 			if before.Finished > after.Committed {
 				return Gap{before.Other, has, before.Finished - after.Committed}, true
 			}
+
 			// A home commits only after the participant has prepared. So the other ledger must by now have finished each
 			// commit, or still have its prepare. Otherwise it has lost blocks as a participant.
 			if kept := after.Finished + common(before.Decided, after.Prepared); before.Committed > kept {
@@ -146,6 +153,7 @@ func FindGap(first, second map[int]Tallies) (_ Gap, found bool) {
 			}
 		}
 	}
+
 	return Gap{}, false
 }
 
@@ -180,5 +188,6 @@ func common(a, b []uint64) (n uint64) {
 			n++
 		}
 	}
+
 	return n
 }

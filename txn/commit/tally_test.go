@@ -109,7 +109,8 @@ func TestTalliesShowJustTheCopiesThatSplitABlock(t *testing.T) {
 	s.Counts = true
 	var home, participant []*Ledger
 	keep := func(Request) {
-		home, participant = append(home, copyOf(s.ledgers[1], NewLedger(Config{Number: 1}))), append(participant, copyOf(s.ledgers[2], NewLedger(Config{Number: 2})))
+		home, participant = append(home, copyOf(s.ledgers[1], NewLedger(Config{Number: 1}))), append(participant,
+			copyOf(s.ledgers[2], NewLedger(Config{Number: 2})))
 	}
 	s.before = keep
 	require.Equal(t, Committed, s.decide(s.change(1, 1, 2)).Code)

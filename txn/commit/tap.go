@@ -37,7 +37,9 @@ func (t *tap) add(d Delta) {
 		delete(t.traces, d.Variable)
 		return
 	}
-	trace.Deltas, t.room = append(trace.Deltas, slices.Clone(d.Bytes)), t.room-len(d.Bytes)
+
+	trace.Deltas = append(trace.Deltas, slices.Clone(d.Bytes))
+	t.room = t.room - len(d.Bytes)
 }
 
 // taps has the open taps of each variable: see [Ledger.Tap]. The zero value has none.
@@ -48,19 +50,22 @@ func (ts *taps) open(variables []wire.ID, room int) *tap {
 	if ts.of == nil {
 		ts.of = map[wire.ID][]*tap{}
 	}
+
 	t := &tap{map[wire.ID]*Trace{}, room}
 	for _, id := range variables {
 		if t.traces[id] == nil {
 			t.traces[id], ts.of[id] = &Trace{}, append(ts.of[id], t)
 		}
 	}
+
 	return t
 }
 
 // close ends a tap that was opened with these variables.
 func (ts *taps) close(t *tap, variables []wire.ID) {
 	for _, id := range variables {
-		if ts.of[id] = slices.DeleteFunc(ts.of[id], func(other *tap) bool { return other == t }); len(ts.of[id]) == 0 {
+		ts.of[id] = slices.DeleteFunc(ts.of[id], func(other *tap) bool { return other == t })
+		if len(ts.of[id]) == 0 {
 			delete(ts.of, id)
 		}
 	}

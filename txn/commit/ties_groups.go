@@ -64,9 +64,11 @@ func (g *groups) putSeats(variable Tag, s seats) {
 // only gets a new time of use, and stays in the queue that it is in.
 func (g *groups) add(o Owner, members []Tie, pos uint64, now int64) {
 	slices.SortFunc(members, func(a, b Tie) int { return bytes.Compare(a.Variable[:], b.Variable[:]) })
-	if members = slices.Compact(members); len(members) < 2 {
+	members = slices.Compact(members)
+	if len(members) < 2 {
 		return
 	}
+
 	encoded := (&Ties{All: members}).Append(nil)
 	sum := sha256.Sum256(encoded)
 	next := seat{circle: Tag(sum[:]), others: len(members) - 1, position: pos}
@@ -75,12 +77,16 @@ func (g *groups) add(o Owner, members []Tie, pos uint64, now int64) {
 		s.add(next)
 		g.putSeats(m.Variable, s)
 	}
+
 	c := g.circle(next.circle)
-	if c.used = now; c.queued != 0 {
+	c.used = now
+	if c.queued != 0 {
 		g.putCircle(next.circle, c)
 		return
 	}
-	c.members, c.seats = encoded, len(members)
+
+	c.members = encoded
+	c.seats = len(members)
 	q := g.circleQueue(o)
 	g.enqueue(&q, next.circle, c, now)
 	g.trim(o, q, now, maxCircleBytes)
@@ -96,6 +102,7 @@ func (g *groups) enqueue(q *circleQueue, hash Tag, c circle, now int64) {
 		last.next = hash
 		g.putCircle(q.last, last)
 	}
+
 	c.next, c.queued = Tag{}, now|1 // never 0
 	g.putCircle(hash, c)
 	q.last, q.bytes = hash, q.bytes+c.size()
@@ -110,6 +117,7 @@ func (g *groups) trim(o Owner, q circleQueue, now int64, room int) {
 		if !full && !isOld(c.queued) {
 			break
 		}
+
 		q.first, q.bytes = c.next, q.bytes-c.size()
 		if full || isOld(c.used) {
 			g.removeCircle(hash, c)
@@ -117,6 +125,7 @@ func (g *groups) trim(o Owner, q circleQueue, now int64, room int) {
 			g.enqueue(&q, hash, c, now)
 		}
 	}
+
 	if key := Tag(o).stateKey(queuesKind); q.bytes == 0 {
 		g.records.remove(key)
 	} else {
@@ -135,6 +144,7 @@ func (g *groups) removeCircle(hash Tag, c circle) {
 			g.putSeats(m.Variable, s)
 		}
 	}
+
 	g.records.remove(hash.stateKey(circlesKind))
 }
 
@@ -154,7 +164,8 @@ func (s *seats) add(next seat) {
 	s.all = append(slices.DeleteFunc(s.all, func(old seat) bool { return old.circle == next.circle }), next)
 	ties := 0
 	for i, one := range slices.Backward(s.all) {
-		if ties += one.others; ties > MaxTies {
+		ties += one.others
+		if ties > MaxTies {
 			s.forget(i)
 			return
 		}
@@ -171,10 +182,12 @@ func (g *groups) ties(variable Tag) Ties {
 	for _, one := range s.all {
 		members, _ := DecodeTies(g.circle(one.circle).members)
 		for _, m := range members.All {
-			if m.Position = one.position; m.Variable != variable {
+			m.Position = one.position
+			if m.Variable != variable {
 				ties.All = append(ties.All, m)
 			}
 		}
 	}
+
 	return ties
 }

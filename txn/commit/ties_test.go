@@ -18,6 +18,7 @@ func (c *depot) groupOf(keys ...int) []Change {
 		first.Variable = wordsAt(key)
 		all = append(all, (&maker{first}).add("x"))
 	}
+
 	return grouped(all...)
 }
 
@@ -32,7 +33,8 @@ func TestAppliedGroupsTieTheirVariables(t *testing.T) {
 	c.hand(c.groupOf(0, 2)...)
 	c.hand(c.groupOf(1, 0)...)
 	refused := c.groupOf(0, 3)
-	refused[1].Op, refused[1].Refusal = nil, CauseDenied
+	refused[1].Op = nil
+	refused[1].Refusal = CauseDenied
 	c.hand(refused...)
 	family := FamilyOf(wordsID.Kind())
 	require.Equal(t, Ties{All: []Tie{{TagOf(wordsAt(2)), family, 2}, {TagOf(wordsAt(1)), family, 3}}}, c.tiesOf(0))
@@ -73,6 +75,7 @@ func TestTheTiesOfAPrincipalAreBounded(t *testing.T) {
 	for key := range fit + 20 {
 		c.Apply(c.Pos()+1, EncodeEntry(HandIn{Owner: c.owner, Now: c.now, Changes: c.groupOf(crowd(key, 1000)...)}))
 	}
+
 	circles, _ := c.stored()
 	require.Equal(t, 1+fit, circles)
 	require.Equal(t, Ties{Forgotten: 21}, c.tiesOf(19), "its friends' copies wait for that group")
@@ -85,12 +88,14 @@ func TestTiesExpireUnlessTheirGroupIsRepeated(t *testing.T) {
 	c.hand(c.groupOf(0, 1)...)
 	c.hand(c.groupOf(2, 3)...)
 	c.owner = OwnerOf("bob") // who keeps one of Ada's circles in use
+
 	pass := func(days int, keys ...int) {
 		for range days / 10 {
 			c.now += 10 * sweepTime
 			c.hand(c.groupOf(keys...)...)
 		}
 	}
+
 	pass(20, 2, 3)
 	require.NotEmpty(t, c.tiesOf(0).All)
 	pass(20, 2, 3)
@@ -100,6 +105,7 @@ func TestTiesExpireUnlessTheirGroupIsRepeated(t *testing.T) {
 	pass(400, 2, 3)
 	require.Zero(t, c.groups.circleQueue(OwnerOf("ada")), "her devices are forgotten")
 	require.Len(t, c.tiesOf(2).All, 1)
+
 	pass(70, 4)
 	circles, queues := c.stored()
 	require.Zero(t, circles+queues)
@@ -108,6 +114,7 @@ func TestTiesExpireUnlessTheirGroupIsRepeated(t *testing.T) {
 func TestAWrongClockEndsNoTies(t *testing.T) {
 	c := newDepot(t)
 	c.hand(c.groupOf(0, 1)...)
+
 	for _, step := range []int64{1000 * sweepTime, -1000 * sweepTime} {
 		c.now += step
 		c.hand(c.groupOf(2, 3)...)

@@ -52,9 +52,12 @@ func (t *Tombstone) Counts() func(Sequence) uint64 {
 		if n < 0 {
 			break
 		}
+
 		hash := binary.LittleEndian.Uint64(b)
-		all[hash], b = max(all[hash], count), b[8+n:]
+		all[hash] = max(all[hash], count)
+		b = b[8+n:]
 	}
+
 	return func(s Sequence) uint64 {
 		// The receipt of a deleted variable was counted under its hidden name.
 		deleted := Sequence{Opening: s.Opening, Variable: shortName(s.Variable)}
@@ -67,11 +70,13 @@ func (t *Tombstone) Counts() func(Sequence) uint64 {
 func (l *Ledger) Tombstone(owner Owner, id uint64) Tombstone {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
+
 	k := deviceKey{owner, id}
 	t := l.devices.tombstoneOf(k)
 	if _, known := l.devices.all.get(k); !known {
 		t.Horizon = l.devices.times.horizon
 	}
+
 	t.Unsure = max(t.Unsure, l.devices.unsureUpTo())
 	return t
 }
@@ -104,6 +109,7 @@ func (d *devices) tombstoneOf(k deviceKey) Tombstone {
 		defer rows.Release()
 		return t.with(d.gone[at].device).counting(d.gone[at], rows)
 	}
+
 	known, _ := d.all.get(k)
 	return t.with(known)
 }
@@ -135,10 +141,12 @@ func (t Tombstone) counting(d deviceRecord, rows CapturedRows) Tombstone {
 		eachReceipt(rows, d.rowsOf(o.name), func(r receiptRecord) {
 			t.counts = protowire.AppendVarint(binary.LittleEndian.AppendUint64(t.counts, r.hash()), r.receipt.Count)
 		})
+
 		if len(t.counts) > maxCounts {
 			t.counts, t.Unsure = nil, max(t.Unsure, o.born)
 		}
 	}
+
 	return t
 }
 
@@ -160,7 +168,8 @@ func (d *devices) sweepIsDue(now int64) bool {
 // sweep forgets old devices, and notes that they get tombstones.
 func (d *devices) sweep(now int64) {
 	unsure := d.unsureUpTo()
-	if d.forgetOld(now); d.times.horizon != 0 {
+	d.forgetOld(now)
+	if d.times.horizon != 0 {
 		d.putTombstone(sweptKey, Tombstone{Horizon: d.times.swept, Unsure: unsure})
 	}
 }

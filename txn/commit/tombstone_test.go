@@ -31,10 +31,12 @@ func TestATombstoneHasTheCountsOfAForgottenDevice(t *testing.T) {
 	a := c.open(1)
 	c.hand(a.add("x"), a.add("y"))
 	require.Empty(t, c.states.memory.base, "until a device is forgotten, snapshots are those of earlier releases")
+
 	c.away(c.sweepNow)
 	for range keptOpenings { // the device is back, and none of its openings is pruned
 		c.hand(c.open(1).add("back"))
 	}
+
 	got := c.tombstone(1)
 	require.Equal(t, []int64{a.last.Opening.Born, 0}, []int64{got.Horizon, got.Unsure})
 	require.EqualValues(t, 2, got.Counts()(a.last.Sequence()))
@@ -44,6 +46,7 @@ func TestATombstoneHasTheCountsOfAForgottenDevice(t *testing.T) {
 	c.hand(c.open(1).add("one more"))
 	pruned := c.tombstone(1).Horizon
 	require.Greater(t, pruned, got.Horizon)
+
 	c.away(c.sweepNow)
 	got = c.tombstone(1)
 	require.Equal(t, pruned, got.Unsure, "a pruned opening leaves no counts")
@@ -59,10 +62,12 @@ func TestALedgerKnowsWhereAnEarlierReleaseHasLeftNoTombstones(t *testing.T) {
 		}
 		c.devices.gone = nil
 	}
+
 	for device, sweep := range []func(){byEarlierRelease, c.sweepNow, byEarlierRelease, c.sweepNow} {
 		one := c.open(uint64(device + 1)).add("x")
 		c.hand(one)
 		c.away(sweep)
+
 		for range 2 {
 			got := c.tombstone(one.Opening.Device)
 			require.Equal(t, device%2 == 0, got.Unsure >= one.Opening.Born)
@@ -75,11 +80,13 @@ func TestALedgerKnowsWhereAnEarlierReleaseHasLeftNoTombstones(t *testing.T) {
 
 func TestATombstoneIsBounded(t *testing.T) {
 	c := newDepot(t)
-	one, all := c.open(1).add("x"), []Change{}
+	one := c.open(1).add("x")
+	all := []Change{}
 	for i := range maxCounts/9 + 1 {
 		one.Variable = wire.NewID(wordsID.Kind(), fmt.Sprint(i))
 		all = append(all, one)
 	}
+
 	c.Apply(1, EncodeEntry(HandIn{Owner: c.owner, Now: c.now, Changes: all}))
 	c.away(c.sweepNow)
 	require.Equal(t, Tombstone{Horizon: one.Opening.Born, Unsure: one.Opening.Born}, c.tombstone(1))

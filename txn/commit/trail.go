@@ -42,7 +42,9 @@ func (l *Ledger) SetTrail(t Trail) {
 
 // setTrail has a trail begin at a point. The trail may be nil.
 func (w *watchers) setTrail(t Trail, at Point) {
-	if w.trail, w.steps = t, nil; t != nil {
+	w.trail = t
+	w.steps = nil
+	if t != nil {
 		t.Begin(at)
 	}
 }
@@ -58,7 +60,8 @@ func (w *watchers) addStep(writes []Write) {
 func (w *watchers) stageStep(stage Stage, sum Sum) {
 	if w.trail != nil {
 		last := &w.steps[len(w.steps)-1]
-		last.Stage, last.Sum = stage, sum
+		last.Stage = stage
+		last.Sum = sum
 	}
 }
 

@@ -136,26 +136,33 @@ func (t *turn) has(c CallID) bool {
 	if t.call == c {
 		return true
 	}
+
 	for _, n := range t.nested {
 		if n == c {
 			return true
 		}
 	}
+
 	return false
 }
 
 func (t *turn) remove(c CallID) {
 	if t.call == c {
-		t.call, t.shared = 0, false
+		t.call = 0
+		t.shared = false
 	}
+
 	for i, n := range t.nested {
 		if n == c {
 			t.nested = append(t.nested[:i], t.nested[i+1:]...)
 			break
 		}
 	}
+
 	if t.opener == c || t.free() {
-		t.opener, t.holder, t.wounded = 0, Holder{}, false
+		t.opener = 0
+		t.holder = Holder{}
+		t.wounded = false
 	}
 }
 
@@ -181,13 +188,16 @@ func (t *Turnstile) Arrive(call CallID, by Holder, within CallID) (granted bool,
 	if t.closed || !by.IsPlain() && t.isEnded(by.Attempt) {
 		return false, t.emit(Signal{Kind: Refuse, Call: call})
 	}
+
 	if by.Attempt.N > 1 {
 		t.supersede(by)
 	}
+
 	if within != 0 && t.turn.has(within) {
 		t.turn.nested = append(t.turn.nested, call)
 		return true, nil
 	}
+
 	if t.vacant() && t.fits(by) {
 		t.enter(call, by)
 		if len(t.queue) == 0 && len(t.lockQueue) == 0 {
@@ -195,6 +205,7 @@ func (t *Turnstile) Arrive(call CallID, by Holder, within CallID) (granted bool,
 		}
 		return true, t.woundForWaiters()
 	}
+
 	t.push(waiter{call: call, by: by})
 	return false, t.woundForWaiters()
 }
@@ -219,6 +230,7 @@ func (t *Turnstile) Share(call, within CallID) (granted bool, out []Signal) {
 	default:
 		t.readers = append(t.readers, call)
 	}
+
 	return true, nil
 }
 
@@ -232,6 +244,7 @@ func (t *Turnstile) Alone(call CallID) (granted bool, out []Signal) {
 	if !t.unshare(call) {
 		return false, t.emit(Signal{Kind: Refuse, Call: call})
 	}
+
 	return t.requeue(waiter{call: call})
 }
 
@@ -248,6 +261,7 @@ func (t *Turnstile) Warm() []Signal {
 		t.turn = turn{nested: t.turn.nested}
 		t.admit()
 	}
+
 	return t.out
 }
 
@@ -260,6 +274,7 @@ func (t *Turnstile) Passes(by Holder, within CallID, share bool) bool {
 	case share:
 		return t.turn.free() && !t.contended()
 	}
+
 	return t.vacant() && t.fits(by)
 }
 
@@ -274,9 +289,11 @@ func (t *Turnstile) unshare(call CallID) bool {
 	if i < 0 {
 		return false
 	}
+
 	last := len(t.readers) - 1
 	t.readers[i] = t.readers[last]
 	t.readers = t.readers[:last]
+
 	return true
 }
 
@@ -292,6 +309,7 @@ func (t *Turnstile) contended() bool {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -332,10 +350,12 @@ func (t *Turnstile) Yield(call CallID, next Holder) (granted bool, out []Signal)
 	if t.closed {
 		return true, nil
 	}
+
 	t.supersede(next)
 	yielded := t.turn
 	yielded.opener, yielded.holder, yielded.wounded = 0, Holder{}, false
 	t.turn = turn{}
+
 	return t.requeue(waiter{call: call, by: next, yielded: &yielded})
 }
 
@@ -347,6 +367,7 @@ func (t *Turnstile) Resume(call CallID, next Holder) (granted bool, out []Signal
 		t.enter(call, Holder{})
 		return true, nil
 	}
+
 	return t.requeue(waiter{call: call, by: next, yielded: &turn{call: call}})
 }
 
@@ -358,10 +379,12 @@ func (t *Turnstile) Expedite(call CallID) []Signal {
 	if i < 0 {
 		return nil
 	}
+
 	w := t.queue[i]
 	w.by = Holder{}
 	copy(t.queue[1:i+1], t.queue[:i])
 	t.queue[0] = w
+
 	return t.settle()
 }
 
@@ -370,6 +393,7 @@ func (t *Turnstile) Expedite(call CallID) []Signal {
 func (t *Turnstile) requeue(w waiter) (granted bool, out []Signal) {
 	t.push(w)
 	t.admit()
+
 	for i, s := range t.out {
 		if s.Kind == Grant && s.Call == w.call {
 			t.out = append(t.out[:i], t.out[i+1:]...)
@@ -377,6 +401,7 @@ func (t *Turnstile) requeue(w waiter) (granted bool, out []Signal) {
 			break
 		}
 	}
+
 	return granted, t.woundForWaiters()
 }
 
@@ -393,6 +418,7 @@ func (t *Turnstile) Lock(call CallID, by Holder) (granted bool, out []Signal) {
 		t.lock, t.lockWounded = by, t.turn.wounded && t.turn.holder.Attempt == by.Attempt
 		return true, t.woundForWaiters()
 	}
+
 	t.lockQueue = append(t.lockQueue, lockWaiter{call: call, by: by})
 	return false, t.woundForWaiters()
 }
@@ -402,12 +428,15 @@ func (t *Turnstile) Leave(call CallID) []Signal {
 	t.out = t.out[:0]
 	had := t.turn.has(call) || len(t.readers) > 0 && t.unshare(call)
 	t.turn.remove(call)
+
 	if t.Waiting() == 0 {
 		return nil
 	}
+
 	if !had {
 		t.dropQueued(call)
 	}
+
 	t.dropLockWaiter(call)
 	return t.settle()
 }
@@ -418,7 +447,9 @@ func (t *Turnstile) Unlock(a Attempt) []Signal {
 	if t.lock.Attempt != a || t.turn.holder.Attempt == a {
 		return nil
 	}
-	t.lock, t.lockWounded = Holder{}, false
+
+	t.lock = Holder{}
+	t.lockWounded = false
 	return t.settle()
 }
 
@@ -434,11 +465,14 @@ func (t *Turnstile) release(a Attempt) {
 	t.end(a)
 	t.earlyRelease.release(a)
 	if t.lock.Attempt == a {
-		t.lock, t.lockWounded = Holder{}, false
+		t.lock = Holder{}
+		t.lockWounded = false
 	}
+
 	if t.turn.holder.Attempt == a {
 		t.turn.opener, t.turn.holder, t.turn.wounded = 0, Holder{}, false
 	}
+
 	t.refuse(func(by Holder) bool { return by.Attempt.ID == a.ID && by.Attempt.N <= a.N })
 }
 
@@ -455,6 +489,7 @@ func (t *Turnstile) Cancel(call CallID) []Signal {
 func (t *Turnstile) Drop(client uint64) []Signal {
 	t.out = t.out[:0]
 	of := func(by Holder) bool { return !by.IsPlain() && by.Attempt.ID.Client == client }
+
 	// Sequence 0 stands for all ids of the client.
 	t.end(Attempt{ID: ID{Client: client}})
 	if of(t.lock) {
@@ -463,6 +498,7 @@ func (t *Turnstile) Drop(client uint64) []Signal {
 	if of(t.turn.holder) {
 		t.release(t.turn.holder.Attempt)
 	}
+
 	t.refuse(of)
 	return t.settle()
 }
@@ -475,13 +511,16 @@ func (t *Turnstile) Outwait(by Holder) (younger bool, out []Signal) {
 	if by.Need == NeedsTurn { // the activation does not end while its lock is held
 		by.Need = NeedsLock
 	}
+
 	t.woundFor(by, true) // true: by waits for the turn too
 	younger = t.lockWounded || t.turn.wounded
 	for i := range t.queue {
 		if w := &t.queue[i]; w.yielded != nil && !w.by.IsPlain() && !by.IsPlain() && by.before(w.by) {
-			w.by, younger = Holder{}, true
+			w.by = Holder{}
+			younger = true
 		}
 	}
+
 	t.admit()
 	return younger, t.out
 }
@@ -508,6 +547,7 @@ func (t *Turnstile) Wounded() []Attempt {
 	if t.turn.wounded && !(t.lockWounded && t.turn.holder.Attempt == t.lock.Attempt) {
 		as = append(as, t.turn.holder.Attempt)
 	}
+
 	return as
 }
 

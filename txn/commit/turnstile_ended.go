@@ -22,11 +22,13 @@ func (e *ended) add(a Attempt) {
 	if e.has(a) {
 		return
 	}
+
 	e.drops = e.drops || a.ID.Seq == 0
 	if len(e.attempts) < endedRing {
 		e.attempts, e.tags = append(e.attempts, a), append(e.tags, tagOf(a.ID))
 		return
 	}
+
 	e.attempts[e.next], e.tags[e.next] = a, tagOf(a.ID)
 	e.next = (e.next + 1) % endedRing
 }
@@ -44,7 +46,9 @@ func (e *ended) upTo(a Attempt) bool {
 		if i < 0 {
 			return false
 		}
-		if at += i; e.attempts[at].ID == a.ID && a.N <= e.attempts[at].N {
+
+		at += i
+		if e.attempts[at].ID == a.ID && a.N <= e.attempts[at].N {
 			return true
 		}
 	}

@@ -41,6 +41,7 @@ func (p *earlyRelease) endStreak() {
 	case p.streak >= required && p.streak < required+tuning.Get().WorthStreak && required < longestStreak:
 		p.extra++
 	}
+
 	p.streak = 0
 }
 
@@ -49,23 +50,28 @@ func (t *Turnstile) Returned(a Attempt) (pass bool) {
 	if t.lock.Attempt != a {
 		return false
 	}
+
 	if t.earlyRelease == nil {
 		if len(t.queue) == 0 {
 			return false
 		}
 		t.earlyRelease = &earlyRelease{}
 	}
+
 	p := t.earlyRelease
 	// The attempt has called this grain again. It would have failed if it had released the lock after its first call.
 	if p.returned == a {
 		p.endStreak()
 		return false
 	}
+
 	p.returned = a
+
 	// A streak grows only while calls wait here. Once it is long enough, it goes on growing without them.
 	if len(t.queue) > 0 || p.streak >= p.required() {
 		p.streak = min(p.streak+1, longestStreak+tuning.Get().WorthStreak)
 	}
+
 	return p.required() > 0 && p.streak > p.required() // PassStreak 0: never advise it
 }
 
@@ -84,12 +90,15 @@ func (t *Turnstile) Pass(a Attempt) (ok bool, out []Signal) {
 	if t.lock.Attempt != a || t.turn.holder.Attempt == a || t.lockWounded {
 		return false, nil
 	}
+
 	if t.earlyRelease == nil {
 		t.earlyRelease = &earlyRelease{}
 	}
+
 	if len(t.earlyRelease.passed) >= tuning.Get().MaxPassed {
 		return false, nil
 	}
+
 	t.earlyRelease.passed = append(t.earlyRelease.passed, t.lock)
 	t.lock = Holder{}
 	return true, t.settle()
@@ -108,6 +117,7 @@ func (t *Turnstile) WoundPassed(by Holder) []Signal {
 			t.emit(Signal{Kind: Wound, Attempt: p.Attempt})
 		}
 	}
+
 	return t.out
 }
 

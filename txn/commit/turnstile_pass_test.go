@@ -47,20 +47,26 @@ func (h *hot) untilAdvised() (n int) {
 
 func TestPassingIsAdvisedAfterAStreak(t *testing.T) {
 	t.Parallel()
+
 	h := newHot()
 	require.EqualValues(t, tuning.Get().PassStreak, h.untilAdvised())
+
 	for range 3 { // one failure takes others with it
 		h.Failed(aged(h.seq).Attempt)
 	}
+
 	h.end()
 	require.EqualValues(t, 2*tuning.Get().PassStreak, h.untilAdvised())
 	require.False(t, h.Returned(aged(h.seq).Attempt), "a second call")
+
 	h.end()
 	require.EqualValues(t, 4*tuning.Get().PassStreak, h.untilAdvised())
+
 	for range tuning.Get().WorthStreak {
 		h.end()
 		require.True(t, h.call())
 	}
+
 	h.Failed(aged(h.seq).Attempt)
 	h.end()
 	require.EqualValues(t, 2*tuning.Get().PassStreak, h.untilAdvised(), "it has paid off")
@@ -80,19 +86,24 @@ func TestPassingIsNotAdvisedWhereNobodyWaits(t *testing.T) {
 
 func TestALockThatIsPassedOnIsGoneForGood(t *testing.T) {
 	t.Parallel()
-	h, first := newHot(), aged(1)
+
+	h := newHot()
+	first := aged(1)
 	h.Lock(1, first)
 	passed, _ := h.Pass(first.Attempt)
 	require.False(t, passed, "its call still runs")
+
 	h.call()
 	passed, out := h.Pass(first.Attempt)
 	require.True(t, passed)
 	require.Equal(t, []Signal{{Kind: Grant, Call: 2}}, out)
+
 	h.Leave(2)
 	h.Arrive(3, first, 0)
 	granted, out := h.Lock(3, first)
 	require.False(t, granted)
 	require.Equal(t, []Signal{{Kind: Refuse, Call: 3}}, out)
+
 	h.Release(first.Attempt)
 	require.False(t, h.Passed(first.Attempt))
 }

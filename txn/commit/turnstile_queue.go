@@ -37,6 +37,7 @@ func (t *Turnstile) grantLock() {
 			rest = append(rest, w)
 		}
 	}
+
 	t.lockQueue = rest
 }
 
@@ -48,11 +49,13 @@ func (t *Turnstile) admit() {
 		if i < 0 {
 			return
 		}
+
 		w := t.queue[i]
 		share := w.shared && !t.cold
 		if !share && !t.vacant() {
 			return
 		}
+
 		t.unqueue(i)
 		switch {
 		case share:
@@ -64,6 +67,7 @@ func (t *Turnstile) admit() {
 			t.enter(w.call, w.by)
 			t.turn.shared = w.shared
 		}
+
 		t.emit(Signal{Kind: Grant, Call: w.call})
 	}
 }
@@ -76,16 +80,19 @@ func (t *Turnstile) pick() int {
 		if !t.fits(w.by) {
 			continue
 		}
+
 		if w.by.IsPlain() {
 			if pick < 0 {
 				return i
 			}
 			continue
 		}
+
 		if pick < 0 || w.by.before(t.queue[pick].by) {
 			pick = i
 		}
 	}
+
 	return pick
 }
 
@@ -98,10 +105,12 @@ func (t *Turnstile) push(w waiter) {
 		clear(t.queue)
 		t.queue = t.buffer[:n]
 	}
+
 	if len(t.queue) < cap(t.queue) {
 		t.queue = append(t.queue, w)
 		return
 	}
+
 	t.queue = append(t.queue, w)
 	t.buffer = t.queue[:0]
 }
@@ -111,7 +120,12 @@ func (t *Turnstile) Shrink() bool {
 	if cap(t.buffer)+cap(t.lockQueue)+cap(t.out) == 0 || !t.Idle() || len(t.lockQueue) > 0 {
 		return false
 	}
-	t.queue, t.buffer, t.lockQueue, t.out = nil, nil, nil, nil
+
+	t.queue = nil
+	t.buffer = nil
+	t.lockQueue = nil
+	t.out = nil
+
 	return true
 }
 
@@ -127,6 +141,7 @@ func (t *Turnstile) unqueue(pick int) {
 			}
 		}
 	}
+
 	copy(t.queue[1:pick+1], t.queue[:pick]) // most often there is nobody before
 	t.queue[0] = waiter{}
 	t.queue = t.queue[1:]
@@ -137,12 +152,15 @@ func (t *Turnstile) woundForWaiters() []Signal {
 	if (t.lock.IsPlain() || t.lockWounded) && (t.turn.holder.IsPlain() || t.turn.wounded) {
 		return t.out // nobody is left to wound, however long the queue is
 	}
+
 	for i := range t.queue {
 		t.woundFor(t.queue[i].by, true)
 	}
+
 	for i := range t.lockQueue {
 		t.woundFor(t.lockQueue[i].by, false)
 	}
+
 	return t.out
 }
 
@@ -152,8 +170,10 @@ func (t *Turnstile) woundFor(by Holder, needsTurn bool) {
 	if by.IsPlain() || by.Need == AwaitsTurn {
 		return
 	}
+
 	woundsLock := by.Need == NeedsLock && !t.lock.IsPlain() && by.before(t.lock)
 	woundsTurn := needsTurn && !t.blindToTurns.On() && !t.turn.free() && !t.turn.holder.IsPlain() && by.before(t.turn.holder)
+
 	// A block that reads a cut has the turn without needing the lock. Wounding it is of use only if by could then run.
 	woundsTurn = woundsTurn && (t.turn.holder.Need == NeedsLock || t.fits(by))
 	same := t.lock.Attempt == t.turn.holder.Attempt
@@ -163,6 +183,7 @@ func (t *Turnstile) woundFor(by Holder, needsTurn bool) {
 			t.emit(Signal{Kind: Wound, Attempt: t.lock.Attempt})
 		}
 	}
+
 	if woundsTurn && !t.turn.wounded {
 		t.turn.wounded = true
 		if !(same && t.lockWounded) {
@@ -182,6 +203,7 @@ func (t *Turnstile) refuse(match func(Holder) bool) {
 			t.emit(Signal{Kind: Refuse, Call: w.call})
 		}
 	}
+
 	clear(t.queue[len(rest):])
 	t.queue = rest
 	in := t.lockQueue[:0]
@@ -192,6 +214,7 @@ func (t *Turnstile) refuse(match func(Holder) bool) {
 			in = append(in, w)
 		}
 	}
+
 	t.lockQueue = in
 }
 
@@ -203,17 +226,21 @@ func (t *Turnstile) dropQueued(call CallID) {
 		if w.yielded == nil && w.call == call {
 			continue
 		}
+
 		if w.yielded != nil && w.yielded.has(call) {
 			w.yielded.remove(call)
 			if w.yielded.free() {
 				continue
 			}
+
 			if w.call == call { // the others still need the turn back
 				w.by = Holder{}
 			}
 		}
+
 		rest = append(rest, w)
 	}
+
 	clear(t.queue[len(rest):])
 	t.queue = rest
 }
@@ -235,10 +262,12 @@ func (t *Turnstile) supersede(by Holder) {
 	if before.N < 2 {
 		return
 	}
+
 	before.N--
 	if t.isEnded(before) {
 		return
 	}
+
 	t.end(before)
 	t.refuse(func(o Holder) bool { return o.Attempt.ID == before.ID && o.Attempt.N <= before.N })
 }

@@ -22,11 +22,13 @@ func (c *turnstileCheck) alone(want bool, call CallID, signals ...Signal) {
 
 func TestCallsThatReadShareTheTurn(t *testing.T) {
 	t.Parallel()
+
 	c := turnstileCheck{T: t}
 	c.share(true, 1, 0)
 	c.share(true, 2, 0)
 	require.True(t, c.Running())
 	require.False(t, c.Idle())
+
 	c.arrive(false, 3, Holder{})
 	c.share(false, 4, 0) // or a stream of them would keep 3 waiting
 	c.share(false, 5, 0)
@@ -45,6 +47,7 @@ func TestCallsThatReadShareTheTurn(t *testing.T) {
 // Who waits until a lock is free keeps no reader from a turn that it could not have itself.
 func TestReadersPassWhoWaitsForTheLock(t *testing.T) {
 	t.Parallel()
+
 	c := turnstileCheck{T: t}
 	holder, old := block(5, 1), block(7, 1)
 	c.arrive(true, 1, holder)
@@ -63,6 +66,7 @@ func TestReadersPassWhoWaitsForTheLock(t *testing.T) {
 // A chain of calls that only read comes back to a grain where another waits for its first: it joins that.
 func TestAReaderThatComesBackDoesNotWait(t *testing.T) {
 	t.Parallel()
+
 	c := turnstileCheck{T: t}
 	c.share(true, 1, 0)
 	c.arrive(false, 2, Holder{})
@@ -79,6 +83,7 @@ func TestAReaderThatComesBackDoesNotWait(t *testing.T) {
 
 func TestAReaderMakesTheTurnItsOwn(t *testing.T) {
 	t.Parallel()
+
 	c := turnstileCheck{T: t}
 	c.share(true, 1, 0)
 	c.alone(true, 1) // nobody else is there
@@ -94,6 +99,7 @@ func TestAReaderMakesTheTurnItsOwn(t *testing.T) {
 	c.signals(c.Release(block(9, 1).Attempt))
 	granted, out := c.Yield(2, block(9, 2))
 	require.False(t, granted)
+
 	c.signals(out, grant(3)) // it waits as a plain call does, and nobody overtakes it
 	c.signals(c.Leave(3), grant(4))
 	c.signals(c.Leave(4), grant(2))
@@ -105,6 +111,7 @@ func TestAReaderMakesTheTurnItsOwn(t *testing.T) {
 // Before the grain is activated, calls that read have the turn one by one.
 func TestAColdTurnIsNotShared(t *testing.T) {
 	t.Parallel()
+
 	c := turnstileCheck{T: t}
 	c.Cold()
 	c.share(true, 1, 0)
@@ -128,18 +135,21 @@ func TestAColdTurnIsNotShared(t *testing.T) {
 
 func TestPasses(t *testing.T) {
 	t.Parallel()
+
 	c := turnstileCheck{T: t}
 	passes := func(alone, share bool) {
 		t.Helper()
 		require.Equal(t, alone, c.Passes(Holder{}, 0, false))
 		require.Equal(t, share, c.Passes(Holder{}, 0, true))
 	}
+
 	passes(true, true)
 	c.share(true, 1, 0)
 	passes(false, true)
 	c.arrive(false, 2, Holder{})
 	passes(false, false)
 	require.True(t, c.Passes(Holder{}, 1, true), "it comes back")
+
 	c.signals(c.Leave(1), grant(2))
 	passes(false, false)
 	c.signals(c.Leave(2))
@@ -149,6 +159,7 @@ func TestPasses(t *testing.T) {
 	c.signals(c.Leave(3))
 	c.arrive(false, 4, block(2, 1))
 	require.False(t, c.Passes(block(3, 1), 0, false))
+
 	passes(true, true)
 }
 
@@ -158,10 +169,12 @@ func TestALongQueue(t *testing.T) {
 	next := CallID(1)
 	granted, _ := ts.Arrive(next, Holder{}, 0)
 	require.True(t, granted)
+
 	for range 100 {
 		next++
 		_, _ = ts.Arrive(next, Holder{}, 0)
 	}
+
 	has := CallID(1)
 	require.Zero(t, testing.AllocsPerRun(1, func() {
 		for range 10_000 {
@@ -174,6 +187,7 @@ func TestALongQueue(t *testing.T) {
 			}
 		}
 	}))
+
 	require.Equal(t, 100, ts.Queued())
 }
 

@@ -48,6 +48,7 @@ func (c *turnstileCheck) signals(got []Signal, want ...Signal) {
 
 func TestPlainCallsTakeTurns(t *testing.T) {
 	t.Parallel()
+
 	c := turnstileCheck{T: t}
 	c.arrive(true, 1, Holder{})
 	c.arrive(false, 2, Holder{})
@@ -81,6 +82,7 @@ func TestAChainThatComesBackRunsInItsOwnTurn(t *testing.T) {
 
 func TestAnOlderBlockWoundsWhoHoldsTheLock(t *testing.T) {
 	t.Parallel()
+
 	c := turnstileCheck{T: t}
 	young, old := block(9, 1), block(1, 1)
 	c.arrive(true, 1, young)
@@ -93,9 +95,11 @@ func TestAnOlderBlockWoundsWhoHoldsTheLock(t *testing.T) {
 	c.arrive(false, 4, block(2, 1)) // once only
 	c.arrive(true, 5, young)        // who waits for the lock keeps nobody from the turn
 	require.Equal(t, []Attempt{young.Attempt}, c.Wounded())
+
 	c.signals(c.Leave(5))
 	c.signals(c.Release(young.Attempt), grant(3))
 	require.Empty(t, c.Wounded())
+
 	c.lockFor(true, 3, old)
 	c.signals(c.Leave(3))
 	c.signals(c.Release(old.Attempt), grant(4))
@@ -105,6 +109,7 @@ func TestAnOlderBlockWoundsWhoHoldsTheLock(t *testing.T) {
 
 func TestAYoungerBlockWaits(t *testing.T) {
 	t.Parallel()
+
 	c := turnstileCheck{T: t}
 	old, young := block(1, 1), block(2, 1)
 	c.arrive(true, 1, old)
@@ -118,22 +123,27 @@ func TestAYoungerBlockWaits(t *testing.T) {
 // turn counts as held, and the young one gives it up.
 func TestATurnCountsAsALock(t *testing.T) {
 	t.Parallel()
+
 	mutations.Need(t)
 	young, old := block(9, 1), block(1, 1)
 	var a, b Turnstile
 	meet := func(blind bool) (wounded bool) {
-		a, b = Turnstile{blindToTurns: mutations.Switch(blind)}, Turnstile{blindToTurns: mutations.Switch(blind)}
+		a = Turnstile{blindToTurns: mutations.Switch(blind)}
+		b = Turnstile{blindToTurns: mutations.Switch(blind)}
 		granted, _ := a.Arrive(1, Holder{}, 0)
 		require.True(t, granted)
 		require.Empty(t, a.OpenBlock(1, young))
+
 		granted, _ = b.Arrive(2, old, 0)
 		require.True(t, granted)
 		granted, _ = b.Lock(2, old)
 		require.True(t, granted)
 		require.Empty(t, b.Leave(2))
+
 		granted, out := b.Arrive(3, young, 0)
 		require.False(t, granted)
 		require.Empty(t, out)
+
 		granted, out = a.Arrive(4, old, 0)
 		require.False(t, granted)
 		return len(out) == 1 && out[0] == wound(young)
@@ -144,6 +154,7 @@ func TestATurnCountsAsALock(t *testing.T) {
 	require.Empty(t, b.Cancel(3))
 	require.Empty(t, b.Release(young.Attempt))
 	require.Empty(t, a.Release(young.Attempt))
+
 	again := block(9, 2)
 	granted, out := a.Yield(1, again)
 	require.False(t, granted)
@@ -151,12 +162,14 @@ func TestATurnCountsAsALock(t *testing.T) {
 	require.Equal(t, []Signal{grant(1)}, a.Leave(4))
 	require.Empty(t, a.OpenBlock(1, again))
 	require.Empty(t, b.Release(old.Attempt))
+
 	granted, _ = b.Arrive(5, again, 0)
 	require.True(t, granted)
 }
 
 func TestOpeningABlockInATurnThatAnOlderOneWaitsFor(t *testing.T) {
 	t.Parallel()
+
 	c := turnstileCheck{T: t}
 	young, old := block(9, 1), block(1, 1)
 	c.arrive(true, 1, Holder{})
@@ -166,12 +179,14 @@ func TestOpeningABlockInATurnThatAnOlderOneWaitsFor(t *testing.T) {
 	c.signals(c.Release(young.Attempt))
 	granted, out := c.Yield(1, block(9, 2))
 	require.False(t, granted)
+
 	c.signals(out, grant(2))
 	c.signals(c.Leave(2), grant(3)) // the one that yielded is behind all who waited
 	c.signals(c.Leave(3), grant(1))
 	granted, out = c.Yield(1, block(9, 3))
 	require.True(t, granted, "nobody waits")
 	require.Empty(t, out)
+
 	c.signals(c.OpenBlock(1, block(9, 3)))
 	c.CloseBlock(1)
 	c.arrive(false, 4, old) // submitted: it is not wounded
@@ -180,8 +195,11 @@ func TestOpeningABlockInATurnThatAnOlderOneWaitsFor(t *testing.T) {
 
 func TestTheOpenerWaitsForTheLockInsideItsTurn(t *testing.T) {
 	t.Parallel()
+
 	c := turnstileCheck{T: t}
-	holder, opener, old := block(5, 1), block(7, 1), block(1, 1)
+	holder := block(5, 1)
+	opener := block(7, 1)
+	old := block(1, 1)
 	c.arrive(true, 1, holder)
 	c.lockFor(true, 1, holder)
 	c.signals(c.Leave(1))
@@ -192,11 +210,13 @@ func TestTheOpenerWaitsForTheLockInsideItsTurn(t *testing.T) {
 	c.signals(c.Release(holder.Attempt), grant(2)) // it is wounded, and may still hold the lock till it is told
 	c.signals(c.Leave(2))                          // its call ends; the lock stays
 	require.Equal(t, []Attempt{opener.Attempt}, c.Wounded())
+
 	c.signals(c.Release(opener.Attempt), grant(3))
 }
 
 func TestASubmittedBlockIsNotWounded(t *testing.T) {
 	t.Parallel()
+
 	c := turnstileCheck{T: t}
 	young, old := block(9, 1), block(1, 1)
 	c.arrive(true, 1, young)
@@ -208,6 +228,7 @@ func TestASubmittedBlockIsNotWounded(t *testing.T) {
 
 func TestALaterAttemptWoundsItsPredecessor(t *testing.T) {
 	t.Parallel()
+
 	c := turnstileCheck{T: t}
 	first, second := block(1, 1), block(1, 2)
 	c.arrive(true, 1, first)
@@ -222,6 +243,7 @@ func TestALaterAttemptWoundsItsPredecessor(t *testing.T) {
 // block between them in age could close a ring.
 func TestALaterAttemptRefusesItsPredecessors(t *testing.T) {
 	t.Parallel()
+
 	c := turnstileCheck{T: t}
 	first, second := block(1, 1), block(1, 2)
 	second.Timestamp.Time = 50
@@ -237,6 +259,7 @@ func TestALaterAttemptRefusesItsPredecessors(t *testing.T) {
 // A call of an earlier attempt that still waits goes with the later one: nobody else will cancel it.
 func TestReleaseRefusesTheCallsOfEarlierAttempts(t *testing.T) {
 	t.Parallel()
+
 	c := turnstileCheck{T: t}
 	c.arrive(true, 1, Holder{})
 	c.arrive(false, 2, block(1, 1))
@@ -247,6 +270,7 @@ func TestReleaseRefusesTheCallsOfEarlierAttempts(t *testing.T) {
 
 func TestABlockOvertakesYoungerOnesButNoPlainCall(t *testing.T) {
 	t.Parallel()
+
 	c := turnstileCheck{T: t}
 	c.arrive(true, 1, Holder{})
 	c.arrive(false, 2, block(5, 1))
@@ -267,6 +291,7 @@ func TestABlockOvertakesYoungerOnesButNoPlainCall(t *testing.T) {
 // state the end finds it, the next block runs at once.
 func TestNothingIsLeftBehind(t *testing.T) {
 	t.Parallel()
+
 	gone, next := block(1, 1), block(9, 1) // the next is younger: it could wound nobody
 	leaveAll := func(c *turnstileCheck) {
 		for call := CallID(1); call <= 4; call++ {
@@ -274,14 +299,27 @@ func TestNothingIsLeftBehind(t *testing.T) {
 			_ = c.Leave(call)
 		}
 	}
+
 	for end, f := range map[string]func(*turnstileCheck){
-		"released, then left": func(c *turnstileCheck) { _ = c.Release(gone.Attempt); leaveAll(c) },
-		"left, then released": func(c *turnstileCheck) { leaveAll(c); _ = c.Release(gone.Attempt) },
-		"client dropped":      func(c *turnstileCheck) { _ = c.Drop(gone.Attempt.ID.Client); leaveAll(c) },
+		"released, then left": func(c *turnstileCheck) {
+			_ = c.Release(gone.Attempt)
+			leaveAll(c)
+		},
+		"left, then released": func(c *turnstileCheck) {
+			leaveAll(c)
+			_ = c.Release(gone.Attempt)
+		},
+		"client dropped": func(c *turnstileCheck) {
+			_ = c.Drop(gone.Attempt.ID.Client)
+			leaveAll(c)
+		},
 	} {
 		for state, reach := range map[string]func(*turnstileCheck){
-			"in the turn":      func(c *turnstileCheck) { c.arrive(true, 1, gone) },
-			"holding the lock": func(c *turnstileCheck) { c.arrive(true, 1, gone); c.lockFor(true, 1, gone) },
+			"in the turn": func(c *turnstileCheck) { c.arrive(true, 1, gone) },
+			"holding the lock": func(c *turnstileCheck) {
+				c.arrive(true, 1, gone)
+				c.lockFor(true, 1, gone)
+			},
 			"holding the lock, out of the turn": func(c *turnstileCheck) {
 				c.arrive(true, 1, gone)
 				c.lockFor(true, 1, gone)
@@ -324,6 +362,7 @@ func TestNothingIsLeftBehind(t *testing.T) {
 				f(c)
 				require.True(t, c.Idle())
 				require.Empty(t, c.Wounded())
+
 				c.arrive(true, 20, next)
 				c.lockFor(true, 20, next)
 				c.arrive(false, 21, gone, refused(21))
@@ -334,6 +373,7 @@ func TestNothingIsLeftBehind(t *testing.T) {
 
 func TestClosedTurnstileRefuses(t *testing.T) {
 	t.Parallel()
+
 	c := turnstileCheck{T: t}
 	c.arrive(true, 1, Holder{})
 	c.signals(c.OpenBlock(1, block(3, 1)))
@@ -344,12 +384,14 @@ func TestClosedTurnstileRefuses(t *testing.T) {
 	c.lockFor(false, 1, block(3, 1), refused(1))
 	granted, _ := c.Yield(1, block(3, 2))
 	require.True(t, granted)
+
 	c.signals(c.Leave(1))
 	require.True(t, c.Idle())
 }
 
 func TestOutwaitWoundsTheYounger(t *testing.T) {
 	t.Parallel()
+
 	c := turnstileCheck{T: t}
 	outwait := func(by Holder, younger bool, want ...Signal) {
 		t.Helper()
@@ -357,6 +399,7 @@ func TestOutwaitWoundsTheYounger(t *testing.T) {
 		require.Equal(t, younger, got)
 		c.signals(out, want...)
 	}
+
 	c.arrive(true, 1, Holder{})
 	outwait(block(1, 1), false) // a plain turn takes no part
 	c.signals(c.OpenBlock(1, block(3, 1)))
@@ -372,6 +415,7 @@ func TestOutwaitWoundsTheYounger(t *testing.T) {
 // back without the lock.
 func TestOutwaitBringsYieldedTurnsBack(t *testing.T) {
 	t.Parallel()
+
 	c := turnstileCheck{T: t}
 	c.arrive(true, 1, block(2, 1))
 	c.lockFor(true, 1, block(2, 1))
@@ -381,12 +425,14 @@ func TestOutwaitBringsYieldedTurnsBack(t *testing.T) {
 	c.signals(c.Release(block(3, 1).Attempt))
 	granted, out := c.Yield(2, block(3, 2))
 	require.False(t, granted)
+
 	c.signals(out)
 	for _, by := range []Holder{{}, block(4, 1)} { // a plain call, and a younger block
 		younger, out := c.Outwait(by)
 		require.False(t, younger)
 		c.signals(out)
 	}
+
 	younger, out := c.Outwait(block(2, 1))
 	require.True(t, younger)
 	c.signals(out, grant(2))
@@ -420,11 +466,13 @@ func TestAnIdleTurnstileShrinks(t *testing.T) {
 		for call := range CallID(20) {
 			s.Arrive(call+1, Holder{}, 0)
 		}
+
 		for call := range CallID(20) {
 			require.False(t, s.Shrink())
 			require.Equal(t, 19-int(call), s.Queued())
 			s.Leave(call + 1)
 		}
+
 		require.True(t, s.Shrink())
 		require.Zero(t, cap(s.buffer))
 	}

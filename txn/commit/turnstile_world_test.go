@@ -73,12 +73,14 @@ func newWorld(choose func(int) int, broken func(*Turnstile)) *world {
 		broken(&g.Turnstile)
 		w.grains = append(w.grains, g)
 	}
+
 	n := 2 + choose(6)
 	ages := rand.New(rand.NewPCG(uint64(choose(1<<16)), 1)).Perm(n)
 	for i := range n {
 		k := &worker{name: fmt.Sprint("w", i), plain: choose(4) == 0, home: choose(len(w.grains)+1) - 1, seen: map[int]bool{}}
 		k.by = block(uint64(ages[i]+1), 1)
 		k.reads = choose(2) == 0
+
 		if k.plain {
 			k.home, k.by, k.pauses = -1, Holder{}, choose(3)
 			k.visits = []visit{{at: choose(len(w.grains))}}
@@ -87,8 +89,10 @@ func newWorld(choose func(int) int, broken func(*Turnstile)) *world {
 				k.visits = append(k.visits, visit{at: choose(len(w.grains)), touch: choose(4) > 0, depth: choose(3)})
 			}
 		}
+
 		w.workers = append(w.workers, k)
 	}
+
 	return w
 }
 
@@ -107,37 +111,48 @@ func (w *world) run() error {
 				ready = append(ready, k)
 			}
 		}
+
 		if !left {
 			for i, g := range w.grains {
 				if !g.Idle() {
 					w.failf("grain %d is not idle: %+v", i, g.Turnstile)
 				}
 			}
+
 			break
 		}
+
 		if len(ready) == 0 {
 			w.failf("deadlock:\n%s", w)
 			break
 		}
+
 		w.advance(ready[w.choose(len(ready))])
 	}
+
 	if w.step == 20_000 {
 		w.failf("no end:\n%s", w)
 	}
+
 	if len(w.errs) > 0 {
 		return fmt.Errorf("%s", strings.Join(w.errs, "\n"))
 	}
+
 	return nil
 }
 
 func (w *world) String() string {
 	var b strings.Builder
 	for i, g := range w.grains {
-		fmt.Fprintf(&b, "grain %d: turn of %d (%v) lock %v queue %d inside %d\n", i, g.turn.call, g.turn.holder.Attempt, g.lock.Attempt, len(g.queue), len(g.lockQueue))
+		fmt.Fprintf(&b, "grain %d: turn of %d (%v) lock %v queue %d inside %d\n", i,
+			g.turn.call, g.turn.holder.Attempt, g.lock.Attempt, len(g.queue), len(g.lockQueue))
 	}
+
 	for _, k := range w.workers {
-		fmt.Fprintf(&b, "%s %v done %v waits for %d wounded %v yielded %v at %d of %v: %+v\n", k.name, k.by.Attempt, k.done, k.waiting, k.wounded, k.yielded, k.next, k.visits, k.stack)
+		fmt.Fprintf(&b, "%s %v done %v waits for %d wounded %v yielded %v at %d of %v: %+v\n",
+			k.name, k.by.Attempt, k.done, k.waiting, k.wounded, k.yielded, k.next, k.visits, k.stack)
 	}
+
 	return b.String()
 }
 
@@ -159,10 +174,12 @@ func (w *world) advance(k *worker) {
 		if k.home >= 0 {
 			base = 1
 		}
+
 		if len(k.stack) > base+v.depth {
 			w.leave(k)
 			return
 		}
+
 		k.next++
 		w.call(k, v.at, v.touch, false)
 	}
@@ -177,10 +194,12 @@ func (w *world) call(k *worker, at int, touch, opener bool) {
 			within = o.call
 		}
 	}
+
 	by := k.by
 	if opener {
 		by = Holder{}
 	}
+
 	k.stack = append(k.stack, f)
 	k.seen[at] = true
 	w.enter(k, f, by, within)
@@ -195,9 +214,11 @@ func (w *world) enter(k *worker, f frame, by Holder, within CallID) {
 	} else {
 		granted, out = g.Arrive(f.call, by, within)
 	}
+
 	if !granted {
 		k.waiting = f.call
 	}
+
 	w.signals(f.at, out)
 	if granted {
 		w.entered(k, f.call)
@@ -217,11 +238,13 @@ func (w *world) pause(k *worker) {
 // own makes a turn that was shared one that a block can be opened in.
 func (w *world) own(k *worker, f *frame) {
 	w.gone(k, *f)
-	f.running, f.shared = false, false
+	f.running = false
+	f.shared = false
 	granted, out := w.grains[f.at].Alone(f.call)
 	if !granted {
 		k.waiting = f.call
 	}
+
 	w.signals(f.at, out)
 	if granted {
 		w.entered(k, f.call)
@@ -242,6 +265,7 @@ func (w *world) lock(k *worker) {
 	if !granted {
 		k.waiting = f.call
 	}
+
 	w.signals(f.at, out)
 	if granted {
 		w.locked(k, f)
@@ -253,7 +277,9 @@ func (w *world) locked(k *worker, f *frame) {
 	if g.owner != nil && g.owner != k {
 		w.failf("%s has the lock of grain %d, which %s holds", k.name, f.at, g.owner.name)
 	}
-	g.owner, f.locked = k, true
+
+	g.owner = k
+	f.locked = true
 }
 
 func (w *world) entered(k *worker, call CallID) {
@@ -261,12 +287,14 @@ func (w *world) entered(k *worker, call CallID) {
 	g := w.grains[f.at]
 	f.running = true
 	g.in[k]++
+
 	if !f.shared {
 		g.alone++
 	}
 	if len(g.in) > 1 && g.alone > 0 {
 		w.failf("%s runs in grain %d beside another", k.name, f.at)
 	}
+
 	if f.opener && f.shared {
 		w.own(k, f)
 	} else if f.opener {
@@ -280,12 +308,14 @@ func (k *worker) frame(call CallID) *frame {
 			return &k.stack[i]
 		}
 	}
+
 	return nil
 }
 
 func (w *world) gone(k *worker, f frame) {
 	if g := w.grains[f.at]; f.running {
-		if g.in[k]--; g.in[k] == 0 {
+		g.in[k]--
+		if g.in[k] == 0 {
 			delete(g.in, k)
 		}
 		if !f.shared {
@@ -298,6 +328,7 @@ func (w *world) leave(k *worker) {
 	f := k.stack[len(k.stack)-1]
 	k.stack = k.stack[:len(k.stack)-1]
 	w.gone(k, f)
+
 	if f.running {
 		w.signals(f.at, w.grains[f.at].Leave(f.call))
 	} else {
@@ -311,14 +342,17 @@ func (w *world) finish(k *worker) {
 		for at := range w.grains {
 			w.release(k, at)
 		}
+
 		if k.home >= 0 {
 			w.grains[k.home].CloseBlock(k.stack[0].call)
 		}
 	}
+
 	k.next = len(k.visits)
 	for len(k.stack) > 0 {
 		w.leave(k)
 	}
+
 	k.done = true
 }
 
@@ -337,17 +371,21 @@ func (w *world) abort(k *worker) {
 	if k.home >= 0 && k.frame(k.stack[0].call).running {
 		base = 1
 	}
+
 	leave := func() {
 		for len(k.stack) > base {
 			w.leave(k)
 		}
 	}
+
 	if w.choose(2) == 0 {
 		leave()
 	}
+
 	for at := range w.grains {
 		w.release(k, at)
 	}
+
 	leave()
 	if g := w.grains[w.choose(len(w.grains))]; k.seen[0] && g == w.grains[0] { // a straggler
 		w.calls++
@@ -356,18 +394,25 @@ func (w *world) abort(k *worker) {
 			w.failf("a straggler of %v was let in", k.by.Attempt)
 		}
 	}
+
 	k.by.Attempt.N++
-	k.next, k.waiting, k.wounded = 0, 0, false
+	k.next = 0
+	k.waiting = 0
+	k.wounded = false
+
 	if base == 1 {
 		f := &k.stack[0]
 		f.locked = false
 		w.gone(k, *f)
 		f.running = false
-		k.yielded, k.waiting = true, f.call
+		k.yielded = true
+		k.waiting = f.call
 		granted, out := w.grains[f.at].Yield(f.call, k.by)
 		w.signals(f.at, out)
+
 		if granted {
-			k.yielded, k.waiting = false, 0
+			k.yielded = false
+			k.waiting = 0
 			w.entered(k, f.call)
 		}
 	}
@@ -383,7 +428,9 @@ func (w *world) signals(at int, out []Signal) {
 				if k.waiting != s.Call {
 					continue
 				}
-				k.waiting, k.yielded = 0, false
+
+				k.waiting = 0
+				k.yielded = false
 				if f := k.frame(s.Call); !f.running {
 					w.entered(k, s.Call)
 				} else {
@@ -407,12 +454,14 @@ func (w *world) wound(a Attempt) {
 			oldest = false
 		}
 	}
+
 	for _, k := range w.workers {
 		if k.by.Attempt == a && !k.done {
 			if oldest {
 				w.failf("%s was wounded, and is the oldest", k.name)
 			}
-			k.wounded, k.wounds = true, k.wounds+1
+			k.wounded = true
+			k.wounds = k.wounds + 1
 		}
 	}
 }
@@ -421,11 +470,13 @@ func sound(*Turnstile) {}
 
 func TestRandomSchedulesOfTurnsAndLocks(t *testing.T) {
 	t.Parallel()
+
 	rapid.Check(t, func(t *rapid.T) {
 		seed := rapid.Uint64().Draw(t, "seed")
 		r := rand.New(rand.NewPCG(seed, 2))
 		require.NoError(t, newWorld(r.IntN, sound).run())
 	})
+
 	wounds := 0
 	for seed := range uint64(300) {
 		w := newWorld(rand.New(rand.NewPCG(seed, 3)).IntN, sound)
@@ -434,12 +485,14 @@ func TestRandomSchedulesOfTurnsAndLocks(t *testing.T) {
 			wounds += k.wounds
 		}
 	}
+
 	require.Greater(t, wounds, 100, "the schedules have no contention")
 }
 
 // Where turns do not count as held, some schedule never ends: the test above would see it.
 func TestRandomSchedulesSeeTurnsThatDoNotCount(t *testing.T) {
 	t.Parallel()
+
 	mutations.Need(t)
 	deadlocks := 0
 	for seed := range uint64(300) {
@@ -448,12 +501,14 @@ func TestRandomSchedulesSeeTurnsThatDoNotCount(t *testing.T) {
 			deadlocks++
 		}
 	}
+
 	require.Positive(t, deadlocks)
 }
 
 // Where calls that share a turn keep nobody from it, another runs beside them: the test above would see it.
 func TestRandomSchedulesSeeReadersThatDoNotCount(t *testing.T) {
 	t.Parallel()
+
 	beside := 0
 	for seed := range uint64(300) {
 		if err := newWorld(rand.New(rand.NewPCG(seed, 3)).IntN, func(t *Turnstile) { t.blindToReaders = true }).run(); err != nil {
@@ -461,5 +516,6 @@ func TestRandomSchedulesSeeReadersThatDoNotCount(t *testing.T) {
 			beside++
 		}
 	}
+
 	require.Positive(t, beside)
 }

@@ -39,7 +39,9 @@ func newUsages() *usages { return &usages{of: map[Owner]Usage{}, denied: map[Own
 func (u *usages) add(o Owner, devices, bytes int64) {
 	u.bytes += bytes
 	one := u.of[o]
-	if u.of[o] = (Usage{one.Devices + devices, one.Bytes + bytes}); u.of[o] == (Usage{}) {
+	u.of[o] = (Usage{one.Devices + devices, one.Bytes + bytes})
+
+	if u.of[o] == (Usage{}) {
 		delete(u.of, o)
 	}
 }
@@ -47,7 +49,8 @@ func (u *usages) add(o Owner, devices, bytes int64) {
 // charge counts bytes of receipts, and those of them that began with a refusal.
 func (u *usages) charge(o Owner, bytes, denied int64) {
 	u.add(o, 0, bytes)
-	if u.denied[o] += denied; u.denied[o] == 0 {
+	u.denied[o] += denied
+	if u.denied[o] == 0 {
 		delete(u.denied, o)
 	}
 }
@@ -70,25 +73,33 @@ func (l *Ledger) Usage(o Owner) (u Usage, all int64) {
 // the changes. If a change of that opening gets a receipt, the ledger forgets receipts of older openings, of at least so
 // many bytes.
 func (l *Ledger) Frees(in HandIn) (newest Opening, bytes int64) {
-	named, oldest := map[crdt.Actor]bool{}, int64(0)
+	named := map[crdt.Actor]bool{}
+	oldest := int64(0)
 	for _, c := range in.Changes {
 		if c.Opening.Device != in.Device {
 			continue
 		}
+
 		if len(named) == 0 {
-			newest, oldest = c.Opening, c.Opening.Born
+			newest = c.Opening
+			oldest = c.Opening.Born
 		} else if c.Opening.Born > newest.Born {
 			newest = c.Opening
 		}
-		named[c.Opening.Name], oldest = true, min(oldest, c.Opening.Born)
+
+		named[c.Opening.Name] = true
+		oldest = min(oldest, c.Opening.Born)
 	}
+
 	l.mu.RLock()
 	defer l.mu.RUnlock()
+
 	d, _ := l.devices.all.get(deviceKey{in.Owner, in.Device})
 	count := len(d.openings)
 	if d.find(newest.Name) < 0 {
 		count++
 	}
+
 	// This predicts devices.update, which drops the oldest openings while prunes says so. It stops at an opening that the
 	// hand-in names, or that is no older than one of those, because the hand-in itself may make that opening needed.
 	for i, o := range d.openings {
@@ -97,5 +108,6 @@ func (l *Ledger) Frees(in HandIn) (newest Opening, bytes int64) {
 		}
 		bytes += o.bytes
 	}
+
 	return newest, bytes
 }

@@ -17,16 +17,20 @@ func TestUsageFollowsDevicesAndReceipts(t *testing.T) {
 		require.Equal(t, Usage{devices, devices*DeviceSize + receipts*ReceiptSize(wordsID)}, usage)
 		require.Equal(t, usage.Bytes, all)
 	}
+
 	c.hand(c.open(1).add("one"))
 	has(1, 1)
+
 	for range 6 * keptOpenings {
 		c.hand(c.open(2).add("more"))
 	}
+
 	has(2, 1+keptOpenings)
 	last := c.open(3)
 	for until := c.now + int64(DeviceTime) + jumpTime; c.now <= until; c.now += jumpTime / 2 {
 		c.hand(last.make(crdt.SetOp[string]{}))
 	}
+
 	has(1, 1)
 	require.False(t, c.HasDevice(c.owner, 1))
 	require.True(t, c.HasDevice(c.owner, 3))
@@ -41,15 +45,18 @@ func (r *rig) register(o Owner, numbers int) {
 
 func TestACrowdPushesOutOnlyItsOwnNumbers(t *testing.T) {
 	t.Parallel()
+
 	r := newRig(Config{Clients: 256})
 	r.register(Blocks, 10)
 	r.register(OwnerOf("ada"), 4)
+
 	for range 20 {
 		r.register(OwnerOf("bob"), 50)
 		for _, c := range r.Excess(r.Ledger, KeptForOwner) {
 			r.do(c)
 		}
 	}
+
 	require.Equal(t, 192, r.outcomes.clients.len())
 	for n := range uint64(14) {
 		require.Equal(t, Committed, r.one(Inquire{ID: ID{n + 1, 1}}).Code)
@@ -58,6 +65,7 @@ func TestACrowdPushesOutOnlyItsOwnNumbers(t *testing.T) {
 
 func TestACrowdPushesOutOnlyItsOwnOutcomes(t *testing.T) {
 	t.Parallel()
+
 	r := newRig(Config{})
 	r.register(OwnerOf("ada"), 2)
 	r.register(Silos, 10)
@@ -65,6 +73,7 @@ func TestACrowdPushesOutOnlyItsOwnOutcomes(t *testing.T) {
 	excess := r.Excess(r.Ledger, 5*outcomeCost)
 	require.Len(t, excess, 95)
 	require.Equal(t, Confirm{Client: 13, UpTo: 1}, excess[0])
+
 	surplus := r.Surplus(r.Pos(), 64, 1<<20)
 	require.Len(t, surplus, 112-48)
 	require.Equal(t, Confirm{Client: 3, UpTo: 1}, surplus[0])
@@ -73,6 +82,7 @@ func TestACrowdPushesOutOnlyItsOwnOutcomes(t *testing.T) {
 
 func TestAQuestionFarAheadDisplaces(t *testing.T) {
 	t.Parallel()
+
 	r := newRig(Config{Window: 8})
 	r.register(Blocks, 1)
 	require.False(t, r.Displaces(ID{1, 8}))

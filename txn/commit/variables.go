@@ -73,11 +73,13 @@ func (v *variables) putOwn(id wire.ID, own []byte) {
 // ownedOf returns the variables of some kinds for which the ledger's actor keeps something, sorted. It looks at all.
 func (v *variables) ownedOf(kinds func(string) bool) (ids []wire.ID) {
 	defer v.own.release()
+
 	for id := range v.own.capture().all {
 		if kinds(id.Kind()) {
 			ids = append(ids, id)
 		}
 	}
+
 	slices.SortFunc(ids, compareID)
 	return ids
 }
@@ -90,6 +92,7 @@ func (v *variables) commit(e effects) {
 	if len(e.global) > 0 {
 		v.onGlobal(e.global)
 	}
+
 	if e.one {
 		if v.keepsOwn(e.delta.Variable, e.delta.Bytes) {
 			v.putOwn(e.delta.Variable, e.newOwn)
@@ -97,13 +100,16 @@ func (v *variables) commit(e effects) {
 		if len(e.delta.Bytes) > 0 {
 			v.publish(e.delta)
 		}
+
 		return
 	}
+
 	if len(e.own) > 0 {
 		for _, id := range slices.SortedFunc(maps.Keys(e.own), compareID) {
 			v.putOwn(id, e.own[id])
 		}
 	}
+
 	for _, d := range e.deltas {
 		v.publish(d)
 	}
@@ -139,6 +145,7 @@ func (v *variables) takeFresh() []Delta {
 	if cap(fresh) <= reusedDeltas {
 		v.fresh = fresh[:0]
 	}
+
 	return fresh
 }
 

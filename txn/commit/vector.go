@@ -34,6 +34,7 @@ func (v Vector) Of(origin crdt.Actor) uint64 {
 			return s.Number
 		}
 	}
+
 	return 0
 }
 
@@ -61,6 +62,7 @@ func (v Vector) With(more ...Serial) Vector {
 			v[i] = s
 		}
 	}
+
 	return v
 }
 
@@ -90,6 +92,7 @@ func (o *Origin) serial(number uint64) Serial {
 			break
 		}
 	}
+
 	return s
 }
 
@@ -107,7 +110,9 @@ func (o *Origin) advance(e GlobalEntry) {
 	if n := len(o.Eras); n == 0 || o.Eras[n-1].ID != e.Era {
 		o.Eras = append(slices.Clone(o.Eras[max(0, n+1-maxOriginEras):]), OriginEra{e.Era, o.Number})
 	}
-	if o.Number++; e.Erases {
+
+	o.Number++
+	if e.Erases {
 		o.Erasure = o.Number
 	}
 }

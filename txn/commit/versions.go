@@ -41,7 +41,8 @@ func (v *Versions) Unsettled() bool { return len(v.open) > 0 && (v.current.IsZer
 // Trust ends the wait that Unsettled asks for, when the outcomes have not come in time. If the current version is unknown or
 // a tentative deletion, the state must then be loaded again.
 func (v *Versions) Trust() {
-	if v.wary = 0; v.current.IsZero() {
+	v.wary = 0
+	if v.current.IsZero() {
 		v.Unknown()
 	}
 }
@@ -58,7 +59,12 @@ func (v *Versions) Loaded(version Attempt) (keep bool) {
 	if v.known {
 		return false
 	}
-	v.known, v.current, v.decided, v.open = true, version, version, v.open[:0]
+
+	v.known = true
+	v.current = version
+	v.decided = version
+	v.open = v.open[:0]
+
 	return true
 }
 
@@ -70,8 +76,11 @@ func (v *Versions) Submitted(a Attempt) (keep bool) {
 	if !v.known {
 		return false
 	}
-	v.current, v.wary = a, max(v.wary, 1)-1
+
+	v.current = a
+	v.wary = max(v.wary, 1) - 1
 	v.open = append(v.open, a)
+
 	return true
 }
 
@@ -91,8 +100,13 @@ func (v *Versions) Finished(a Attempt, committed, stale bool) (keep bool) {
 	case !committed && stale && v.known: // the ledger has a version that this activation does not know
 		v.known, v.current, v.wary = false, Attempt{}, tuning.Get().WaryVersions
 	}
+
 	return v.known
 }
 
 // Unknown forgets everything, as when a load or a fence has shown that another activation was at work.
-func (v *Versions) Unknown() { v.known, v.current, v.open = false, Attempt{}, v.open[:0] }
+func (v *Versions) Unknown() {
+	v.known = false
+	v.current = Attempt{}
+	v.open = v.open[:0]
+}

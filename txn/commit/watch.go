@@ -16,7 +16,10 @@ type watchers struct {
 	steps   []TrailStep // of the entry that is being applied, if there is a trail
 }
 
-func (w *watchers) setWatch(number uint32, f func(grain wire.ID)) { w.watched, w.watch = number, f }
+func (w *watchers) setWatch(number uint32, f func(grain wire.ID)) {
+	w.watched = number
+	w.watch = f
+}
 
 func (w *watchers) addWriter(f *func([]Write)) { w.writers = append(w.writers, f) }
 
@@ -60,6 +63,7 @@ func (l *Ledger) Watch(number uint32, f func(grain wire.ID)) {
 func (l *Ledger) WatchWrites(f func([]Write)) (cancel func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	l.watchers.addWriter(&f)
 	return func() {
 		l.mu.Lock()

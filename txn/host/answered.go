@@ -21,23 +21,28 @@ const remembered = 1 << 16
 func (a *answered) add(seq uint64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	upTo := a.upTo.Load()
 	if seq <= upTo {
 		return
 	}
+
 	for ; seq > upTo+remembered; upTo++ {
 		a.take(upTo + 1)
 	}
+
 	a.bits[seq%remembered/64] |= 1 << (seq % 64)
 	for a.take(upTo + 1) {
 		upTo++
 	}
+
 	a.upTo.Store(upTo)
 }
 
 // take says whether an id is answered, and forgets that. mu is held.
 func (a *answered) take(seq uint64) bool {
-	word, bit := &a.bits[seq%remembered/64], uint64(1)<<(seq%64)
+	word := &a.bits[seq%remembered/64]
+	bit := uint64(1) << (seq % 64)
 	was := *word&bit != 0
 	*word &^= bit
 	return was

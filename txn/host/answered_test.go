@@ -23,15 +23,18 @@ func TestAnsweredIDs(t *testing.T) {
 			if i%1000 == 0 { // shuffled a little
 				seq = i + 1 + rand.Uint64N(1000)
 			}
+
 			if rand.IntN(remembered/2) == 0 {
 				continue // never answered
 			}
+
 			a.add(seq)
 			known[seq] = true
 			upTo = max(upTo, seq-min(seq, remembered))
 			for known[upTo+1] {
 				upTo++
 			}
+
 			if a.upTo.Load() != upTo {
 				require.Equal(t, upTo, a.upTo.Load(), "after %d", seq)
 			}
@@ -54,8 +57,10 @@ func TestOutcomesAreForgottenOnceKnown(t *testing.T) {
 			if doubt && i == 250 {
 				continue
 			}
+
 			c.Answer(id)
 		}
+
 		left := d.ledger.Remembered()
 		require.NoError(t, c.End(ctx))
 		if doubt {
@@ -63,6 +68,7 @@ func TestOutcomesAreForgottenOnceKnown(t *testing.T) {
 			require.Equal(t, left, d.ledger.Remembered())
 			continue
 		}
+
 		require.Less(t, left, 1000)
 		require.Zero(t, d.ledger.Remembered())
 		_, err := c.propose(ctx, commit.Register{})

@@ -21,6 +21,7 @@ func (c *Coordinator) Status(a commit.Attempt) link.Notice {
 	if a.N == commit.AllAttempts && c.isOpen(a.ID) {
 		return link.Notice{Kind: link.NoticeRunning, Attempt: a}
 	}
+
 	c.mu.Lock()
 	r, runs := c.attempts[a]
 	var kind link.NoticeKind
@@ -29,12 +30,14 @@ func (c *Coordinator) Status(a commit.Attempt) link.Notice {
 		kind, over = c.ended.get(a)
 	}
 	c.mu.Unlock()
+
 	switch {
 	case over:
 		return link.Notice{Kind: kind, Attempt: a}
 	case !runs:
 		return link.Notice{Kind: link.NoticeLost, Attempt: a}
 	}
+
 	n := link.Notice{Kind: link.NoticeRunning, Attempt: a}
 	r.branch.With(func(b *commit.Block) {
 		// An attempt that has ended sends its own notice in a moment. Until then its function may still use the state.
@@ -42,6 +45,7 @@ func (c *Coordinator) Status(a commit.Attempt) link.Notice {
 			n.Kind = link.NoticeSubmitted
 		}
 	})
+
 	return n
 }
 
@@ -60,14 +64,17 @@ func (c *Coordinator) Wounded(from string, a commit.Attempt) {
 	c.mu.Lock()
 	r := c.attempts[a]
 	c.mu.Unlock()
+
 	stopped := false
 	if r != nil {
 		r.branch.With(func(b *commit.Block) { stopped = b.Wound(a) })
 	}
+
 	if stopped {
 		r.stop(commit.ErrWounded)
 		return
 	}
+
 	if n := c.Status(a); n.Kind != link.NoticeRunning && !c.faults.ignoreLateWounds.On() {
 		c.Tell(from, n)
 	}
@@ -87,6 +94,7 @@ func (c *Coordinator) Forgo(a commit.Attempt) {
 	if !c.Forgoes() {
 		return
 	}
+
 	go func() { // ends after the tuning OrderTime
 		ctx, cancel := context.WithTimeout(c.life, tuning.Get().OrderTime)
 		defer cancel()
@@ -121,15 +129,18 @@ func (c *Coordinator) outcome(ctx context.Context, id wire.BlockID, own bool) (w
 	if c.faults.guessOutcome.On() {
 		return wire.Aborted, nil
 	}
+
 	if !own {
 		if err := c.MayInquire(ctx, commit.ID(id)); err != nil {
 			return 0, err
 		}
 	}
+
 	r, err := c.inquireAs(ctx, commit.Inquire{ID: commit.ID(id)}, own)
 	if err != nil {
 		return 0, fmt.Errorf("asking for the outcome of atomic block %v: %w", id, err)
 	}
+
 	switch r.Code {
 	case commit.Committed:
 		return wire.Committed, nil
@@ -138,6 +149,7 @@ func (c *Coordinator) outcome(ctx context.Context, id wire.BlockID, own bool) (w
 	case commit.Forgotten:
 		return wire.Forgotten, nil
 	}
+
 	return 0, fmt.Errorf("asking for the outcome of atomic block %v: %s", id, r.Reason)
 }
 
@@ -186,6 +198,7 @@ func (c *Coordinator) Resume(ctx context.Context, root wire.BlockID, anew bool) 
 	if anew {
 		q.N = 1 // with any N but 0, a part of the call that has committed does not count as its outcome
 	}
+
 	r, err := c.inquire(ctx, q)
 	switch {
 	case err != nil:
@@ -200,5 +213,6 @@ func (c *Coordinator) Resume(ctx context.Context, root wire.BlockID, anew bool) 
 	case r.Code != commit.Aborted:
 		err = fmt.Errorf("the ledger does not tell the outcome of this call: %s: %w", r.Reason, wire.ErrUnknown)
 	}
+
 	return nil, r.Attempt.N, false, err
 }

@@ -59,25 +59,30 @@ func (b *batch) add(s save) bool {
 	if b.bytes+s.size() > batchBytes {
 		return false
 	}
+
 	// The saves of one slot share one read of its claim.
 	if read := (batchRead{b.number, s.claim.Version}); s.slot.read != read {
 		s.slot.read, b.reads = read, append(b.reads, s.claim)
 	}
+
 	b.reads = append(b.reads, s.record)
 	b.writes = append(b.writes, s.write)
 	b.bytes += s.size()
 	b.savers.Add(1)
+
 	return true
 }
 
 // wait returns false if ctx ends before the batch is done.
 func (b *batch) wait(ctx context.Context) bool {
 	defer b.savers.Done()
+
 	select {
 	case <-b.done:
 		return true
 	default:
 	}
+
 	select {
 	case <-b.done:
 		return true
@@ -106,6 +111,7 @@ func (q *batcher) write(ctx context.Context, c *Coordinator, s save) (commit.Att
 			return b.version, b.err
 		}
 	}
+
 	return c.Write(ctx, []commit.Read{s.claim, s.record}, []commit.Write{s.write})
 }
 
@@ -120,9 +126,11 @@ func inDoubt(err error) bool {
 func (q *batcher) join(c *Coordinator, s save) *batch {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	if n := len(q.waiting); n > 0 && q.waiting[n-1].add(s) {
 		return q.waiting[n-1]
 	}
+
 	q.made++
 	b := &batch{number: q.made, reads: make([]commit.Read, 0, 2*q.usual), writes: make([]commit.Write, 0, q.usual)}
 	b.done = make(chan struct{})
@@ -132,6 +140,7 @@ func (q *batcher) join(c *Coordinator, s save) *batch {
 		q.senders++
 		go q.send(c)
 	}
+
 	return b
 }
 
@@ -150,12 +159,15 @@ func (q *batcher) next() *batch {
 	runtime.Gosched() // grains that the last batch has woken may save again
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	if len(q.waiting) == 0 {
 		q.senders--
 		return nil
 	}
+
 	b := q.waiting[0]
 	q.waiting[0], q.waiting = nil, q.waiting[1:]
 	q.usual = max(len(b.writes), q.usual*7/8)
+
 	return b
 }

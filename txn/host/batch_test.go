@@ -22,6 +22,7 @@ func (f *follower) distant(t *testing.T) *States {
 		time.Sleep(time.Second)
 		return f.do(ctx, r)
 	}
+
 	return s
 }
 
@@ -29,7 +30,8 @@ func TestSavesShareEntriesAndFailAlone(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		f := newFollower()
-		s, fields := f.distant(t), []state.Field{{Number: 1}}
+		s := f.distant(t)
+		fields := []state.Field{{Number: 1}}
 		const grains, slots = 40, 4
 		owner := func(i int, token uint64) state.Owner {
 			return state.Owner{Grain: statetest.ID(fmt.Sprint(i)), Slot: i % slots, Token: token}
@@ -38,6 +40,7 @@ func TestSavesShareEntriesAndFailAlone(t *testing.T) {
 			_, err := s.Load(t.Context(), owner(i, 1), fields)
 			require.NoError(t, err)
 		}
+
 		var versions [grains]string
 		saveAll := func(value string) (errs [grains]error) {
 			var all sync.WaitGroup
@@ -46,9 +49,11 @@ func TestSavesShareEntriesAndFailAlone(t *testing.T) {
 					versions[i], errs[i] = s.Save(t.Context(), owner(i, 1), fields[0], state.Record{Version: versions[i], Value: []byte(value)})
 				})
 			}
+
 			all.Wait()
 			return errs
 		}
+
 		before := len(f.log)
 		require.Zero(t, saveAll("first"))
 		require.LessOrEqual(t, len(f.log)-before, 2)
@@ -56,11 +61,15 @@ func TestSavesShareEntriesAndFailAlone(t *testing.T) {
 		successor := f.states(t, 2)
 		_, err := successor.Load(t.Context(), owner(0, 2), fields)
 		require.NoError(t, err)
+
 		for i, err := range saveAll("second") {
-			value, fate := "second", error(nil)
+			value := "second"
+			var fate error
 			if i%slots == 0 {
-				value, fate = "first", state.ErrFenced
+				value = "first"
+				fate = state.ErrFenced
 			}
+
 			require.ErrorIs(t, err, fate)
 			found, err := successor.Load(t.Context(), owner(i, 2), fields)
 			require.NoError(t, err)
@@ -74,11 +83,15 @@ func TestAnAbandonedSaveDoesNotLandLate(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		f := newFollower()
-		s, by, fields := f.distant(t), state.Owner{Grain: statetest.ID("a"), Token: 1}, []state.Field{{Number: 1}}
+		s := f.distant(t)
+		by := state.Owner{Grain: statetest.ID("a"), Token: 1}
+		fields := []state.Field{{Number: 1}}
 		_, err := s.Load(t.Context(), by, fields)
 		require.NoError(t, err)
+
 		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 		defer cancel()
+
 		_, err = s.Save(ctx, by, fields[0], state.Record{Value: []byte("late")})
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 		loaded, err := s.Load(t.Context(), by, fields)

@@ -17,12 +17,14 @@ import (
 func TestBlocksAreAsOldAsTheLeaderSays(t *testing.T) {
 	t.Parallel()
 	mutations.Need(t)
+
 	for _, wrong := range []time.Duration{0, -time.Hour, 3 * time.Hour} {
 		off := func(f faults) (off time.Duration) {
 			synctest.Test(t, func(t *testing.T) {
 				c, d := coordinator(t, f)
 				d.slow = 10 * time.Millisecond
 				c.Now = func() time.Time { return time.Now().Add(wrong) }
+
 				for range 3 {
 					began := time.Now()
 					require.NoError(t, c.Atomic(t.Context(), wire.Closure{Run: func(ctx context.Context) error {
@@ -31,6 +33,7 @@ func TestBlocksAreAsOldAsTheLeaderSays(t *testing.T) {
 					}}, nil))
 				}
 			})
+
 			return off
 		}
 		require.LessOrEqual(t, off(faults{}).Abs(), 20*time.Millisecond)

@@ -44,6 +44,7 @@ func (c *contention) roll() {
 	if length < contentionWindow {
 		return
 	}
+
 	c.began = time.Now()
 	for kind, w := range c.kinds {
 		if 2*w.later < w.first || float64(w.later) < contentionRate*length.Seconds() {
@@ -66,9 +67,11 @@ func noteRetry(x *execution) {
 		}
 	}
 	x.blockMu.Unlock()
+
 	c := &x.counts.contention
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	c.roll()
 	for _, kind := range kinds {
 		if c.kinds == nil {
@@ -77,6 +80,7 @@ func noteRetry(x *execution) {
 		if c.kinds[kind] == nil {
 			c.kinds[kind] = &wounds{since: c.began}
 		}
+
 		if x.tries == 1 {
 			c.kinds[kind].first++
 		} else {
@@ -90,11 +94,13 @@ func Examine(c *Coordinator, f *wire.Findings) {
 	counted := &c.counts.contention
 	counted.mu.Lock()
 	defer counted.mu.Unlock()
+
 	counted.roll()
 	for kind, w := range counted.kinds {
 		if c.Placement == nil || counted.began.Sub(w.since) < contentionAfter {
 			continue
 		}
+
 		f.Trouble(wire.Trouble{
 			Area: wire.AreaTransaction, Name: kind, What: "its transactions keep aborting each other", Since: w.since,
 			Next:  c.Placement.Advice(kind),

@@ -129,10 +129,12 @@ func New(c Config) *Coordinator {
 	if c.Committed == nil {
 		c.Committed = func(wire.ID, uint64) {}
 	}
+
 	co := &Coordinator{Config: c, attempts: map[commit.Attempt]*running{}}
 	if c.Silo {
 		co.calls.owner, co.blocks.owner = commit.Silos, commit.Blocks
 	}
+
 	co.faults.guessOutcome = mutations.Outcome.Switch()
 	co.life, co.cancel = context.WithCancel(context.Background())
 	return co
@@ -161,11 +163,17 @@ func (c *Coordinator) append(ctx context.Context, cmd commit.Command, beside ...
 	if c.routes() {
 		reply, err = c.route(ctx, append([]commit.Command{cmd}, beside...))
 	} else {
-		reply, err = c.Leader.Do(ctx, &link.LeaderRequest{Op: link.OpPropose, Entry: commit.EncodeEntry(append([]commit.Command{cmd}, beside...)...), Locked: isOrdered(cmd)})
+		reply, err = c.Leader.Do(ctx, &link.LeaderRequest{
+			Op:     link.OpPropose,
+			Entry:  commit.EncodeEntry(append([]commit.Command{cmd}, beside...)...),
+			Locked: isOrdered(cmd),
+		})
 	}
+
 	if err != nil {
 		return commit.Result{}, 0, err
 	}
+
 	return c.result(sent, reply, 1+len(beside))
 }
 
@@ -175,14 +183,17 @@ func (c *Coordinator) result(sent time.Time, reply *link.LeaderReply, commands i
 	if !c.faults.ownClock.On() {
 		c.clock.observe(sent, reply.Now, c.Now())
 	}
+
 	var room [2]commit.Result
 	rs, err := commit.AppendResults(room[:0], reply.Result)
 	if err == nil && len(rs) != commands {
 		err = fmt.Errorf("%d results of %d commands", len(rs), commands)
 	}
+
 	if err != nil {
 		return commit.Result{}, 0, fmt.Errorf("%w: %w", wire.ErrUnknown, err)
 	}
+
 	raise(&c.decided, reply.Applied)
 	return rs[0], reply.Applied, nil
 }
@@ -239,17 +250,21 @@ func runTransaction(ctx context.Context, c *Coordinator, cl wire.Closure, opener
 func (x *execution) execute(ctx context.Context) error {
 	became := &x.counts.aborted
 	defer func() { became.Add(1) }()
+
 	if x.cl.ReadOnly && x.Format() < checksFormat { // an older silo would neither check reads nor refuse changes
 		return fmt.Errorf("txn.ReadAtomic: %w", ErrNoChecks)
 	}
+
 	for {
 		memory := x.first.nextMemory()
 		ticket, err := x.queue(ctx, &memory.ticket)
 		if err != nil {
 			return fmt.Errorf("atomic block %v, before try %d: %w: %w", x.id, x.tries+1, wire.ErrAborted, wire.MarkEnded(ctx, err))
 		}
+
 		v := x.attempt(ctx, memory, ticket)
 		observe(x, ticket)
+
 		switch v.Action {
 		case commit.Answer:
 			became = &x.counts.committed
@@ -257,6 +272,7 @@ func (x *execution) execute(ctx context.Context) error {
 				x.ending = x.submitted
 				return nil
 			}
+
 			x.ending.Committed = true
 			return x.answered(v)
 		case commit.InDoubt:
@@ -267,12 +283,15 @@ func (x *execution) execute(ctx context.Context) error {
 			if x.failed != nil { // the function's own error
 				return wire.Undone(x.failed)
 			}
+
 			// If only its id was at fault, the block goes on under a new one.
 			if x.renew(ctx, v.Err) {
 				break
 			}
+
 			return fmt.Errorf("atomic block %v: %w: %w", x.id, wire.ErrAborted, wire.MarkEnded(ctx, v.Err))
 		}
+
 		if err := x.again(ctx, v); err != nil {
 			return err
 		}
@@ -344,6 +363,7 @@ func (c *Coordinator) begin(ctx context.Context, cl wire.Closure, opener host.Op
 	if opener != nil && cl.Plan != nil {
 		x.planner = opener.Planner(cl.Plan)
 	}
+
 	x.expectsNoChange = cl.ReadOnly || root.ReadOnly
 	x.needsEntry = !tuning.Get().AskReads
 	var before uint32
@@ -355,6 +375,7 @@ func (c *Coordinator) begin(ctx context.Context, cl wire.Closure, opener host.Op
 		x.hasCallID = true
 		x.keepsReply = !root.NoReply
 		x.upTo = root.Answered
+
 		if !root.Within.IsZero() {
 			x.call = lastAttemptOf(root.Within.ID, root.Within.N)
 		}
@@ -364,6 +385,7 @@ func (c *Coordinator) begin(ctx context.Context, cl wire.Closure, opener host.Op
 			x.callSilo = silo
 		}
 	}
+
 	if !x.hasCallID {
 		s, err := c.number(ctx, c.ofBlocks())
 		if err != nil {
@@ -371,6 +393,7 @@ func (c *Coordinator) begin(ctx context.Context, cl wire.Closure, opener host.Op
 		}
 		x.id = s.next()
 	}
+
 	ts := commit.Timestamp{Time: c.clock.at(c.Now().Add(-host.HeadStart(ctx))), Client: x.id.Client, Seq: x.id.Seq}
 	x.block = x.first.block.Init(x.id, ts, before)
 	return x, nil
@@ -381,15 +404,20 @@ func (c *Coordinator) begin(ctx context.Context, cl wire.Closure, opener host.Op
 // is valid. Otherwise the attempt is abandoned, and the block runs again unless the caller's context has ended, or the
 // function has failed and another attempt would be doomed too.
 func (x *execution) attempt(ctx context.Context, memory *attemptMemory, ticket *serialTicket) commit.Verdict {
-	x.failed, x.ticket = nil, ticket
+	x.failed = nil
+	x.ticket = ticket
 	defer x.leaveSerializer(false) // if the function panics
+
 	told, away := x.enter(ctx)
 	x.blockMu.Lock()
 	branch := memory.branch.InitRoot(x.block, x.Addr, &x.blockMu)
 	x.blockMu.Unlock()
-	if branch.After = x.after; !x.Late() { // without late decisions, replicas first apply this coordinator's earlier blocks
+
+	branch.After = x.after
+	if !x.Late() { // without late decisions, replicas first apply this coordinator's earlier blocks
 		branch.After = max(branch.After, x.changed.Load())
 	}
+
 	branch.Mode, branch.Copies = x.mode(), x.copies
 	if x.planned && x.tries == 0 && x.mayReleaseEarly() {
 		branch.PassOwn = x.planner.PassOwn
@@ -397,26 +425,33 @@ func (x *execution) attempt(ctx context.Context, memory *attemptMemory, ticket *
 	if ticket != nil {
 		branch.Lane = ticket
 	}
+
 	name := branch.Holder.Attempt
 	inside, stop := x.attemptContext(ctx)
 	defer stop(nil)
-	memory.running.branch, memory.running.stop = branch, stop
+
+	memory.running.branch = branch
+	memory.running.stop = stop
 	x.mu.Lock()
 	x.attempts[name] = &memory.running
 	x.mu.Unlock()
+
 	if away { // enter has given up the opener's turn
 		defer func() { _ = x.planner.Back(ctx, commit.Holder{}) }() // the turn checks its right again before it goes on
 		if err := x.await(inside, branch, told); err != nil {
 			return x.abandon(branch, err)
 		}
 	}
+
 	if x.opener != nil {
 		x.opener.Open(branch)
 	}
+
 	err := x.run(branch.Enter(inside), branch)
 	unfinished := branch.Close()
 	doom := branch.Err()
 	final := x.cancellations.FinalError(err, doom)
+
 	// Another attempt would repeat what the program has brought about itself. So that counts as an error of the function.
 	switch {
 	case errors.Is(doom, wire.ErrUnfinishedCall):
@@ -433,29 +468,36 @@ func (x *execution) attempt(ctx context.Context, memory *attemptMemory, ticket *
 	if doom != nil {
 		x.prepareAfterDoom(branch, doom)
 	}
+
 	if err == nil && doom == nil && ctx.Err() == nil {
 		return x.submit(inside, branch, &memory.proposal)
 	}
+
 	if doom != nil { // abandon releases the locks before the next attempt gets the serializer
 		defer x.leaveSerializer(errors.Is(doom, commit.ErrWounded))
 	} else {
 		x.leaveSerializer(false)
 	}
+
 	if ctx.Err() != nil {
 		return x.abandon(branch, fmt.Errorf("the caller's context ended: %w", context.Cause(ctx)))
 	}
+
 	if doom == nil {
 		// The function refused. What it has read may be what another block has not committed yet, or
 		// never will: an answer is given only if it was true.
-		if doom = x.validate(ctx, branch); doom == nil {
+		doom = x.validate(ctx, branch)
+		if doom == nil {
 			x.failed = err
 			return x.abandon(branch, err)
 		}
 	}
+
 	if err != nil && !isRetryable(doom) {
 		x.failed = err
 		return x.abandon(branch, err)
 	}
+
 	return checkTakeover(ctx, x, x.abandon(branch, nil))
 }
 
@@ -476,6 +518,7 @@ func (x *execution) run(ctx context.Context, branch *link.Branch) error {
 			x.abandon(branch, errPanicked)
 		}
 	}()
+
 	err := x.cl.Run(ctx)
 	returned = true
 	return err
@@ -490,6 +533,7 @@ func isRetryable(doom error) bool {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -502,9 +546,11 @@ func (x *execution) abandon(branch *link.Branch, err error) (v commit.Verdict) {
 			v.Err = commit.ErrWounded
 		}
 	})
+
 	if x.opener != nil {
 		x.opener.Close(branch)
 	}
+
 	x.end(branch, link.Notice{Kind: link.NoticeAborted, Attempt: branch.Holder.Attempt, Stale: x.stale})
 	x.stale = nil
 	return v
@@ -552,6 +598,7 @@ func (x *execution) again(ctx context.Context, v commit.Verdict) error {
 			return over(context.Cause(ctx))
 		}
 	}
+
 	x.takeCut(ctx)
 	x.blockMu.Lock()
 	if x.block.Phase() == commit.Ended { // else it has another id now
@@ -559,9 +606,11 @@ func (x *execution) again(ctx context.Context, v commit.Verdict) error {
 	}
 	next := x.block.Holder()
 	x.blockMu.Unlock()
+
 	if x.cut != nil {
 		next.Need = commit.AwaitsTurn // an attempt that reads a cut takes no lock, so it waits for the turn and wounds nobody
 	}
+
 	if x.usesSerializer() && x.serializer.isOn() {
 		x.yieldFor = next
 	} else if x.opener != nil {
@@ -569,8 +618,10 @@ func (x *execution) again(ctx context.Context, v commit.Verdict) error {
 			return over(err)
 		}
 	}
+
 	if ctx.Err() != nil {
 		return over(context.Cause(ctx))
 	}
+
 	return nil
 }

@@ -40,6 +40,7 @@ func (d *fakeLedger) do(_ context.Context, r *link.LeaderRequest) *link.LeaderRe
 		d.pos++
 		return &link.LeaderReply{Status: link.LeaderOK, Result: d.ledger.Apply(d.pos, r.Entry), Now: time.Now().UnixNano()}
 	}
+
 	switch r.Op {
 	case link.OpPropose:
 		if cmds, err := commit.DecodeEntry(r.Entry); err == nil && d.answer != nil {
@@ -49,6 +50,7 @@ func (d *fakeLedger) do(_ context.Context, r *link.LeaderRequest) *link.LeaderRe
 	case link.OpValidate:
 		return &link.LeaderReply{Status: link.LeaderOK, Stale: d.ledger.Validate(r.Reads)}
 	}
+
 	return &link.LeaderReply{Status: link.LeaderRefused}
 }
 
@@ -56,8 +58,14 @@ func coordinator(t *testing.T, f faults) (*Coordinator, *fakeLedger) {
 	d := &fakeLedger{ledger: commit.NewLedger(commit.Config{})}
 	c := New(Config{
 		Addr: "here", Logger: slog.New(slog.DiscardHandler), Tell: func(string, link.Notice) {},
-		Leader: &link.Leader{Peers: link.Peers{Views: &view.Holder{}}, Self: "silo", Local: d.do, Hint: func() (link.LeaderAt, bool) { return link.LeaderAt{ID: "silo"}, true }},
+		Leader: &link.Leader{
+			Peers: link.Peers{Views: &view.Holder{}},
+			Self:  "silo",
+			Local: d.do,
+			Hint:  func() (link.LeaderAt, bool) { return link.LeaderAt{ID: "silo"}, true },
+		},
 	})
+
 	c.faults = f
 	t.Cleanup(c.Stop)
 	return c, d
@@ -81,6 +89,7 @@ func writeAt(grain string, ran *int, value string) wire.Closure {
 				Participant: commit.Participant{Node: "here", Grain: key.Grain, Activation: 1}, Revision: 1,
 				Reads: []commit.Read{{Key: key}}, Writes: []commit.Write{{Key: key, Value: []byte(value)}},
 			})
+
 			return nil
 		},
 		Encode:  func(any) ([]byte, bool) { return []byte("reply of " + value), true },
@@ -107,6 +116,7 @@ func (o *turn) Yield(commit.Holder) error { return nil }
 // no failure.
 func TestALostAnswerIsNoFailure(t *testing.T) {
 	t.Parallel()
+
 	mutations.Need(t)
 	run := func(f faults) (ran int, err error) {
 		c, d := coordinator(t, f)
@@ -117,12 +127,15 @@ func TestALostAnswerIsNoFailure(t *testing.T) {
 			}
 			return reply
 		}
+
 		err = c.Atomic(bounded(t, 10*time.Second), write(&ran, "v"), nil)
 		return ran, err
 	}
+
 	ran, err := run(faults{})
 	require.NoError(t, err)
 	require.Equal(t, 1, ran)
+
 	_, err = run(faults{loseIsAborted: true})
 	require.Error(t, err, "nothing notices that a committed block was taken as aborted")
 }
@@ -139,12 +152,15 @@ func TestARefusedQuestionIsNoOutcome(t *testing.T) {
 				apply()
 				return &link.LeaderReply{Status: link.LeaderInDoubt, Detail: "leadership lost while committing"}
 			case commit.Inquire:
-				if asked++; asked <= 2 {
+				asked++
+				if asked <= 2 {
 					return &link.LeaderReply{Status: refusal, Detail: "as asked"}
 				}
 			}
+
 			return apply()
 		}
+
 		var ran int
 		require.NoError(t, c.Atomic(bounded(t, 10*time.Second), write(&ran, "v"), nil), "refused with %v", refusal)
 		require.Equal(t, 1, ran)
@@ -155,6 +171,7 @@ func TestARefusedQuestionIsNoOutcome(t *testing.T) {
 // recorded first: the entry that comes late is refused.
 func TestAskingForWhatIsStillOnItsWay(t *testing.T) {
 	t.Parallel()
+
 	mutations.Need(t)
 	run := func(f faults) (said wire.Outcome, committed bool) {
 		c, d := coordinator(t, f)
@@ -166,6 +183,7 @@ func TestAskingForWhatIsStillOnItsWay(t *testing.T) {
 			}
 			return apply()
 		}
+
 		ctx, cancel := context.WithCancel(bounded(t, 10*time.Second))
 		done := make(chan error, 1)
 		var ran int
@@ -174,16 +192,20 @@ func TestAskingForWhatIsStillOnItsWay(t *testing.T) {
 		cancel()
 		var doubt *wire.InDoubt
 		require.ErrorAs(t, <-done, &doubt)
+
 		said, err := c.Outcome(bounded(t, 10*time.Second), doubt.ID)
 		require.NoError(t, err)
 		close(let)
 		c.settle.Wait()
 		_, _, committed = d.ledger.Get(commit.StateKey{Grain: wire.NewID("k", "x"), State: 1})
+
 		return said, committed
 	}
+
 	said, committed := run(faults{})
 	require.Equal(t, wire.Aborted, said)
 	require.False(t, committed)
+
 	_, committed = run(faults{guessOutcome: true})
 	require.True(t, committed, "nothing notices that a block committed after it was called aborted")
 }
@@ -191,6 +213,7 @@ func TestAskingForWhatIsStillOnItsWay(t *testing.T) {
 // What no log has ever taken is aborted, and not in doubt.
 func TestWhatWasNeverTakenIsAborted(t *testing.T) {
 	t.Parallel()
+
 	mutations.Need(t)
 	run := func(f faults) error {
 		c, d := coordinator(t, f)
@@ -200,6 +223,7 @@ func TestWhatWasNeverTakenIsAborted(t *testing.T) {
 			return &link.LeaderReply{Status: link.LeaderElsewhere, Detail: "no leader"}
 		}
 		var ran int
+
 		return c.Atomic(bounded(t, 10*time.Second), write(&ran, "v"), nil)
 	}
 	require.ErrorIs(t, run(faults{}), wire.ErrAborted)
@@ -209,6 +233,7 @@ func TestWhatWasNeverTakenIsAborted(t *testing.T) {
 // A function that fails because a silo did not serve it now says that the block had no effect, and may be run again.
 func TestAFunctionWhoseCallWasNotExecuted(t *testing.T) {
 	t.Parallel()
+
 	c, _ := coordinator(t, faults{})
 	run := func(err error) error {
 		return c.Atomic(bounded(t, 10*time.Second), wire.Closure{Run: func(context.Context) error { return err }}, nil)
@@ -222,10 +247,18 @@ func TestAFunctionWhoseCallWasNotExecuted(t *testing.T) {
 		require.ErrorIs(t, err, passing)
 		require.EqualError(t, err, call(passing).Error())
 	}
+
 	own := errors.New("no bottle left")
-	for _, lasting := range []error{own, call(wire.ErrNoSuchKind), call(wire.ErrNoSuchMethod), call(wire.ErrOneWayInBlock), fmt.Errorf("%w: %w", wire.ErrTooLarge, wire.ErrNotExecuted)} {
+	for _, lasting := range []error{
+		own,
+		call(wire.ErrNoSuchKind),
+		call(wire.ErrNoSuchMethod),
+		call(wire.ErrOneWayInBlock),
+		fmt.Errorf("%w: %w", wire.ErrTooLarge, wire.ErrNotExecuted),
+	} {
 		require.Equal(t, lasting, run(lasting))
 	}
+
 	circle := &wrapping{}
 	circle.err = circle
 	require.Same(t, circle, run(circle), "an error that wraps itself")
@@ -280,6 +313,7 @@ func TestRetries(t *testing.T) {
 // A function that panics, or ends its goroutine, ends its block.
 func TestABlockWhoseFunctionPanics(t *testing.T) {
 	t.Parallel()
+
 	mutations.Need(t)
 	runs := func(f faults) bool {
 		c, _ := coordinator(t, f)
@@ -290,6 +324,7 @@ func TestABlockWhoseFunctionPanics(t *testing.T) {
 				panic("as asked")
 			}}, nil)
 		})
+
 		return c.Status(name).Kind == link.NoticeRunning
 	}
 	require.False(t, runs(faults{}))
@@ -299,6 +334,7 @@ func TestABlockWhoseFunctionPanics(t *testing.T) {
 // A block whose value cannot be encoded leaves nothing behind, least of all its locks.
 func TestABlockWhoseValueCannotBeEncoded(t *testing.T) {
 	t.Parallel()
+
 	c, d := coordinator(t, faults{})
 	ctx := bounded(t, 10*time.Second)
 	var ran int
@@ -309,13 +345,19 @@ func TestABlockWhoseValueCannotBeEncoded(t *testing.T) {
 		name = link.BranchOf(wire.BlockOf(ctx)).Holder.Attempt
 		return inner(ctx)
 	}
-	block.Encode = func(any) ([]byte, bool) { wire.Nest(1001, "Circle"); return nil, true }
+
+	block.Encode = func(any) ([]byte, bool) {
+		wire.Nest(1001, "Circle")
+		return nil, true
+	}
+
 	require.ErrorIs(t, c.Atomic(ctx, block, &turn{id: c.NextCall(ctx)}), wire.ErrTooLarge)
 	require.Equal(t, link.NoticeAborted, c.Status(name).Kind)
 
 	block.Encode = func(any) ([]byte, bool) { panic("as asked") }
 	require.PanicsWithValue(t, "as asked", func() { _ = c.Atomic(ctx, block, &turn{id: c.NextCall(ctx)}) })
 	require.Equal(t, link.NoticeAborted, c.Status(name).Kind)
+
 	_, _, committed := d.ledger.Get(commit.StateKey{Grain: wire.NewID("k", "x"), State: 1})
 	require.False(t, committed)
 }
@@ -323,15 +365,21 @@ func TestABlockWhoseValueCannotBeEncoded(t *testing.T) {
 // A context that has ended before the submission ends the block: it is aborted.
 func TestCancelledBeforeSubmission(t *testing.T) {
 	t.Parallel()
+
 	c, d := coordinator(t, faults{})
 	ctx, cancel := context.WithCancel(bounded(t, 10*time.Second))
 	var ran int
 	block := write(&ran, "v")
 	inner := block.Run
-	block.Run = func(ctx context.Context) error { cancel(); return inner(ctx) }
+	block.Run = func(ctx context.Context) error {
+		cancel()
+		return inner(ctx)
+	}
+
 	err := c.Atomic(ctx, block, nil)
 	require.ErrorIs(t, err, wire.ErrAborted)
 	require.True(t, errors.Is(err, context.Canceled))
+
 	_, _, committed := d.ledger.Get(commit.StateKey{Grain: wire.NewID("k", "x"), State: 1})
 	require.False(t, committed)
 }
@@ -349,11 +397,13 @@ func TestCallsDoNotWaitForTheLog(t *testing.T) {
 			}
 			return apply(ctx, r)
 		}
+
 		ctx := bounded(t, time.Minute)
 		start := time.Now()
 		require.True(t, c.NextCall(ctx).IsZero())
 		require.True(t, c.NextCall(ctx).IsZero())
 		require.LessOrEqual(t, time.Since(start), tuning.Get().RegisterTime)
+
 		lost = false
 		time.Sleep(tuning.Get().RegisterTime)
 		require.False(t, c.NextCall(ctx).IsZero())
@@ -370,6 +420,7 @@ func TestQuestionsThatAreRepeatedPause(t *testing.T) {
 			asked++
 			return &link.LeaderReply{Status: link.LeaderInDoubt}
 		}
+
 		_, err := c.Outcome(bounded(t, 10*time.Second), wire.BlockID{Client: 1, Seq: 1})
 		require.ErrorIs(t, err, wire.ErrUnknown)
 		require.Less(t, asked, 200)
@@ -379,6 +430,7 @@ func TestQuestionsThatAreRepeatedPause(t *testing.T) {
 // Who wounds an attempt that is over is told its outcome: a late call may have taken something there.
 func TestAWoundOfWhatIsOver(t *testing.T) {
 	t.Parallel()
+
 	mutations.Need(t)
 	told := func(f faults) (all []link.Notice) {
 		c, _ := coordinator(t, f)
@@ -387,10 +439,12 @@ func TestAWoundOfWhatIsOver(t *testing.T) {
 			name = link.BranchOf(wire.BlockOf(ctx)).Holder.Attempt
 			return nil
 		}}, nil))
+
 		c.Tell = func(addr string, n link.Notice) {
 			require.Equal(t, "there", addr)
 			all = append(all, n)
 		}
+
 		c.Wounded("there", name)
 		return all
 	}
@@ -401,6 +455,7 @@ func TestAWoundOfWhatIsOver(t *testing.T) {
 // A participant that has missed which of its states were stale must load all of them again.
 func TestAStaleAttemptIsAnsweredAsLost(t *testing.T) {
 	t.Parallel()
+
 	c, _ := coordinator(t, faults{})
 	ctx := bounded(t, 10*time.Second)
 	var ran int
@@ -409,11 +464,13 @@ func TestAStaleAttemptIsAnsweredAsLost(t *testing.T) {
 	var attempts []commit.Attempt
 	stale := block.Run
 	block.Run = func(ctx context.Context) error {
-		if attempts = append(attempts, link.BranchOf(wire.BlockOf(ctx)).Holder.Attempt); len(attempts) == 1 {
+		attempts = append(attempts, link.BranchOf(wire.BlockOf(ctx)).Holder.Attempt)
+		if len(attempts) == 1 {
 			return stale(ctx)
 		}
 		return nil
 	}
+
 	require.NoError(t, c.Atomic(ctx, block, nil))
 	require.Len(t, attempts, 2)
 	require.Equal(t, link.NoticeLost, c.Status(attempts[0]).Kind)
@@ -431,10 +488,12 @@ func TestParticipantsLoadAgainAfterASecondStaleValidation(t *testing.T) {
 		var has commit.Attempt // the participant has missed that write
 		var stale []int
 		c.Tell = func(_ string, n link.Notice) {
-			if stale = append(stale, len(n.Stale)); len(n.Stale) > 0 && n.Stale[0].Key == key {
+			stale = append(stale, len(n.Stale))
+			if len(n.Stale) > 0 && n.Stale[0].Key == key {
 				has, _, _ = d.ledger.Get(key)
 			}
 		}
+
 		refusal := errors.New("no")
 		err := c.Atomic(ctx, wire.Closure{Run: func(ctx context.Context) error {
 			link.BranchOf(wire.BlockOf(ctx)).Merge(commit.Record{
@@ -450,6 +509,7 @@ func TestParticipantsLoadAgainAfterASecondStaleValidation(t *testing.T) {
 
 func TestReadAtomicIsRefusedBesideOlderSilos(t *testing.T) {
 	t.Parallel()
+
 	c, _ := coordinator(t, faults{})
 	ran := 0
 	block := write(&ran, "x")
@@ -482,6 +542,7 @@ func TestNoGoroutineJoinsThoseThatStopWaitsFor(t *testing.T) {
 			<-c.life.Done()
 			c.settle.Go(func() { time.Sleep(time.Minute) })
 		}()
+
 		c.Stop()
 		require.Equal(t, time.Second, time.Since(began))
 		time.Sleep(time.Minute)

@@ -56,13 +56,16 @@ func (c *Cuts) Take(ledger *commit.Ledger, r *link.LeaderRequest, room int) *lin
 	if !ok {
 		return &link.LeaderReply{Status: link.LeaderOK}
 	}
+
 	cut := &keptCut{values: map[commit.StateKey]commit.Value{}, pos: since.Pos, until: time.Now().Add(commit.CutLife)}
 	for i, read := range r.Reads {
 		cut.values[read.Key] = values[i]
 	}
+
 	if cut.size(nil) > cutBytes {
 		return &link.LeaderReply{Status: link.LeaderOK}
 	}
+
 	c.keep(cutName{r.Ledger, r.Cut}, cut)
 	return &link.LeaderReply{Status: link.LeaderOK, Cut: commit.CutAt, Stale: commit.Replaced(r.Reads, values), Since: since}
 }
@@ -76,19 +79,24 @@ func (k *keptCut) size(charged map[commit.Read]bool) int {
 			size += valueCost + len(v.Bytes)
 		}
 	}
+
 	return size
 }
 
 func (c *Cuts) keep(name cutName, cut *keptCut) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.young == nil || c.bytes+cut.size(c.charged) > cutBytes {
 		c.age()
-		c.young, c.charged = map[cutName]*keptCut{}, map[commit.Read]bool{}
+		c.young = map[cutName]*keptCut{}
+		c.charged = map[commit.Read]bool{}
 		c.ageLater()
 	}
+
 	c.young[name] = cut
 	c.bytes += cut.size(c.charged)
+
 	for key, v := range cut.values {
 		c.charged[commit.Read{Key: key, Version: v.Version}] = true
 	}
@@ -97,7 +105,10 @@ func (c *Cuts) keep(name cutName, cut *keptCut) {
 // age makes the young generation the old one, if there is a young one. mu is held.
 func (c *Cuts) age() {
 	if c.young != nil {
-		c.old, c.young, c.charged, c.bytes = c.young, nil, nil, 0
+		c.old = c.young
+		c.young = nil
+		c.charged = nil
+		c.bytes = 0
 	}
 }
 
@@ -107,11 +118,14 @@ func (c *Cuts) ageLater() {
 		c.aging.Reset(commit.CutLife)
 		return
 	}
+
 	c.aging = time.AfterFunc(commit.CutLife, func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
+
 		c.old = nil
-		if c.age(); c.old != nil {
+		c.age()
+		if c.old != nil {
 			c.ageLater()
 		}
 	})
@@ -123,6 +137,7 @@ func (c *Cuts) Load(ledger *commit.Ledger, r *link.LeaderRequest) *link.LeaderRe
 	if r.Cut == (commit.ID{}) {
 		return nil
 	}
+
 	name := cutName{r.Ledger, r.Cut}
 	c.mu.Lock()
 	cut := c.young[name]
@@ -130,18 +145,22 @@ func (c *Cuts) Load(ledger *commit.Ledger, r *link.LeaderRequest) *link.LeaderRe
 		cut = c.old[name]
 	}
 	c.mu.Unlock()
+
 	if cut == nil {
 		return nil
 	}
+
 	v, ok := cut.values[r.Key]
 	left := time.Until(cut.until).Milliseconds()
 	if !ok || left <= 0 {
 		return nil
 	}
+
 	reply := &link.LeaderReply{Status: link.LeaderOK, Version: v.Version, Value: v.Bytes, Since: commit.Since{Pos: cut.pos}, Left: uint32(left)}
 	if now, _, ok := ledger.Cut([]commit.Read{{Key: r.Key}}, nil, 0); ok {
 		reply.Stale = []commit.Read{{Key: r.Key, Version: now[0].Version}}
 	}
+
 	return reply
 }
 
@@ -153,9 +172,11 @@ func (c *Coordinator) LoadCut(ctx context.Context, block commit.ID, key commit.S
 	if err != nil {
 		return commit.Loaded{}, nil, err
 	}
+
 	left := commit.CutLife
 	if reply.Since.Pos != 0 { // the value is from the cut
 		left = time.Duration(reply.Left) * time.Millisecond
 	}
+
 	return commit.Loaded{Value: commit.Value{Version: reply.Version, Bytes: reply.Value}, Pos: reply.Since.Pos, Until: asked.Add(left)}, reply.Stale, nil
 }

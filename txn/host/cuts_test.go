@@ -26,10 +26,12 @@ func TestCutsAreBoundedInTimeAndSize(t *testing.T) {
 			require.NoError(t, err)
 			return read
 		}
+
 		var reads []commit.Read
 		for i := range 34 {
 			reads = append(reads, big(fmt.Sprint(i), 1<<20))
 		}
+
 		var cuts Cuts
 		take := func(block uint64, reads []commit.Read) commit.Moment {
 			return cuts.Take(d.ledger, &link.LeaderRequest{Cut: commit.ID{Seq: block}, Reads: reads}, 0).Cut
@@ -39,21 +41,26 @@ func TestCutsAreBoundedInTimeAndSize(t *testing.T) {
 		}
 		require.Equal(t, commit.NoCut, take(1, reads[:32]))
 		require.Equal(t, commit.CutAt, take(1, slices.Repeat(reads[10:11], 40)), "a state counts once")
+
 		for block := range uint64(3) {
 			require.Equal(t, commit.CutAt, take(2+block, reads[:31]))
 		}
+
 		require.True(t, kept(1), "cuts share values")
 		take(5, reads[3:])
 		time.Sleep(time.Second)
 		take(6, reads[:31])
 		require.Equal(t, []bool{false, true, true}, []bool{kept(4), kept(5), kept(6)})
+
 		time.Sleep(commit.CutLife - time.Second)
 		require.Equal(t, []bool{false, true}, []bool{kept(5), kept(6)})
 		time.Sleep(time.Second)
 		require.False(t, kept(6))
+
 		time.Sleep(commit.CutLife + time.Second)
 		cuts.mu.Lock()
 		defer cuts.mu.Unlock()
+
 		require.Zero(t, len(cuts.young)+len(cuts.old)+len(cuts.charged))
 	})
 }
@@ -69,7 +76,9 @@ func TestASlowReaderOfACutIsNotStarvedByAVariable(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c, d := coordinator(t, faults{})
 				c.Format = func() int { return checksFormat }
-				began, tries := time.Now(), 0
+				began := time.Now()
+				tries := 0
+
 				pos := func() uint64 { return 1 + uint64(time.Since(began).Milliseconds()) }
 				c.Leader.Local = func(ctx context.Context, r *link.LeaderRequest) *link.LeaderReply {
 					reply := &link.LeaderReply{Status: link.LeaderOK, Since: commit.Since{Pos: pos()}}
@@ -82,20 +91,26 @@ func TestASlowReaderOfACutIsNotStarvedByAVariable(t *testing.T) {
 						reply.Stale = r.Reads
 						reply.Since.Changed = len(r.Checks) > 0 && r.Checks[0].At/20 != pos()/20
 					}
+
 					return reply
 				}
+
 				require.NoError(t, c.Atomic(bounded(t, 5*time.Second), wire.Closure{ReadOnly: true, Run: func(ctx context.Context) error {
-					in, grain := link.BranchOf(wire.BlockOf(ctx)), wire.NewID("k", "x")
-					if tries++; readsState(tries) {
+					in := link.BranchOf(wire.BlockOf(ctx))
+					grain := wire.NewID("k", "x")
+					tries++
+					if readsState(tries) {
 						in.Merge(commit.Record{
 							Participant: commit.Participant{Node: "here", Grain: grain, Activation: 1}, Revision: 1,
 							Reads: []commit.Read{{Key: commit.StateKey{Grain: grain, State: 1}}},
 						})
 					}
+
 					time.Sleep(50 * time.Millisecond)
 					in.Check(commit.Check{Variable: wire.NewID("v", "x"), At: pos()})
 					return nil
 				}}, nil))
+
 				require.LessOrEqual(t, tries, int(tuning.Get().CutTries)+1)
 			})
 		})
@@ -117,11 +132,13 @@ func TestLocksArePassedOnOnlyUnderALeaderThatTakesAll(t *testing.T) {
 	for _, takesAll := range []bool{false, true} {
 		c, d := coordinator(t, faults{})
 		c.Silo = true
+
 		d.answer = func(_ commit.Command, apply func() *link.LeaderReply) *link.LeaderReply {
 			reply := apply()
 			reply.TakesAll = takesAll
 			return reply
 		}
+
 		ctx := bounded(t, time.Minute)
 		require.NoError(t, c.Atomic(ctx, write(new(int), "x"), nil))
 		require.NoError(t, c.Atomic(ctx, wire.Closure{Run: func(ctx context.Context) error {

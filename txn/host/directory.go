@@ -38,6 +38,7 @@ func (d Directory) Find(id wire.ID) (slot int, ok bool) {
 	if !ok { // an erasure moves the record there and never back, so this order cannot miss it
 		_, value, ok = d.Ledger.Get(commit.HiddenPlace(id))
 	}
+
 	n, _ := binary.Uvarint(value)
 	return int(n % view.Slots), ok
 }
@@ -45,12 +46,14 @@ func (d Directory) Find(id wire.ID) (slot int, ok bool) {
 // Record stores slot as the choice of a grain, and returns when the replica has some choice for it. The write has read that
 // there is no record, so the first of several wins. It implements host.Directory.
 func (d Directory) Record(ctx context.Context, id wire.ID, slot int) error {
-	key, value := commit.StateKey{Grain: id, State: wire.PlaceState}, binary.AppendUvarint(nil, uint64(slot))
+	key := commit.StateKey{Grain: id, State: wire.PlaceState}
+	value := binary.AppendUvarint(nil, uint64(slot))
 	for at := uint64(0); ; {
 		at = max(at, d.Ledger.Pos()) + 1 // before the read, so that the wait below misses no entry
 		if _, ok := d.Find(id); ok {
 			return nil
 		}
+
 		_, err := d.Blocks.Write(ctx, []commit.Read{{Key: key}, {Key: commit.HiddenPlace(id)}}, []commit.Write{{Key: key, Value: value}})
 		if err != nil && !errors.Is(err, ErrStale) { // stale: another write has won, or this one was lost
 			return err
@@ -69,10 +72,12 @@ func (d Directory) Change(ctx context.Context, keys []commit.StateKey, f func(va
 		for i, key := range keys {
 			before[i].Version, before[i].Value, _ = d.Ledger.Get(key)
 		}
+
 		reads, writes, err := changed(keys, before, f)
 		if len(writes) == 0 {
 			return err
 		}
+
 		_, err = d.Blocks.Write(ctx, reads, writes)
 		switch {
 		case err == nil:
@@ -80,6 +85,7 @@ func (d Directory) Change(ctx context.Context, keys []commit.StateKey, f func(va
 		case !errors.Is(err, ErrStale):
 			return err
 		}
+
 		if err := d.CatchUp(ctx); err != nil {
 			return err
 		}
@@ -90,16 +96,20 @@ func (d Directory) Change(ctx context.Context, keys []commit.StateKey, f func(va
 func changed(keys []commit.StateKey, before []link.Stored, f func(values [][]byte) error) (reads []commit.Read, writes []commit.Write, _ error) {
 	after := make([][]byte, len(keys))
 	for i, key := range keys {
-		reads, after[i] = append(reads, commit.Read{Key: key, Version: before[i].Version}), before[i].Value
+		reads = append(reads, commit.Read{Key: key, Version: before[i].Version})
+		after[i] = before[i].Value
 	}
+
 	if err := f(after); err != nil {
 		return nil, nil, err
 	}
+
 	for i, key := range keys {
 		if !bytes.Equal(before[i].Value, after[i]) {
 			writes = append(writes, commit.Write{Key: key, Value: after[i]})
 		}
 	}
+
 	return reads, writes, nil
 }
 
@@ -128,6 +138,7 @@ func (c *Coordinator) positionAfter(ctx context.Context, ledger int, reads ...co
 	if reply.Since.Missed {
 		return 0, fmt.Errorf("the leader of ledger %d has halted: %w", ledger, wire.ErrNotExecuted)
 	}
+
 	raise(&c.reached[ledger], reply.Since.Pos)
 	return reply.Since.Pos, nil
 }

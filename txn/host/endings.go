@@ -36,5 +36,6 @@ func (e *endings) get(a commit.Attempt) (kind link.NoticeKind, ok bool) {
 			}
 		}
 	}
+
 	return 0, false
 }

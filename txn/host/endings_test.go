@@ -11,11 +11,13 @@ import (
 
 func TestTheLastEndingsAreRemembered(t *testing.T) {
 	t.Parallel()
+
 	var e endings
 	nth := func(n int) commit.Attempt { return commit.Attempt{ID: commit.ID{Client: 1, Seq: uint64(n)}, N: 1} }
 	for n := range keptEndings + 10 {
 		e.put(nth(n), link.NoticeCommitted)
 	}
+
 	e.put(nth(100), link.NoticeLost)
 	for n, want := range map[int]link.NoticeKind{10: 0, 11: link.NoticeCommitted, 100: link.NoticeLost, keptEndings + 9: link.NoticeCommitted} {
 		kind, ok := e.get(nth(n))

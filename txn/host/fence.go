@@ -29,16 +29,19 @@ func (d Directory) Fence(ctx context.Context, kind string, tokens map[int]uint64
 		}
 		return d.fenceIn(ctx, 0, kind, slots, tokens)
 	}
+
 	for ledger := 1; ledger <= layout.Count; ledger++ {
 		// Later reads of this ledger are not behind that position.
 		if _, err := d.Blocks.Position(ctx, ledger); err != nil {
 			return err
 		}
+
 		some := slices.DeleteFunc(slices.Clone(slots), func(slot int) bool { return layout.OfSlot(slot) != ledger && !d.Blocks.choosesSlot(kind) })
 		if err := d.fenceIn(ctx, ledger, kind, some, tokens); err != nil {
 			return err
 		}
 	}
+
 	return d.CatchUp(ctx) // for the slots that grains have chosen
 }
 
@@ -48,6 +51,7 @@ func (d Directory) fenceIn(ctx context.Context, ledger int, kind string, slots [
 		for i, slot := range slots {
 			keys[i] = commit.ClaimOf(kind, slot, ledger)
 		}
+
 		err := d.changeIn(ctx, ledger, keys, func(claims [][]byte) error {
 			for i, claim := range claims {
 				// A slot without a claim needs none: a silo checks its lease between claim and save. A claim of this silo stays.
@@ -55,12 +59,14 @@ func (d Directory) fenceIn(ctx context.Context, ledger int, kind string, slots [
 					claims[i] = binary.AppendUvarint(nil, token)
 				}
 			}
+
 			return nil
 		})
 		if err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -69,16 +75,20 @@ func (d Directory) changeIn(ctx context.Context, ledger int, keys []commit.State
 	if ledger == 0 {
 		return d.Change(ctx, keys, f)
 	}
+
 	for {
 		before, err := d.Blocks.readAll(ctx, ledger, keys)
 		if err != nil {
 			return err
 		}
+
 		reads, writes, err := changed(keys, before, f)
 		if len(writes) == 0 {
 			return err
 		}
-		if _, err = d.Blocks.Write(ctx, reads, writes); !errors.Is(err, ErrStale) || ctx.Err() != nil {
+
+		_, err = d.Blocks.Write(ctx, reads, writes)
+		if !errors.Is(err, ErrStale) || ctx.Err() != nil {
 			return err
 		}
 	}

@@ -36,9 +36,11 @@ type Guest struct {
 func (c *Coordinator) AtomicFor(ctx context.Context, g Guest) error {
 	ctx, cancel := link.Bounded(ctx)
 	defer cancel()
+
 	x := &execution{Coordinator: c, cl: wire.Closure{Run: g.Run, ReadOnly: g.ReadOnly}, id: commit.ID(g.ID), upTo: g.Answered, guest: &g}
 	x.expectsNoChange = g.ReadOnly
 	x.block = commit.NewBlock(x.id, commit.Timestamp{Time: c.clock.at(c.Now().Add(g.Younger)), Client: x.id.Client, Seq: x.id.Seq})
+
 	return x.execute(ctx)
 }
 

@@ -42,6 +42,7 @@ func (i Indexes) Snapshot(ctx context.Context, x *wire.Index, each func(key stri
 		}
 		return ctx.Err() == nil
 	})
+
 	return cmp.Or(err, ctx.Err())
 }
 
@@ -59,5 +60,6 @@ func IndexedState(x *wire.Index, w commit.Write) []byte {
 	case w.Value == nil:
 		return []byte{} // the zero value
 	}
+
 	return w.Value
 }

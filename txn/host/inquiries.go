@@ -27,6 +27,7 @@ func (c *Coordinator) isOpen(id commit.ID) bool {
 	if s == nil || s.client != id.Client {
 		return false
 	}
+
 	_, returnedInDoubt := s.returnedInDoubt.Load(id.Seq)
 	return !returnedInDoubt && !s.known.has(id.Seq)
 }
@@ -37,14 +38,17 @@ func (c *Coordinator) MayInquire(ctx context.Context, id commit.ID) error {
 	if c.Replica == nil {
 		return nil
 	}
+
 	// commit.Blocks owns the numbers of the blocks that silos begin. Only their ids need this protection.
 	if by, _ := c.Replica.Owner(id.Client); by != commit.Blocks {
 		return nil
 	}
+
 	// Displaces says that the id is so far ahead that the question would make the ledger forget earlier outcomes.
 	if !c.routes() && c.Replica.Displaces(id) || c.isOpen(id) || c.isOpenElsewhere(ctx, id) {
 		return fmt.Errorf("atomic block %v is a silo's, and has not ended. Ask again later: %w", id, wire.ErrNotExecuted)
 	}
+
 	return nil
 }
 
@@ -53,9 +57,11 @@ func (c *Coordinator) isOpenElsewhere(ctx context.Context, id commit.ID) bool {
 	if s, _ := c.seriesOf(id.Client); s != nil || c.Views == nil || c.Views.Current() == nil {
 		return false
 	}
+
 	// The asker must not be able to cut this short. A silo that does not answer may have died, which is why clients ask.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), tuning.Get().VouchTime)
 	defer cancel()
+
 	silos := c.Views.Current().Living()
 	open := make(chan bool, len(silos)) // no sender waits
 	for _, m := range silos {
@@ -64,10 +70,12 @@ func (c *Coordinator) isOpenElsewhere(ctx context.Context, id commit.ID) bool {
 			open <- err == nil && n.Kind == link.NoticeRunning
 		}()
 	}
+
 	for range silos {
 		if <-open {
 			return true
 		}
 	}
+
 	return false
 }

@@ -52,6 +52,7 @@ func (c *Coordinator) routerOf(reads []commit.Read) (commit.Router, error) {
 			return router, fmt.Errorf("silo %s knows no silo that hosts %.100s: %w", c.Addr, kind, wire.ErrNotExecuted)
 		}
 	}
+
 	return router, nil
 }
 
@@ -71,16 +72,19 @@ func (c *Coordinator) do(ctx context.Context, r *link.LeaderRequest) (*link.Lead
 	if !c.routes() {
 		return c.Leader.Do(ctx, r)
 	}
+
 	switch r.Op {
 	case link.OpValidate:
 		router, err := c.routerOf(r.Reads)
 		if err != nil {
 			return nil, err
 		}
+
 		if r.Cut != (commit.ID{}) {
 			cut := router.Cut(&logs{leader: c.Leader, ctx: ctx, copies: r.Copies, cut: r.Cut}, r.Reads, r.Checks)
 			return &link.LeaderReply{Status: link.LeaderOK, Cut: cut.Cut, Stale: cut.Stale, Since: cut.Since}, cut.Err
 		}
+
 		stale, since, err := router.Validate(&logs{leader: c.Leader, ctx: ctx, copies: r.Copies}, r.Reads, r.Checks)
 		return &link.LeaderReply{Status: link.LeaderOK, Stale: stale, Since: since}, err
 	case link.OpPropose:
@@ -90,6 +94,7 @@ func (c *Coordinator) do(ctx context.Context, r *link.LeaderRequest) (*link.Lead
 		}
 		return c.route(ctx, commands)
 	}
+
 	return nil, fmt.Errorf("operation %d concerns one ledger: %w", r.Op, wire.ErrDenied)
 }
 
@@ -100,6 +105,7 @@ func (c *Coordinator) route(ctx context.Context, commands []commit.Command) (*li
 	if !slices.ContainsFunc(commands, isOfBlock) {
 		return c.Leader.Do(ctx, &link.LeaderRequest{Op: link.OpPropose, Entry: commit.EncodeEntry(commands...)})
 	}
+
 	results := slices.Repeat([]commit.Result{{Code: commit.Done}}, len(commands))
 	via := &logs{leader: c.Leader, ctx: ctx, reached: &c.reached}
 	err := fmt.Errorf("with several ledgers an entry has one decision or question, and then confirmations of the same client: %w", wire.ErrDenied)
@@ -113,9 +119,11 @@ func (c *Coordinator) route(ctx context.Context, commands []commit.Command) (*li
 			results[0], err = c.router().Inquire(via, first)
 		}
 	}
+
 	if err != nil {
 		return nil, err
 	}
+
 	return &link.LeaderReply{Status: link.LeaderOK, Result: commit.EncodeResults(results), Applied: via.applied, Now: via.now}, nil
 }
 
@@ -125,10 +133,12 @@ func (c *Coordinator) decideAmong(via *logs, d commit.Decision, beside []commit.
 	if err != nil {
 		return commit.Result{}, err
 	}
+
 	result, finish, err := router.Decide(via, d, beside...)
 	if len(finish) > 0 {
 		go c.finish(finish)
 	}
+
 	return result, err
 }
 
@@ -136,7 +146,8 @@ func (c *Coordinator) decideAmong(via *logs, d commit.Decision, beside []commit.
 // request whose answer is lost is sent again, for the tuning AskTime. After that, recovery (tend.go) finishes the prepare.
 func (c *Coordinator) finish(requests []commit.Request) {
 	mutations.Pause("commit/decided-before-finish")
-	via, began := &logs{leader: c.Leader, ctx: c.life}, time.Now()
+	via := &logs{leader: c.Leader, ctx: c.life}
+	began := time.Now()
 	for tries := 1; ; tries++ {
 		var lost []commit.Request
 		for i, reply := range via.Ask(requests...) {
@@ -145,7 +156,9 @@ func (c *Coordinator) finish(requests []commit.Request) {
 				lost = append(lost, requests[i])
 			}
 		}
-		if requests = lost; len(lost) == 0 || time.Since(began) > tuning.Get().AskTime || !via.Pause(tries) {
+
+		requests = lost
+		if len(lost) == 0 || time.Since(began) > tuning.Get().AskTime || !via.Pause(tries) {
 			return
 		}
 	}
@@ -171,8 +184,10 @@ func (c *Coordinator) Serve(ctx context.Context, r *link.LeaderRequest) *link.Le
 	if r.Op == link.OpPropose { // a block that is left half way holds states until it is recovered
 		ctx = c.life
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, 2*tuning.Get().AskTime)
 	defer cancel()
+
 	reply, err := c.do(ctx, r)
 	status := link.LeaderRefused
 	switch {
@@ -185,6 +200,7 @@ func (c *Coordinator) Serve(ctx context.Context, r *link.LeaderRequest) *link.Le
 	case errors.Is(err, wire.ErrDenied):
 		status = link.LeaderDenied
 	}
+
 	return &link.LeaderReply{Status: status, Detail: err.Error()}
 }
 
@@ -197,17 +213,21 @@ func (x *execution) release(branch *link.Branch, d commit.Decision) (now func())
 		x.tell(branch, notice)
 		return nil
 	}
+
 	x.mu.Lock()
 	r := x.attempts[d.Attempt]
 	x.mu.Unlock()
+
 	if r == nil { // a client has used its id for two calls, and the other has ended
 		r = &running{}
 	}
+
 	r.keepsLocks.Store(true)
 	tell := sync.OnceFunc(func() {
 		r.keepsLocks.Store(false)
 		x.tell(branch, notice)
 	})
+
 	late := time.AfterFunc(tuning.Get().KeepLocksTime, tell)
 	return func() {
 		late.Stop()
@@ -238,14 +258,17 @@ func (l *logs) Ask(requests ...commit.Request) []commit.Reply {
 	if len(requests) == 0 {
 		return nil
 	}
+
 	within := tuning.Get().AskTime
 	if len(requests) > 1 && len(requests[0].Commands) > 0 {
 		if _, peeks := requests[0].Commands[0].(commit.Peek); peeks {
 			within = tuning.Get().PeekTime
 		}
 	}
+
 	ctx, cancel := context.WithTimeout(l.ctx, within)
 	defer cancel()
+
 	replies := make([]commit.Reply, len(requests))
 	var others sync.WaitGroup
 	for i := 1; i < len(requests); i++ {
@@ -254,6 +277,7 @@ func (l *logs) Ask(requests ...commit.Request) []commit.Reply {
 			replies[i] = l.ask(ctx, requests[i])
 		})
 	}
+
 	replies[0] = l.ask(ctx, requests[0])
 	others.Wait()
 	return replies
@@ -271,6 +295,7 @@ func (l *logs) ask(ctx context.Context, r commit.Request) commit.Reply {
 	if len(r.Commands) > 0 {
 		request.Op, request.Entry, request.Locked = link.OpPropose, commit.EncodeEntry(r.Commands...), isOrdered(r.Commands[0])
 	}
+
 	reply, err := l.leader.Do(ctx, request)
 	if err != nil {
 		return commit.Reply{Err: err}
@@ -278,21 +303,27 @@ func (l *logs) ask(ctx context.Context, r commit.Request) commit.Reply {
 	if request.Op == link.OpValidate {
 		return commit.Reply{Stale: reply.Stale, Since: reply.Since, Cut: reply.Cut, Absence: reply.Absence}
 	}
+
 	results, err := commit.DecodeResults(reply.Result)
 	if err == nil && len(results) != len(r.Commands) {
 		err = fmt.Errorf("%d results of %d commands", len(results), len(r.Commands))
 	}
+
 	if err != nil {
 		return commit.Reply{Err: fmt.Errorf("ledger %d: %w: %w", r.Ledger, wire.ErrUnknown, err)}
 	}
+
 	if l.reached != nil {
 		raise(&l.reached[r.Ledger], reply.Applied)
 	}
+
 	if r.Ledger == 0 {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		l.applied, l.now = max(l.applied, reply.Applied), reply.Now
+		l.applied = max(l.applied, reply.Applied)
+		l.now = reply.Now
 	}
+
 	return commit.Reply{Results: results}
 }
 

@@ -34,6 +34,7 @@ func newOffice(t *testing.T) *leaderSilo {
 	for n := range o.fakeLedgers {
 		o.fakeLedgers[n].ledger = commit.NewLedger(commit.Config{Number: n})
 	}
+
 	here := link.LeaderAt{ID: "silo"}
 	o.Coordinator = New(Config{
 		Addr: "here", Logger: slog.New(slog.DiscardHandler), Replica: o.fakeLedgers[0].ledger, Format: func() int { return checksFormat },
@@ -53,6 +54,7 @@ func newOffice(t *testing.T) *leaderSilo {
 	})
 	t.Cleanup(o.Stop)
 	require.NoError(t, o.Register(t.Context()))
+
 	return o
 }
 
@@ -75,8 +77,10 @@ func (o *leaderSilo) change(ctx context.Context, ledgers ...int) (commit.Attempt
 	var reads []commit.Read
 	var writes []commit.Write
 	for _, n := range ledgers {
-		reads, writes = append(reads, commit.Read{Key: o.keyIn(n), Version: o.version(n)}), append(writes, commit.Write{Key: o.keyIn(n)})
+		reads = append(reads, commit.Read{Key: o.keyIn(n), Version: o.version(n)})
+		writes = append(writes, commit.Write{Key: o.keyIn(n)})
 	}
+
 	return o.Write(ctx, reads, writes)
 }
 
@@ -131,13 +135,16 @@ func TestABlockThatSpansLedgersKeepsItsLocksForAWhile(t *testing.T) {
 			_, err := o.change(t.Context(), 1, 2)
 			done <- err
 		}()
+
 		time.Sleep(tuning.Get().KeepLocksTime / 2)
 		require.Empty(t, o.notices())
 		require.Equal(t, link.NoticeRunning, o.Status(commit.Attempt{ID: commit.ID{Client: 1, Seq: 1}, N: 1}).Kind)
+
 		time.Sleep(tuning.Get().KeepLocksTime)
 		require.Equal(t, []link.NoticeKind{link.NoticeSubmitted}, o.notices())
 		require.NoError(t, <-done)
 		require.Equal(t, []link.NoticeKind{link.NoticeSubmitted, link.NoticeCommitted}, o.notices())
+
 		time.Sleep(tuning.Get().AskTime)
 	})
 }
@@ -148,16 +155,20 @@ func TestLeadersRecoverWhatARouterHasLeft(t *testing.T) {
 		o := newOffice(t)
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
+
 		for n := range o.fakeLedgers {
 			go o.Tend(ctx, n, o.fakeLedgers[n].ledger, func() bool { return true })
 		}
-		via, a := &logs{leader: o.Leader, ctx: ctx}, commit.Attempt{ID: commit.ID{Client: 1, Seq: 100}, N: 1}
+
+		via := &logs{leader: o.Leader, ctx: ctx}
+		a := commit.Attempt{ID: commit.ID{Client: 1, Seq: 100}, N: 1}
 		via.send(2, []commit.Command{commit.Prepare{Home: 1, Share: commit.Decision{
 			Attempt: a, Reads: []commit.Read{{Key: o.keyIn(2)}}, Writes: []commit.Write{{Key: o.keyIn(2)}},
 		}}})
 		began := time.Now()
 		require.NoError(t, o.fakeLedgers[2].ledger.Await(ctx, o.keyIn(2)))
 		require.Equal(t, 3*tuning.Get().TendTime, time.Since(began))
+
 		late := via.Ask(commit.Request{Ledger: 1, Commands: []commit.Command{commit.Conclude{Share: commit.Decision{Attempt: a}, Participants: []int{2}}}})
 		require.Equal(t, commit.Refused, late[0].Results[0].Code)
 		require.Zero(t, o.version(2))
@@ -175,15 +186,18 @@ func (o *leaderSilo) prepare(ctx context.Context, home int) commit.StateKey {
 	(&logs{leader: o.Leader, ctx: ctx}).send(2, []commit.Command{commit.Prepare{Home: home, Share: commit.Decision{
 		Attempt: commit.Attempt{ID: commit.ID{Client: 1, Seq: 100 + uint64(home)}, N: 1}, Reads: []commit.Read{{Key: key}}, Writes: []commit.Write{{Key: key}},
 	}}})
+
 	return key
 }
 
 func TestRecoveryWaitsNeitherForOtherLedgersNorForANewLeader(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		o, began := newOffice(t), time.Now()
+		o := newOffice(t)
+		began := time.Now()
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
+
 		var led atomic.Bool
 		o.fakeLedgers[0].answer = func(_ commit.Command, apply func() *link.LeaderReply) *link.LeaderReply {
 			if led.Load() {
@@ -191,6 +205,7 @@ func TestRecoveryWaitsNeitherForOtherLedgersNorForANewLeader(t *testing.T) {
 			}
 			return &link.LeaderReply{Status: link.LeaderElsewhere}
 		}
+
 		stuck, free := o.prepare(ctx, 0), o.prepare(ctx, 1)
 		go o.Tend(ctx, 2, o.fakeLedgers[2].ledger, func() bool { return time.Since(began) > 2*tuning.Get().TendTime })
 		require.NoError(t, o.fakeLedgers[2].ledger.Await(ctx, free))
@@ -199,6 +214,7 @@ func TestRecoveryWaitsNeitherForOtherLedgersNorForANewLeader(t *testing.T) {
 		time.Sleep(tuning.Get().FollowTime)
 		held, _ := o.fakeLedgers[2].ledger.Pending()
 		require.Equal(t, 1, held, "only its home can decide it")
+
 		led.Store(true)
 		require.NoError(t, o.fakeLedgers[2].ledger.Await(ctx, stuck))
 	})
@@ -207,7 +223,8 @@ func TestRecoveryWaitsNeitherForOtherLedgersNorForANewLeader(t *testing.T) {
 func TestAFinishThatIsLostIsSentAgain(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		o, lost := newOffice(t), 0
+		o := newOffice(t)
+		lost := 0
 		o.fakeLedgers[2].answer = func(c commit.Command, apply func() *link.LeaderReply) *link.LeaderReply {
 			if _, finishes := c.(commit.Finish); finishes && lost < 2 {
 				lost++
@@ -215,6 +232,7 @@ func TestAFinishThatIsLostIsSentAgain(t *testing.T) {
 			}
 			return apply()
 		}
+
 		zero := commit.StateKey{Grain: o.keyIn(1).Grain, State: wire.PlaceState} // makes ledger 0 the home
 		made, err := o.Write(t.Context(), []commit.Read{{Key: zero}, {Key: o.keyIn(2)}}, []commit.Write{{Key: o.keyIn(2)}})
 		require.NoError(t, err)
@@ -237,11 +255,14 @@ func TestASiloServesTheEntriesOfClients(t *testing.T) {
 		}
 		require.Equal(t, link.LeaderDenied, serve(commit.Register{}, d).Status, "it would take effect in ledger 0")
 		require.Equal(t, link.LeaderDenied, serve(d, commit.Confirm{Client: 2}).Status)
+
 		results, err := commit.DecodeResults(serve(d, commit.Confirm{Client: 1, UpTo: 1}).Result)
 		require.NoError(t, err)
 		require.Equal(t, []commit.Result{{Code: commit.Committed, Attempt: d.Attempt}, {Code: commit.Done}}, results)
+
 		synctest.Wait()
-		require.Equal(t, []commit.Read{{Key: o.keyIn(2), Version: d.Attempt}}, o.Serve(t.Context(), &link.LeaderRequest{Op: link.OpValidate, Reads: d.Reads}).Stale)
+		require.Equal(t, []commit.Read{{Key: o.keyIn(2), Version: d.Attempt}},
+			o.Serve(t.Context(), &link.LeaderRequest{Op: link.OpValidate, Reads: d.Reads}).Stale)
 
 		o.fakeLedgers[2].answer = func(commit.Command, func() *link.LeaderReply) *link.LeaderReply {
 			return &link.LeaderReply{Status: link.LeaderInDoubt}
@@ -258,6 +279,7 @@ func TestASiloDoesNotGuessTheLedgerOfAnUnknownKind(t *testing.T) {
 		o.Kinds = map[string]wire.Kind{}
 		_, err := o.routerOf([]commit.Read{{Key: o.keyIn(1)}})
 		require.ErrorIs(t, err, wire.ErrNotExecuted)
+
 		o.Kinds["k"] = wire.Kind{}
 		_, err = o.routerOf([]commit.Read{{Key: o.keyIn(1)}})
 		require.NoError(t, err)

@@ -105,6 +105,7 @@ func (p *Providers) changeLocation(ctx context.Context, kind string, f func(loca
 		if err := f(&location, &r); err != nil {
 			return err
 		}
+
 		values[0] = []byte(location)
 		values[1], err = json.Marshal(r)
 		return err
@@ -137,6 +138,7 @@ func (p *Providers) Check(ctx context.Context, kind string) error {
 	if !strings.Contains(location, " ") && r.Round == 0 {
 		return nil
 	}
+
 	_, err := p.locate(ctx, kind, location, r)
 	return err
 }
@@ -160,9 +162,12 @@ func (p *Providers) enrol(ctx context.Context, kind string) (at state.Provider, 
 				*location = inLedger
 			}
 		}
-		if at, err = p.locate(ctx, kind, *location, *r); err != nil {
+
+		at, err = p.locate(ctx, kind, *location, *r)
+		if err != nil {
 			return err
 		}
+
 		// The membership r.View may lack this silo, which came to its present state in the membership self.Since.
 		if r.View == 0 || r.View < self.Since {
 			r.View = table.Number
@@ -170,11 +175,14 @@ func (p *Providers) enrol(ctx context.Context, kind string) (at state.Provider, 
 		if m, ok := at.(*Move); ok {
 			m.enrol(location, r, table)
 		}
+
 		return nil
 	})
 	if from, to := Ends(p.configured, kind); err == nil && at == p.ledger && from != state.Ledger && to != state.Ledger {
-		p.Blocks.Logger.Warn("the states of a kind stay in the ledger, where they are. To move them, set Config.States to state.Move(state.Ledger, …)", "kind", kind)
+		p.Blocks.Logger.Warn("the states of a kind stay in the ledger, where they are. To move them, set Config.States to state.Move(state.Ledger, …)",
+			"kind", kind)
 	}
+
 	return at, err
 }
 
@@ -192,9 +200,11 @@ func (m *Move) enrol(location *string, r *enrolment, table *view.Table) {
 		_, member := table.Member(id)
 		return !member && table.Number >= r.View
 	})
+
 	if r.Movers == nil {
 		r.Movers = map[view.SiloID]mover{}
 	}
+
 	r.Movers[m.p.Self.ID] = mover{m.p.Self.Incarnation, m.plan}
 	switch {
 	case r.Round > 0: // only the first mover writes its marks: the location has none so far, or those of a backup
@@ -203,10 +213,12 @@ func (m *Move) enrol(location *string, r *enrolment, table *view.Table) {
 	default:
 		*location = locationAt(m.plan.From)
 	}
+
 	if r.Plan != m.plan {
 		r.Plan = m.plan
 		r.Round++
 	}
+
 	m.begin(location, r, table)
 }
 
@@ -222,31 +234,43 @@ func (p *Providers) locate(ctx context.Context, kind, location string, r enrolme
 	case location == inLedger && (from != state.Ledger || to == nil): // no move takes them out of the ledger
 		return p.ledger, nil
 	case words[0] == atProvider && from == state.Ledger && to != nil: // the states never were in the ledger, or have left it
-		from, to = to, nil
+		from = to
+		to = nil
 	}
+
 	if to == nil {
 		return p.locateWithoutMove(ctx, kind, from, words, r)
 	}
+
 	m := &Move{p: p, kind: kind, from: p.usable(from), to: p.usable(to)}
 	var err error
-	if m.plan.To, err = p.mark(ctx, kind, to, true); err != nil {
+	m.plan.To, err = p.mark(ctx, kind, to, true)
+	if err != nil {
 		return nil, err
 	}
+
 	if location == locationAt(m.plan.To) { // it has arrived, and the old provider may be gone
 		asking, cancel := context.WithTimeout(ctx, oldProviderTime)
 		defer cancel()
+
 		if old, err := p.mark(asking, kind, from, false); err == nil && old == m.plan.To {
 			return m.to, checkNotCopy(ctx, kind, from, to)
 		}
+
 		return m.to, nil
 	}
-	if m.plan.From, err = p.mark(ctx, kind, from, true); err != nil {
+
+	m.plan.From, err = p.mark(ctx, kind, from, true)
+	if err != nil {
 		return nil, err
 	}
+
 	if from == state.Ledger {
 		m.plan.Fields = fmt.Sprint(p.DurableFields(kind))
 	}
+
 	back := movePlan{From: m.plan.To, To: m.plan.From}
+
 	// The Move fits if the states are at its old provider, or on their way between its two in either direction, or at a
 	// provider without a mark. Before the first mover, the marks in the location may be those of a backup, so any Move fits.
 	switch fits := location == locationAt(m.plan.From) || location == m.plan.movingLocation() || location == back.movingLocation() || location == atProvider; {
@@ -258,8 +282,13 @@ func (p *Providers) locate(ctx context.Context, kind, location string, r enrolme
 	case fits || r.Round == 0:
 		return m, nil
 	case words[0] == moving:
-		return nil, &Misplaced{kind, "are moving between other providers than those of this silo's state.Move: give it the Move of the other silos, until siloctl migrations says that it is done"}
+		return nil, &Misplaced{
+			kind,
+			"are moving between other providers than those of this silo's state.Move: give it the Move of the other silos, " +
+				"until siloctl migrations says that it is done",
+		}
 	}
+
 	return nil, &Misplaced{kind, "are at neither provider of this silo's state.Move: move them from the provider that has them now"}
 }
 
@@ -272,19 +301,24 @@ func checkNotCopy(ctx context.Context, kind string, from, to state.Provider) err
 	if from == state.Ledger {
 		return nil
 	}
-	by, probe := state.Owner{Grain: wire.NewID(locationsKind, kind+" "+rand.Text()), Token: 1}, []state.Field{{Number: 1, Name: "probe"}}
+
+	by := state.Owner{Grain: wire.NewID(locationsKind, kind+" "+rand.Text()), Token: 1}
+	probe := []state.Field{{Number: 1, Name: "probe"}}
 	if _, err := from.Load(ctx, by, probe); err != nil {
 		return err
 	}
+
 	version, err := from.Save(ctx, by, probe[0], state.Record{Value: []byte{1}})
 	if err != nil {
 		return err
 	}
 	defer from.Save(ctx, by, probe[0], state.Record{Version: version}) // a probe that stays does no harm
+
 	seen, err := to.Load(ctx, by, probe)
 	if err == nil && (len(seen) != 1 || seen[0].Version == "") {
 		err = &Misplaced{kind, "cannot move to a copy of their provider: give state.Move an empty one"}
 	}
+
 	return err
 }
 
@@ -292,17 +326,27 @@ func checkNotCopy(ctx context.Context, kind string, from, to state.Provider) err
 func (p *Providers) locateWithoutMove(ctx context.Context, kind string, at state.Provider, location []string, r enrolment) (state.Provider, error) {
 	switch {
 	case location[0] == moving:
-		return nil, &Misplaced{kind, "are moving between two providers, and this silo has one of them at most: set Config.States to the state.Move, until siloctl migrations says that it is done"}
+		return nil, &Misplaced{
+			kind,
+			"are moving between two providers, and this silo has one of them at most: set Config.States to the state.Move, " +
+				"until siloctl migrations says that it is done",
+		}
 	case at == state.Ledger:
 		return nil, &Misplaced{kind, "are kept by a provider, and this silo has none: set Config.States as it was"}
 	case len(location) == 1:
 		return at, nil
 	}
+
 	mark, err := p.mark(ctx, kind, at, false)
 	// A provider without a mark passes until there was a mover: see enrolment.Movers.
 	if err == nil && mark != location[1] && (mark != "" || r.Round > 0) {
-		err = &Misplaced{kind, "are at another provider than this silo has: set Config.States to the one that has them, or to a state.Move from there. siloctl migrations says when a move is done"}
+		err = &Misplaced{
+			kind,
+			"are at another provider than this silo has: set Config.States to the one that has them, or to a state.Move from there. " +
+				"siloctl migrations says when a move is done",
+		}
 	}
+
 	return at, err
 }
 
@@ -323,6 +367,7 @@ func (p *Providers) DurableFields(kind string) (numbers []uint32) {
 			}
 		}
 	}
+
 	slices.Sort(numbers)
 	return numbers
 }
@@ -332,6 +377,7 @@ func (p *Providers) mark(ctx context.Context, kind string, at state.Provider, gi
 	if at == state.Ledger {
 		return inLedger, nil
 	}
+
 	by, f := state.Owner{Grain: wire.NewID(locationsKind, kind), Token: 1}, state.Field{Number: 1, Name: "mark"} // all silos share it
 	for tries := 0; ; tries++ {
 		pause(ctx, tries)
@@ -339,14 +385,17 @@ func (p *Providers) mark(ctx context.Context, kind string, at state.Provider, gi
 		if err == nil && len(found) != 1 {
 			err = fmt.Errorf("it returned %d records of one field", len(found))
 		}
+
 		if err != nil {
 			return "", fmt.Errorf("loading the mark of a provider: %w", err)
 		}
 		if found[0].Version != "" || !give {
 			return string(found[0].Value), nil
 		}
+
 		_, err = at.Save(ctx, by, f, state.Record{Value: []byte(rand.Text())})
-		if err = cmp.Or(ctx.Err(), err); err != nil && !errors.Is(err, state.ErrChanged) {
+		err = cmp.Or(ctx.Err(), err)
+		if err != nil && !errors.Is(err, state.ErrChanged) {
 			return "", fmt.Errorf("saving the mark of a provider: %w", err)
 		}
 	}

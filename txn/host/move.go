@@ -56,6 +56,7 @@ func (m *Move) hasBegun(ctx context.Context) (bool, error) {
 	if err := m.p.CatchUp(ctx); err != nil {
 		return false, fmt.Errorf("asking whether the states of %s have begun to move: %w", m.kind, err)
 	}
+
 	m.note()
 	return m.begun.Load(), nil
 }
@@ -77,12 +78,15 @@ func (m *Move) loadAt(ctx context.Context, at string, p state.Provider, by state
 	if err == nil && len(all) != len(fields) {
 		err = fmt.Errorf("the provider returned %d records of %d fields", len(all), len(fields))
 	}
+
 	if err != nil {
 		return nil, err
 	}
+
 	for i := range all {
 		all[i].Version = tagged(at, all[i].Version)
 	}
+
 	return all, nil
 }
 
@@ -91,20 +95,24 @@ func (m *Move) Load(ctx context.Context, by state.Owner, fields []state.Field) (
 	if m.done.Load() {
 		return m.loadAt(ctx, atNew, m.to, by, fields)
 	}
+
 	begun, err := m.hasBegun(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	old, err := m.loadAt(ctx, atOld, m.from, by, fields)
 	if err != nil || !begun {
 		return old, err
 	}
+
 	all, err := m.loadAt(ctx, atNew, m.to, by, fields)
 	for i := 0; i < len(fields) && err == nil; i++ {
 		if old[i].Version != "" {
 			all[i], err = m.moveRecord(ctx, by, fields[i], old[i], all[i].Version)
 		}
 	}
+
 	return all, err
 }
 
@@ -115,13 +123,16 @@ func (m *Move) moveRecord(ctx context.Context, by state.Owner, f state.Field, ol
 	if err := host.Standing().Resume(host.Now(), view.Grant{Kind: m.kind, Slot: by.Slot, Token: by.Token}); err != nil {
 		return state.Record{}, err
 	}
+
 	version, err := m.to.Save(ctx, m.p.ownerAt(m.to, by), f, state.Record{Version: strings.TrimPrefix(over, atNew), Value: old.Value})
 	if err == nil {
 		_, err = m.from.Save(ctx, m.p.ownerAt(m.from, by), f, state.Record{Version: old.Version[len(atOld):]})
 	}
+
 	if err != nil {
 		return state.Record{}, fmt.Errorf("moving state %s to the new provider: %w", f.Name, err)
 	}
+
 	return state.Record{Version: atNew + version, Value: old.Value}, nil
 }
 
@@ -132,29 +143,36 @@ func (m *Move) Save(ctx context.Context, by state.Owner, f state.Field, r state.
 	at := atNew
 	switch {
 	case r.Version != "":
-		at, r.Version = r.Version[:1], r.Version[1:]
+		at = r.Version[:1]
+		r.Version = r.Version[1:]
 	case !m.done.Load():
 		m.creating.RLock()
 		unlock := sync.OnceFunc(m.creating.RUnlock)
 		defer unlock()
+
 		begun, err := m.hasBegun(ctx)
 		if err != nil {
 			return "", err
 		}
+
 		if !begun {
 			at = atOld
 			break
 		}
+
 		unlock()
+
 		// The grain may have loaded before the move began, and so only at the old provider. This load asks both.
 		if now, err := m.Load(ctx, by, []state.Field{f}); err != nil || now[0].Version != "" {
 			return "", cmp.Or(err, state.ErrChanged)
 		}
 	}
+
 	p := m.to
 	if at == atOld {
 		p = m.from
 	}
+
 	version, err := p.Save(ctx, m.p.ownerAt(p, by), f, r)
 	return tagged(at, version), err
 }
@@ -174,6 +192,7 @@ func (m *Move) others(r enrolment, table *view.Table) (addrs []string) {
 			addrs = append(addrs, member.Addr)
 		}
 	}
+
 	return addrs
 }
 
@@ -199,18 +218,24 @@ func (m *Move) Advance(ctx context.Context) (s Stage, err error) {
 	table := m.p.table()
 	err = m.p.changeLocation(ctx, m.kind, func(location *string, r *enrolment) error {
 		m.begin(location, r, table)
-		if s = (Stage{Others: m.others(*r, table)}); *location == m.plan.movingLocation() && table.Number >= r.View && len(s.Others) == 0 {
+		s = (Stage{Others: m.others(*r, table)})
+		if *location == m.plan.movingLocation() && table.Number >= r.View && len(s.Others) == 0 {
 			s.Round = r.Round
 		}
+
 		return nil
 	})
-	if m.note(); m.done.Load() {
+
+	m.note()
+	if m.done.Load() {
 		return Stage{Done: true}, nil
 	}
+
 	if s.Round != 0 {
 		m.creating.Lock() // waits for the saves that began before the move, and may create values at the old provider
 		defer m.creating.Unlock()
 	}
+
 	return s, err
 }
 
@@ -219,6 +244,7 @@ var errOtherRound = errors.New("a silo with another state.Move has started")
 // Finish ends the move, after the old provider was emptied in that round.
 func (m *Move) Finish(ctx context.Context, round uint64) error {
 	defer m.note()
+
 	return m.p.changeLocation(ctx, m.kind, func(location *string, r *enrolment) error {
 		if r.Round != round {
 			return errOtherRound

@@ -21,10 +21,12 @@ func (c *Coordinator) tell(branch *link.Branch, n link.Notice) {
 		// Participants that have released their locks early need not hear of the submission.
 		nodes = b.AppendNodes(nodes, n.Kind == link.NoticeSubmitted)
 	})
+
 	// The reply to a call was lost, so grains on any silo may be locked.
 	if n.Kind == link.NoticeAborted && branch.Lost() {
 		nodes = c.appendSilos(nodes)
 	}
+
 	for _, node := range slices.Backward(nodes) {
 		c.Tell(node, n)
 	}
@@ -35,19 +37,26 @@ func (c *Coordinator) appendSilos(nodes []string) []string {
 	if c.Views == nil || c.Views.Current() == nil {
 		return nodes
 	}
-	members, known, alive := c.Views.Current().Members, len(nodes), 0
+
+	members := c.Views.Current().Members
+	known := len(nodes)
+	alive := 0
 	for i := range members {
 		m := &members[i]
 		if !m.Alive() {
 			continue
 		}
-		if alive++; alive > tuning.Get().MostTold {
+
+		alive++
+		if alive > tuning.Get().MostTold {
 			return nodes[:known]
 		}
+
 		if !slices.Contains(nodes[:known], m.Addr) {
 			nodes = append(nodes, m.Addr)
 		}
 	}
+
 	return nodes
 }
 
@@ -57,9 +66,11 @@ func (c *Coordinator) end(branch *link.Branch, n link.Notice) {
 	if len(n.Stale) > 0 { // the list is not kept: a participant that has missed the notice loads all its states again
 		answer = link.NoticeLost
 	}
+
 	c.mu.Lock()
 	delete(c.attempts, n.Attempt)
 	c.ended.put(n.Attempt, answer)
 	c.mu.Unlock()
+
 	c.tell(branch, n)
 }

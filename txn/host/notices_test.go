@@ -16,12 +16,14 @@ import (
 
 func TestOnlyInSmallClustersAllSilosHearOfALostCall(t *testing.T) {
 	t.Parallel()
+
 	told := func(silos int, doom error) (n int) {
 		c, _ := coordinator(t, faults{})
 		table := &view.Table{Number: 1, Members: []view.Member{{Addr: "gone", State: view.Dead}, {Addr: "here", State: view.Active}}}
 		for i := range silos - 1 {
 			table.Members = append(table.Members, view.Member{Addr: fmt.Sprint(i), State: view.Active})
 		}
+
 		c.Views = &view.Holder{}
 		c.Views.Set(table)
 		c.Tell = func(string, link.Notice) { n++ }
@@ -31,6 +33,7 @@ func TestOnlyInSmallClustersAllSilosHearOfALostCall(t *testing.T) {
 			cancel()
 			return doom
 		}}, nil))
+
 		return n
 	}
 	require.Equal(t, tuning.Get().MostTold, told(tuning.Get().MostTold, wire.ErrUnknown))

@@ -61,6 +61,7 @@ func (c *Coordinator) seriesOf(client uint64) (*series, *currentSeries) {
 			return s, of
 		}
 	}
+
 	return nil, nil
 }
 
@@ -85,6 +86,7 @@ func (c *Coordinator) End(ctx context.Context) error {
 	if s == nil || s.known.upTo.Load() < s.last.Load() {
 		return nil
 	}
+
 	c.Gone(s.client)
 	_, err := c.propose(ctx, commit.End{Client: s.client})
 	return err
@@ -108,10 +110,12 @@ func (c *Coordinator) number(ctx context.Context, of *currentSeries) (*series, e
 				return s, nil
 			}
 		}
+
 		var owner commit.Owner
 		if owned {
 			owner = of.owner
 		}
+
 		before, err := c.NewSeries(ctx, owner)
 		if err == nil && of == &c.blocks && before.Seq > 0 {
 			// The ids do not begin at 1, because the cluster has gone back in time. The ledger refuses questions about ids
@@ -119,6 +123,7 @@ func (c *Coordinator) number(ctx context.Context, of *currentSeries) (*series, e
 			// tell it now.
 			_, err = c.propose(ctx, commit.Confirm{Client: before.Client, UpTo: before.Seq})
 		}
+
 		switch {
 		case err != nil && s != nil:
 			s.replacing.Store(false)
@@ -126,9 +131,11 @@ func (c *Coordinator) number(ctx context.Context, of *currentSeries) (*series, e
 		case err != nil:
 			return nil, fmt.Errorf("getting a number from the ledger: %w", err)
 		}
+
 		next := &series{client: before.Client, owned: owned}
 		next.last.Store(before.Seq)
 		next.known.upTo.Store(before.Seq)
+
 		if of.CompareAndSwap(s, next) {
 			return next, nil
 		}
@@ -142,6 +149,7 @@ func (c *Coordinator) NewSeries(ctx context.Context, owner commit.Owner) (commit
 	if err != nil {
 		return commit.ID{}, err
 	}
+
 	r, _, err := c.result(sent, reply, 1)
 	return commit.ID{Client: r.Client, Seq: reply.After}, err
 }
@@ -160,14 +168,18 @@ func (c *Coordinator) NextCall(ctx context.Context) wire.BlockID {
 	if c.needsReplacing(s) && time.Now().UnixNano() >= c.noIDsUntil.Load() {
 		ctx, cancel := context.WithTimeout(ctx, tuning.Get().RegisterTime)
 		defer cancel()
+
 		var err error
-		if s, err = c.number(ctx, &c.calls); err != nil || c.needsReplacing(s) {
+		s, err = c.number(ctx, &c.calls)
+		if err != nil || c.needsReplacing(s) {
 			c.noIDsUntil.Store(time.Now().Add(tuning.Get().RegisterTime).UnixNano())
 		}
 	}
+
 	if s == nil {
 		return wire.BlockID{}
 	}
+
 	return wire.BlockID(s.next())
 }
 
@@ -178,23 +190,29 @@ func (x *execution) renew(ctx context.Context, why error) bool {
 	if x.hasCallID || x.guest != nil || x.faults.keepIDs.On() {
 		return false
 	}
+
 	switch {
 	case errors.Is(why, commit.ErrClientGone):
 		x.Gone(x.id.Client)
 	case !errors.Is(why, commit.ErrRefused):
 		return false
 	}
+
 	s, err := x.number(ctx, x.ofBlocks())
 	if err != nil {
 		return false
 	}
+
 	x.Answer(wire.BlockID(x.id))
 	x.blockMu.Lock()
 	defer x.blockMu.Unlock()
+
 	x.id = s.next()
 	age := x.block.Holder().Timestamp
-	age.Client, age.Seq = x.id.Client, x.id.Seq
+	age.Client = x.id.Client
+	age.Seq = x.id.Seq
 	x.block = commit.NewBlock(x.id, age)
+
 	return true
 }
 

@@ -19,6 +19,7 @@ import (
 func TestABlockWhoseIDIsOfNoUse(t *testing.T) {
 	t.Parallel()
 	mutations.Need(t)
+
 	for name, spoil := range map[string]func(id wire.BlockID) commit.Command{
 		"asked about": func(id wire.BlockID) commit.Command { return commit.Inquire{ID: commit.ID(id)} },
 		"forgotten":   func(id wire.BlockID) commit.Command { return commit.End{Client: id.Client} },
@@ -35,19 +36,25 @@ func TestABlockWhoseIDIsOfNoUse(t *testing.T) {
 				}
 				return act(ctx)
 			}
+
 			if call {
 				return runs, c.Atomic(ctx, cl, &turn{id: c.NextCall(ctx)})
 			}
-			if err = c.Atomic(ctx, cl, nil); err == nil {
+
+			err = c.Atomic(ctx, cl, nil)
+			if err == nil {
 				_, value, _ := d.ledger.Get(commit.StateKey{Grain: wire.NewID("k", "x"), State: 1})
 				require.Equal(t, "v", string(value))
 				require.NoError(t, c.Atomic(ctx, wire.Closure{Run: func(context.Context) error { return nil }}, nil))
 			}
+
 			return runs, err
 		}
+
 		runs, err := run(faults{}, false)
 		require.NoError(t, err, name)
 		require.Equal(t, 2, runs, name)
+
 		_, err = run(faults{keepIDs: true}, false)
 		require.ErrorIs(t, err, wire.ErrAborted, "nothing notices that a block %s fails", name)
 		_, err = run(faults{}, true)
@@ -59,11 +66,13 @@ func TestABlockWhoseIDIsOfNoUse(t *testing.T) {
 // A call that nobody has answered keeps its outcome, however many the node makes after it: those get another number.
 func TestACallThatIsNotAnsweredIsNotPushedOut(t *testing.T) {
 	t.Parallel()
+
 	c, d := coordinator(t, faults{})
 	first := c.NextCall(t.Context())
 	asked, err := c.Outcome(t.Context(), first)
 	require.NoError(t, err)
 	require.Equal(t, wire.Aborted, asked)
+
 	refusing := true
 	d.answer = func(_ commit.Command, apply func() *link.LeaderReply) *link.LeaderReply {
 		if refusing {
@@ -71,14 +80,18 @@ func TestACallThatIsNotAnsweredIsNotPushedOut(t *testing.T) {
 		}
 		return apply()
 	}
+
 	last := first
 	for range 3 * window {
-		if last = c.NextCall(t.Context()); last.Seq == 2*window {
+		last = c.NextCall(t.Context())
+		if last.Seq == 2*window {
 			refusing = false // until then the old number has to do
 			c.noIDsUntil.Store(0)
 		}
+
 		c.Answer(last)
 	}
+
 	require.NotEqual(t, first.Client, last.Client)
 	require.Less(t, last.Seq, uint64(window+2))
 	require.EqualValues(t, 0, c.Answered(first.Client), "the ledger is not told to forget it")
@@ -87,17 +100,20 @@ func TestACallThatIsNotAnsweredIsNotPushedOut(t *testing.T) {
 // A number that was given out before all silos knew about owners is replaced as soon as they do.
 func TestNumbersGetOwners(t *testing.T) {
 	t.Parallel()
+
 	format := 1
 	c, d := coordinator(t, faults{})
 	c.Silo, c.calls.owner, c.blocks.owner = true, commit.Silos, commit.Blocks
 	c.Format = func() int { return format }
 	first := c.NextCall(t.Context())
 	require.Equal(t, first.Client, c.NextCall(t.Context()).Client)
+
 	by, _ := d.ledger.Owner(first.Client)
 	require.Zero(t, by)
 	format = 3
 	second := c.NextCall(t.Context())
 	require.NotEqual(t, first.Client, second.Client)
+
 	by, _ = d.ledger.Owner(second.Client)
 	require.Equal(t, commit.Silos, by)
 	require.Equal(t, second.Client, c.NextCall(t.Context()).Client)
@@ -106,6 +122,7 @@ func TestNumbersGetOwners(t *testing.T) {
 	require.NoError(t, c.Atomic(t.Context(), write(&ran, "v"), nil))
 	block := c.blocks.Load().client
 	require.NotEqual(t, second.Client, block, "clients may ask what became of it")
+
 	by, _ = d.ledger.Owner(block)
 	require.Equal(t, commit.Blocks, by)
 }

@@ -62,30 +62,37 @@ func (o *Order[E]) Submit(log Log[E], ledger *commit.Ledger, proposals []link.Pr
 	var room [8]commit.Attempt
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	o.log = log
 	slack := link.MaxSlack
 	for i, p := range proposals {
 		slack = min(slack, p.Slack)
 		var makes commit.Attempt
 		missing := room[:0]
+
 		// Locked is set by the sender for an entry that has to be ordered: see isOrdered. missing gets the versions that the
 		// entry has read and that are not current. Each is the name of an attempt whose decision may still be on its way.
 		if p.Locked && tuning.Get().OrderTime > 0 {
 			makes, missing = ledger.Dependencies(p.Entry, missing)
 		}
-		if missing = o.unqueued(missing); len(missing) == 0 {
+
+		missing = o.unqueued(missing)
+		if len(missing) == 0 {
 			o.release(entries[i], makes)
 			continue
 		}
+
 		h := &waiter[E]{entry: entries[i], makes: makes, since: time.Now()}
 		h.missing = append(h.room[:0], missing...)
 		o.held = append(o.held, h)
 		o.await(h)
 	}
+
 	if slack > 0 && o.linger(slack) {
 		o.watch()
 		return
 	}
+
 	o.flush()
 }
 
@@ -107,6 +114,7 @@ func (o *Order[E]) linger(slack time.Duration) bool {
 	default:
 		o.late.Reset(slack)
 	}
+
 	o.due = now.Add(slack)
 	return true
 }
@@ -126,6 +134,7 @@ func (o *Order[E]) unqueued(missing []commit.Attempt) []commit.Attempt {
 			break
 		}
 	}
+
 	return missing
 }
 
@@ -151,34 +160,44 @@ func (o *Order[E]) arrived(a commit.Attempt) {
 			o.queued.Put(a, struct{}{})
 			o.wake(a)
 		}
+
 		if i == len(o.freed) {
 			break
 		}
+
 		o.ready, a = append(o.ready, o.freed[i].entry), o.freed[i].makes
 	}
+
 	clear(o.freed)
 	o.freed = o.freed[:0]
 }
 
 // wake has those that wait for an attempt wait for their next one, or frees them in the order of their arrival.
 func (o *Order[E]) wake(a commit.Attempt) {
-	h, from := o.awaited[a], len(o.freed)
+	h := o.awaited[a]
+	from := len(o.freed)
 	if h == nil {
 		return
 	}
+
 	delete(o.awaited, a)
 	for next := h; next != nil; {
-		h, next = next, next.next
+		h = next
+		next = next.next
 		if h.missing == nil {
 			continue
 		}
-		if h.missing = o.unqueued(h.missing[1:]); len(h.missing) > 0 {
+
+		h.missing = o.unqueued(h.missing[1:])
+		if len(h.missing) > 0 {
 			o.await(h)
 			continue
 		}
+
 		h.missing = nil
 		o.freed = append(o.freed, h)
 	}
+
 	slices.Reverse(o.freed[from:])
 }
 
@@ -189,10 +208,12 @@ func (o *Order[E]) flush() {
 		clear(o.ready)
 		o.ready = o.ready[:0]
 	}
+
 	if !o.due.IsZero() {
 		o.due = time.Time{}
 		o.late.Stop()
 	}
+
 	o.watch()
 }
 
@@ -201,10 +222,13 @@ func (o *Order[E]) watch() {
 	for len(o.held) > 0 && o.held[0].missing == nil {
 		o.held[0], o.held = nil, o.held[1:]
 	}
+
 	if len(o.held) == 0 || o.armed {
 		return
 	}
-	if o.armed = true; o.alarm == nil {
+
+	o.armed = true
+	if o.alarm == nil {
 		o.alarm = time.AfterFunc(tuning.Get().RingTime, o.expire)
 	} else {
 		o.alarm.Reset(tuning.Get().RingTime)
@@ -216,6 +240,7 @@ func (o *Order[E]) watch() {
 func (o *Order[E]) expire() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	o.armed = false
 	if len(o.held) > 0 && time.Since(o.held[0].since) >= tuning.Get().RingTime {
 		here := o.waiting()
@@ -225,8 +250,10 @@ func (o *Order[E]) expire() {
 				o.giveUp(h)
 			}
 		}
+
 		o.breakRings(here)
 	}
+
 	o.flush()
 }
 
@@ -238,6 +265,7 @@ func (o *Order[E]) waiting() map[commit.Attempt]*waiter[E] {
 			all[h.makes] = h
 		}
 	}
+
 	return all
 }
 
@@ -249,6 +277,7 @@ func (o *Order[E]) breakRings(here map[commit.Attempt]*waiter[E]) {
 		for h != nil && h.missing != nil && reached[h] == 0 {
 			reached[h], h = i+1, here[h.missing[0]]
 		}
+
 		if h != nil && h.missing != nil && reached[h] == i+1 {
 			o.giveUp(h)
 		}
@@ -263,8 +292,11 @@ func (o *Order[E]) giveUp(h *waiter[E]) {
 	for first != nil && first.missing == nil {
 		first = first.next
 	}
-	if o.awaited[a] = first; first == nil {
+
+	o.awaited[a] = first
+	if first == nil {
 		delete(o.awaited, a)
 	}
+
 	o.release(h.entry, h.makes)
 }

@@ -31,6 +31,7 @@ func (l *lineup) submit(seq uint64, read ...uint64) {
 	for i, r := range read {
 		d.Reads = append(d.Reads, commit.Read{Key: commit.StateKey{Grain: wire.NewID("k", "x"), State: uint32(i)}, Version: attempt(r)})
 	}
+
 	l.order.Submit(l, l.ledger, []link.Proposed{{Entry: commit.EncodeEntry(d), Locked: true, Slack: l.slack}}, []uint64{seq})
 }
 
@@ -40,7 +41,9 @@ func (l *lineup) after(d time.Duration) (groups [][]uint64) {
 	synctest.Wait()
 	l.order.mu.Lock()
 	defer l.order.mu.Unlock()
-	groups, l.groups = l.groups, nil
+
+	groups = l.groups
+	l.groups = nil
 	return groups
 }
 
@@ -62,6 +65,7 @@ func TestADecisionWaitsForThoseThatItHasRead(t *testing.T) {
 		l.submit(1)
 		l.submit(4, 3)
 		require.Equal(t, [][]uint64{{1, 2, 3}, {4}}, l.after(0))
+
 		l.submit(6, 5) // 5 never comes
 		l.submit(7, 5)
 		require.Empty(t, l.after(tuning.Get().OrderTime-1))
@@ -76,6 +80,7 @@ func TestAChainInAnyOrderIsQueuedAtOnce(t *testing.T) {
 			l.submit(uint64(i+2), uint64(i+1))
 			chain = append(chain, uint64(len(chain)+1))
 		}
+
 		require.Empty(t, l.after(tuning.Get().OrderTime/2))
 		l.submit(1)
 		require.Equal(t, [][]uint64{chain}, l.after(0))
@@ -88,6 +93,7 @@ func TestADecisionDoesNotOvertakeOneThatIsHeld(t *testing.T) {
 		require.Empty(t, l.after(tuning.Get().OrderTime*3/4))
 		l.submit(2, 1)
 		require.Empty(t, l.after(tuning.Get().OrderTime*3/4))
+
 		l.submit(1)
 		require.Equal(t, [][]uint64{{1, 2, 3}}, l.after(0))
 	})
@@ -117,13 +123,16 @@ func TestDecisionsWithSlackShareABatch(t *testing.T) {
 		l.slack = 4 * time.Millisecond
 		l.submit(1)
 		require.Empty(t, l.after(time.Millisecond))
+
 		l.submit(2, 1)
 		require.Empty(t, l.after(3*time.Millisecond-1))
 		require.Equal(t, [][]uint64{{1, 2}}, l.after(1))
+
 		l.submit(3)
 		l.slack = time.Millisecond
 		l.submit(4)
 		require.Equal(t, [][]uint64{{3, 4}}, l.after(time.Millisecond))
+
 		l.submit(5)
 		l.slack = 0
 		l.submit(6)

@@ -36,8 +36,10 @@ func (x *execution) enter(ctx context.Context) (told []commit.Participant, away 
 	if x.planner == nil || x.tries >= tuning.Get().PlannedTries {
 		return nil, false
 	}
+
 	x.planner.Away()
 	var after int64
+
 	// Lines are in the order of age. If a younger attempt has gone ahead in one, the reply is Late, and its After is the
 	// time to beat.
 	for range tuning.Get().EnterTries {
@@ -45,12 +47,16 @@ func (x *execution) enter(ctx context.Context) (told []commit.Participant, away 
 		x.block.SetTime(max(x.clock.at(x.Now()), after+1))
 		by := x.block.Holder()
 		x.blockMu.Unlock()
+
 		more, reply, err := x.planner.Enter(ctx, by)
-		told, after = append(told, more...), reply.After
-		if x.planned = err == nil && !reply.Late; x.planned || err != nil {
+		told = append(told, more...)
+		after = reply.After
+		x.planned = err == nil && !reply.Late
+		if x.planned || err != nil {
 			break
 		}
 	}
+
 	x.entered = x.Now()
 	return told, true
 }
@@ -60,11 +66,13 @@ func (x *execution) await(ctx context.Context, branch *link.Branch, told []commi
 	for _, p := range told {
 		branch.Join(p)
 	}
+
 	if x.planned {
 		x.planner.Await(ctx, branch.Holder.Attempt)
 	} else { // others must not wait for the positions that it did get
 		x.tell(branch, link.Notice{Kind: link.NoticeUnplanned, Attempt: branch.Holder.Attempt})
 	}
+
 	return x.planner.Back(ctx, branch.Holder)
 }
 

@@ -46,6 +46,7 @@ func Ends(configured state.Provider, kind string) (from, to state.Provider) {
 		from, to = m.MoveEnds()
 		return providerOf(from, kind), providerOf(to, kind)
 	}
+
 	return from, nil
 }
 
@@ -56,6 +57,7 @@ func providerOf(p state.Provider, kind string) state.Provider {
 	if several, ok := p.(interface{ ProviderOf(string) state.Provider }); ok && several.ProviderOf(kind) != nil {
 		return providerOf(several.ProviderOf(kind), kind)
 	}
+
 	return p
 }
 
@@ -74,6 +76,7 @@ func movesAny(p state.Provider) bool {
 	}); ok {
 		return slices.ContainsFunc(slices.Collect(several.Providers()), movesAny)
 	}
+
 	_, to := Ends(p, "")
 	return to != nil
 }
@@ -99,8 +102,10 @@ func (p *Providers) resolve(ctx context.Context, kind string, r *resolution) (st
 		return r.at, nil
 	default:
 	}
+
 	ctx, cancel := link.Bounded(ctx)
 	defer cancel()
+
 	select {
 	case <-r.found:
 		return r.at, nil
@@ -108,6 +113,7 @@ func (p *Providers) resolve(ctx context.Context, kind string, r *resolution) (st
 		return nil, fmt.Errorf("finding where the states of %s are: %w", kind, context.Cause(ctx))
 	case r.finding <- struct{}{}:
 	}
+
 	at, err := p.enrol(ctx, kind)
 	if err != nil {
 		<-r.finding
@@ -116,6 +122,7 @@ func (p *Providers) resolve(ctx context.Context, kind string, r *resolution) (st
 		}
 		return nil, err
 	}
+
 	r.at = at
 	close(r.found)
 	return at, nil
@@ -137,6 +144,7 @@ func (p *Providers) Load(ctx context.Context, by state.Owner, fields []state.Fie
 	if err == nil {
 		all, err = at.Load(ctx, p.ownerAt(at, by), fields)
 	}
+
 	p.note(r, at, by, err)
 	return all, err
 }
@@ -148,6 +156,7 @@ func (p *Providers) Save(ctx context.Context, by state.Owner, f state.Field, rec
 	if err == nil {
 		version, err = at.Save(ctx, p.ownerAt(at, by), f, record)
 	}
+
 	p.note(r, at, by, err)
 	return version, err
 }

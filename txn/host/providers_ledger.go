@@ -19,5 +19,6 @@ func Outside(configured state.Provider, kind string) (all []state.Provider) {
 			all = append(all, p)
 		}
 	}
+
 	return all
 }

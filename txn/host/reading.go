@@ -61,6 +61,7 @@ func (x *execution) mode() (m link.Mode) {
 	case format >= checksFormat:
 		m = link.ModeChecks
 	}
+
 	if x.cl.ReadOnly {
 		m |= link.ModeReadOnly
 	}
@@ -76,6 +77,7 @@ func (x *execution) mode() (m link.Mode) {
 	if x.planned {
 		m |= link.ModePlanned
 	}
+
 	return m
 }
 
@@ -90,15 +92,20 @@ func (x *execution) mayOnlyValidate(d commit.Decision) bool {
 // validateOnly has a decision without changes validated, in place of an entry.
 func (x *execution) validateOnly(ctx context.Context, branch *link.Branch, d commit.Decision) (v commit.Verdict) {
 	x.tell(branch, link.Notice{Kind: link.NoticeSubmitted, Attempt: d.Attempt})
-	result, kind := commit.Result{Code: commit.Committed, Attempt: d.Attempt}, link.NoticeCommitted
+	result := commit.Result{Code: commit.Committed, Attempt: d.Attempt}
+	kind := link.NoticeCommitted
 	err := x.validateReads(ctx, branch, d.Reads)
 	if err != nil {
-		result.Code, kind = commit.Conflict, link.NoticeAborted
+		result.Code = commit.Conflict
+		kind = link.NoticeAborted
 	}
+
 	branch.With(func(b *commit.Block) { v = b.Resolved(result) })
-	if v.Err = err; errors.Is(err, wire.ErrDenied) {
+	v.Err = err
+	if errors.Is(err, wire.ErrDenied) {
 		v.Action = commit.Fail
 	}
+
 	x.end(branch, link.Notice{Kind: kind, Attempt: d.Attempt})
 	return v
 }
@@ -120,32 +127,39 @@ func (x *execution) validateReads(ctx context.Context, branch *link.Branch, read
 	if len(reads) == 0 && branch.Settled() {
 		return nil
 	}
+
 	request := &link.LeaderRequest{Op: link.OpValidate, Reads: reads, Checks: branch.Checks()}
 	widened := false // a check must hold for longer than it would with locks
+
 	// If the cut has all versions that were read, the states were current at the cut, and only the variables are left to
 	// check. That requires the cut's position in ledger 0, which is 0 if it is unknown.
 	if x.cut != nil && len(reads) > 0 && x.cut.Covers(reads) && (len(request.Checks) == 0 || x.cut.Pos > 0) {
 		if len(request.Checks) == 0 || branch.Settled() && x.cut.isAt(request.Checks) {
 			return nil
 		}
+
 		request.Reads = nil
 		for i := range request.Checks { // the variables must be what they were at the cut
 			widened = widened || request.Checks[i].At > x.cut.Pos
 			request.Checks[i].At = min(request.Checks[i].At, x.cut.Pos)
 		}
 	}
+
 	cuts := len(reads) > 0 && x.mayCut(branch) // after a conflict, the next attempt would read a cut
 	if x.copies != nil && !cuts {
 		request.Copies = x.copies.Positions()
 	}
+
 	reply, err := x.do(ctx, request)
 	if err != nil {
 		x.needsEntry, x.missed, x.cut = true, true, nil // the question may be too large
 		return fmt.Errorf("validating what was read: %w: %w", commit.ErrConflict, err)
 	}
+
 	if cuts && (len(reply.Stale) > 0 || reply.Since.Changed) {
 		return x.prepareAfterConflict(reads, request.Checks, reply, widened)
 	}
+
 	if len(reply.Stale) > 0 {
 		if x.needsEntry { // the first time, a writer has probably just been faster
 			x.stale = reply.Stale
@@ -153,12 +167,15 @@ func (x *execution) validateReads(ctx context.Context, branch *link.Branch, read
 		x.useLocks()
 		return fmt.Errorf("%w: %v", commit.ErrConflict, reply.Stale[0].Key)
 	}
+
 	if !reply.Since.Changed {
 		return nil
 	}
+
 	if widened { // no newer cut would follow
 		x.useLocks()
 	}
+
 	x.after = max(x.after, reply.Since.Pos)
 	switch {
 	case reply.Since.Missed:
@@ -167,6 +184,7 @@ func (x *execution) validateReads(ctx context.Context, branch *link.Branch, read
 	case x.cl.ReadOnly: // the next attempt copies the variables that it reads
 		x.copies = &link.Copies{}
 	}
+
 	return errVariable
 }
 
@@ -207,13 +225,17 @@ func (x *execution) prepareAfterConflict(reads []commit.Read, checks []commit.Ch
 	if reply.Since.Changed && x.copies == nil && x.cl.ReadOnly {
 		x.copies = &link.Copies{}
 	}
+
 	x.wantCut(reads, checks, len(reply.Stale) > 0 || widened) // else locks would not help with a variable
-	if x.after = max(x.after, reply.Since.Pos); reply.Since.Missed {
+	x.after = max(x.after, reply.Since.Pos)
+	if reply.Since.Missed {
 		x.missed, x.copies, x.cut = true, nil, nil
 	}
+
 	if len(reply.Stale) > 0 {
 		return fmt.Errorf("%w: %v", commit.ErrConflict, reply.Stale[0].Key)
 	}
+
 	return errVariable
 }
 
@@ -223,13 +245,16 @@ func (x *execution) wantCut(reads []commit.Read, checks []commit.Check, countsAs
 	if countsAsFailure {
 		x.failedCuts++
 	}
+
 	if x.failedCuts >= tuning.Get().CutTries {
 		x.useLocks()
 		return
 	}
+
 	if x.cut == nil {
 		x.cut = &cut{}
 	}
+
 	x.cut.Add(reads)
 	x.cut.Moment, x.cut.due, x.cut.checks = commit.NoCut, len(x.cut.Versions) > 0, checks
 }
@@ -242,15 +267,18 @@ func (x *execution) takeCut(ctx context.Context) {
 	if c == nil || !c.due {
 		return
 	}
+
 	request := &link.LeaderRequest{Op: link.OpValidate, Cut: x.id, Reads: c.Reads(), Checks: c.checks}
 	if x.copies != nil && len(c.checks) > 0 {
 		request.Copies = x.copies.Positions()
 	}
+
 	reply, err := x.do(ctx, request)
 	if err != nil || reply.Cut == commit.NoCut {
 		x.useLocks()
 		return
 	}
+
 	c.Add(reply.Stale)
 	c.Moment, c.Pos, c.due = reply.Cut, reply.Since.Pos, false
 	if len(c.checks) > 0 {

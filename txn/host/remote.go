@@ -36,10 +36,12 @@ func (c *Coordinator) Read(ctx context.Context, ledger int, r link.ReadRequest) 
 	if err != nil {
 		return link.ReadReply{}, err
 	}
+
 	reply, err := link.DecodeReadReply(answer.Result)
 	if n := len(reply.States); err == nil && len(r.Keys) > 0 && (n == 0 || n > len(r.Keys)) {
 		err = fmt.Errorf("ledger %d has answered with %d of %d states: %w", ledger, n, len(r.Keys), wire.ErrDecode)
 	}
+
 	raise(&c.reached[ledger], reply.Position)
 	return reply, err
 }
@@ -53,8 +55,10 @@ func (c *Coordinator) readAll(ctx context.Context, ledger int, keys []commit.Sta
 		if err != nil {
 			return nil, err
 		}
+
 		all = append(all, reply.States...)
 	}
+
 	return all, nil
 }
 
@@ -70,20 +74,26 @@ func (c *Coordinator) ScanSaved(ctx context.Context, kind string, field uint32, 
 	if c.choosesSlot(kind) {
 		slots = view.SlotsWhere(func(int) bool { return true })
 	}
+
 	for ledger := 1; ledger <= c.Leader.Ledgers.Count; ledger++ {
 		scan := link.Scan{From: commit.StateKey{Grain: wire.NewID(kind, "")}, Slots: slots[:], Grouping: c.Kinds[kind].Grouping(), Field: field}
 		for scan.From != (commit.StateKey{}) {
 			bounded, cancel := link.Bounded(ctx)
 			page, err := c.Read(bounded, ledger, link.ReadRequest{Scan: &scan})
-			if cancel(); err != nil {
+			cancel()
+
+			if err != nil {
 				return err
 			}
+
 			for _, s := range page.States {
 				each(s.Key, s.Value)
 			}
+
 			scan.From = page.Next
 		}
 	}
+
 	return nil
 }
 
@@ -93,9 +103,11 @@ func (c *Coordinator) LoadConfirmed(ctx context.Context, key commit.StateKey) ([
 	if _, err := c.positionAfter(ctx, ledger, commit.Read{Key: key}); err != nil {
 		return nil, err
 	}
+
 	all, err := c.readAll(ctx, ledger, []commit.StateKey{key})
 	if err != nil {
 		return nil, err
 	}
+
 	return all[0].Value, nil
 }

@@ -69,6 +69,7 @@ func (v *serialTicket) enter() (waits bool) {
 	s := v.serializer
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	switch {
 	case !s.on:
 	case s.holder == nil:
@@ -77,6 +78,7 @@ func (v *serialTicket) enter() (waits bool) {
 		v.ready = make(chan struct{})
 		s.waiting = append(s.waiting, v)
 	}
+
 	return v.ready != nil
 }
 
@@ -85,6 +87,7 @@ func (v *serialTicket) await(ctx context.Context) {
 	if v.ready == nil {
 		return
 	}
+
 	select {
 	case <-v.ready:
 	case <-ctx.Done():
@@ -97,7 +100,9 @@ func (v *serialTicket) Leave() {
 	s := v.serializer
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if v.waited = true; s.holder == v {
+
+	v.waited = true
+	if s.holder == v {
 		s.next(true)
 	}
 }
@@ -107,9 +112,11 @@ func (v *serialTicket) end(wounded bool) {
 	if v == nil {
 		return
 	}
+
 	s := v.serializer
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	switch {
 	case s.holder == v:
 		s.next(false)
@@ -130,22 +137,28 @@ func (s *serializer) weigh(forChange bool) bool {
 		s.score = max(s.score-1, 0)
 		return false
 	}
-	if s.score += serialWeight; s.score < serialScore {
+
+	s.score += serialWeight
+	if s.score < serialScore {
 		return false
 	}
+
 	s.score = 0
 	return true
 }
 
 // give makes an attempt the holder; mu is held.
 func (s *serializer) give(v *serialTicket) {
-	s.holder, s.since = v, time.Now()
+	s.holder = v
+	s.since = time.Now()
 	s.served++
+
 	if s.limit == nil {
 		s.limit = time.AfterFunc(tuning.Get().LaneTime, s.expire)
 	} else {
 		s.limit.Reset(tuning.Get().LaneTime)
 	}
+
 	if v.ready != nil {
 		close(v.ready)
 	}
@@ -180,7 +193,11 @@ func (s *serializer) switchOff(attempts int) {
 	for _, v := range s.waiting {
 		close(v.ready)
 	}
-	s.on, s.score, s.left, s.waiting = false, 0, attempts, nil
+
+	s.on = false
+	s.score = 0
+	s.left = attempts
+	s.waiting = nil
 }
 
 // usesSerializer says whether the block's attempts count for serial execution, and wait for it. Three kinds of block do not:
@@ -200,16 +217,19 @@ func (x *execution) queue(ctx context.Context, v *serialTicket) (*serialTicket, 
 	if !x.usesSerializer() && !yields {
 		return nil, nil
 	}
+
 	v.serializer = &x.serializer
 	waits := v.enter()
 	if x.opener == nil || !waits && !yields {
 		v.await(ctx)
 		return v, nil
 	}
+
 	if err := x.opener.Queue(ctx, next, func() { v.await(ctx) }); err != nil {
 		v.end(false)
 		return nil, err
 	}
+
 	return v, nil
 }
 

@@ -75,28 +75,35 @@ func (s *States) claim(ctx context.Context, by state.Owner) (*claim, commit.Read
 		s.claims[at] = c
 	}
 	s.mu.Unlock()
+
 	key := c.key
 	if version, err := c.versionFor(by.Token); err != nil || !version.IsZero() {
 		return c, commit.Read{Key: key, Version: version}, err
 	}
+
 	select {
 	case c.taking <- struct{}{}:
 		defer func() { <-c.taking }()
 	case <-ctx.Done():
 		return nil, commit.Read{}, context.Cause(ctx)
 	}
+
 	if version, err := c.versionFor(by.Token); err != nil || !version.IsZero() { // another grain has claimed it meanwhile
 		return c, commit.Read{Key: key, Version: version}, err
 	}
+
 	made, err := s.take(ctx, key, by.Token)
 	if err == nil && c.ledger == 0 {
 		err = s.await(ctx, key, made, by.Token)
 	}
+
 	if err != nil {
 		return nil, commit.Read{}, fmt.Errorf("claiming slot %d of %s: %w", by.Slot, by.Grain.Kind(), err)
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	c.token, c.version, c.upTo = by.Token, made, 0
 	return c, commit.Read{Key: key, Version: made}, nil
 }
@@ -105,12 +112,14 @@ func (s *States) claim(ctx context.Context, by state.Owner) (*claim, commit.Read
 func (c *claim) versionFor(token uint64) (none commit.Attempt, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	switch {
 	case token < c.token:
 		return none, state.ErrFenced
 	case token > c.token:
 		return none, nil
 	}
+
 	return c.version, nil
 }
 
@@ -124,6 +133,7 @@ func (s *States) take(ctx context.Context, key commit.StateKey, token uint64) (c
 		if tokenOf(value) > token {
 			return commit.Attempt{}, state.ErrFenced
 		}
+
 		made, err := s.Blocks.Write(ctx, []commit.Read{{Key: key, Version: version}}, []commit.Write{{Key: key, Value: binary.AppendUvarint(nil, token)}})
 		if !errors.Is(err, ErrStale) {
 			return made, err
@@ -150,7 +160,9 @@ func Holding(value []byte) []byte {
 func (s *States) saved(c *claim, known bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.upTo = s.Blocks.decided.Load(); !known || !s.Blocks.Late() { // older leaders do not say how far they are
+
+	c.upTo = s.Blocks.decided.Load()
+	if !known || !s.Blocks.Late() { // older leaders do not say how far they are
 		c.version = commit.Attempt{}
 	}
 }
@@ -183,14 +195,17 @@ func (s *States) Load(ctx context.Context, by state.Owner, fields []state.Field)
 	if err != nil {
 		return nil, err
 	}
+
 	keys := make([]commit.StateKey, len(fields))
 	for i, f := range fields {
 		keys[i] = keyOf(by, f)
 	}
+
 	stored, err := s.read(ctx, c, keys)
 	if err != nil {
 		return nil, err
 	}
+
 	all := make([]state.Record, len(fields))
 	for i, f := range fields {
 		if version, value := stored[i].Version, stored[i].Value; len(value) > 0 {
@@ -200,6 +215,7 @@ func (s *States) Load(ctx context.Context, by state.Owner, fields []state.Field)
 			all[i] = state.Record{Version: versionText(version), Value: value[1:]}
 		}
 	}
+
 	return all, nil
 }
 
@@ -208,16 +224,20 @@ func (s *States) read(ctx context.Context, c *claim, keys []commit.StateKey) (al
 	if c.ledger > 0 {
 		return s.Blocks.readAll(ctx, c.ledger, keys)
 	}
+
 	c.mu.Lock()
 	upTo := c.upTo
 	c.mu.Unlock()
+
 	if upTo > s.Ledger.Pos() {
 		err = s.Applied(ctx, upTo)
 	}
+
 	all = make([]link.Stored, len(keys))
 	for i := 0; i < len(keys) && err == nil; i++ {
 		all[i].Version, all[i].Value, err = s.Ledger.Load(keys[i])
 	}
+
 	return all, err
 }
 
@@ -229,32 +249,39 @@ func (s *States) Save(ctx context.Context, by state.Owner, f state.Field, r stat
 	if r.Value != nil {
 		record = Holding(r.Value)
 	}
+
 	w := s.Blocks.Replacing(keyOf(by, f), record)
 	known, ok := versionOf(r.Version)
 	if !ok {
 		return "", state.ErrChanged
 	}
+
 	if known.IsZero() && s.Blocks.KeeperOf(by.Grain) == 0 {
 		// The grain knows no value. But a field that was cleared before commit.DeleteFormat has an empty record with a
 		// version, which the write must name. If the replica has a value, it may be behind, so the leader decides.
 		var value []byte
 		var err error
-		if known, value, err = s.Ledger.Load(w.Key); err == nil && len(value) > 0 {
+		known, value, err = s.Ledger.Load(w.Key)
+		if err == nil && len(value) > 0 {
 			known, err = s.currentVersion(ctx, by, w.Key, "")
 		}
+
 		if err != nil {
 			return "", err
 		}
 	}
+
 	for {
 		c, slot, err := s.claim(ctx, by)
 		if err != nil {
 			return "", err
 		}
+
 		made, err := s.saves[c.ledger].write(ctx, s.Blocks, save{c, slot, commit.Read{Key: w.Key, Version: known}, w})
 		switch {
 		case errors.Is(err, ErrStale):
-			if known, err = s.currentVersion(ctx, by, w.Key, r.Version); err != nil {
+			known, err = s.currentVersion(ctx, by, w.Key, r.Version)
+			if err != nil {
 				return "", err
 			}
 			continue
@@ -262,10 +289,12 @@ func (s *States) Save(ctx context.Context, by state.Owner, f state.Field, r stat
 			s.saved(c, !inDoubt(err))
 			return "", err
 		}
+
 		s.saved(c, true)
 		if r.Value == nil {
 			return "", nil
 		}
+
 		return versionText(made), nil
 	}
 }
@@ -277,13 +306,16 @@ func (s *States) currentVersion(ctx context.Context, by state.Owner, key commit.
 	if err == nil && tokenOf(value) > by.Token {
 		err = state.ErrFenced
 	}
+
 	if err != nil {
 		return commit.Attempt{}, err
 	}
+
 	version, value, err := s.Blocks.loadFrom(ctx, ledger, key)
 	if err == nil && textOf(version, value) != known {
 		err = state.ErrChanged
 	}
+
 	return version, err
 }
 
@@ -300,6 +332,7 @@ func versionOf(text string) (v commit.Attempt, ok bool) {
 	if len(text) != versionSize {
 		return v, text == ""
 	}
+
 	b := []byte(text)
 	v.ID.Client, v.ID.Seq, v.N = binary.BigEndian.Uint64(b), binary.BigEndian.Uint64(b[8:]), binary.BigEndian.Uint32(b[16:])
 	return v, true

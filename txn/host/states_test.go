@@ -33,6 +33,7 @@ type follower struct {
 func (f *follower) do(_ context.Context, r *link.LeaderRequest) *link.LeaderReply {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	reply := &link.LeaderReply{Status: link.LeaderOK, Now: time.Now().UnixNano()}
 	switch r.Op {
 	case link.OpPropose:
@@ -40,12 +41,15 @@ func (f *follower) do(_ context.Context, r *link.LeaderRequest) *link.LeaderRepl
 		if cmds, err := commit.DecodeEntry(r.Entry); err == nil && f.lose != nil {
 			before, after = f.lose(cmds[0])
 		}
+
 		if !before {
 			f.log = append(f.log, r.Entry)
 			close(f.longer)
 			f.longer = make(chan struct{})
-			reply.Result, reply.Applied = f.leader.Apply(uint64(len(f.log)), r.Entry), uint64(len(f.log))
+			reply.Result = f.leader.Apply(uint64(len(f.log)), r.Entry)
+			reply.Applied = uint64(len(f.log))
 		}
+
 		if before || after {
 			return &link.LeaderReply{Status: link.LeaderInDoubt, Detail: "lost"}
 		}
@@ -54,6 +58,7 @@ func (f *follower) do(_ context.Context, r *link.LeaderRequest) *link.LeaderRepl
 	case link.OpValidate:
 		reply.Stale, reply.Since.Pos = f.leader.Validate(r.Reads), f.leader.Pos()
 	}
+
 	return reply
 }
 
@@ -64,11 +69,14 @@ func (f *follower) applied(ctx context.Context, pos uint64) error {
 		for at := f.replica.Pos() + 1; at <= pos && at <= uint64(len(f.log)); at++ {
 			f.replica.Apply(at, f.log[at-1])
 		}
-		there, longer := f.replica.Pos() >= pos, f.longer
+		there := f.replica.Pos() >= pos
+		longer := f.longer
 		f.mu.Unlock()
+
 		if there {
 			return ctx.Err()
 		}
+
 		select {
 		case <-longer:
 		case <-ctx.Done():
@@ -81,9 +89,15 @@ func (f *follower) applied(ctx context.Context, pos uint64) error {
 func (f *follower) states(t *testing.T, format int) *States {
 	c := New(Config{
 		Addr: "here", Logger: slog.New(slog.DiscardHandler), Tell: func(string, link.Notice) {}, Format: func() int { return format },
-		Leader: &link.Leader{Peers: link.Peers{Views: &view.Holder{}}, Self: "silo", Local: f.do, Hint: func() (link.LeaderAt, bool) { return link.LeaderAt{ID: "silo"}, true }},
+		Leader: &link.Leader{
+			Peers: link.Peers{Views: &view.Holder{}},
+			Self:  "silo",
+			Local: f.do,
+			Hint:  func() (link.LeaderAt, bool) { return link.LeaderAt{ID: "silo"}, true },
+		},
 	})
 	t.Cleanup(c.Stop)
+
 	return &States{Blocks: c, Ledger: f.replica, Applied: f.applied}
 }
 
@@ -104,11 +118,13 @@ func TestStates(t *testing.T) {
 // Two silos have the same grain for a while, and answers get lost. What was acknowledged is what the next owner loads.
 func TestStatesOfSilosThatLoseAnswers(t *testing.T) {
 	t.Parallel()
+
 	f := newFollower()
 	f.lose = func(c commit.Command) (before, after bool) {
 		_, decision := c.(commit.Decision)
 		return decision && rand.IntN(8) == 0, decision && rand.IntN(8) == 0
 	}
+
 	silos := []*States{f.states(t, 2), f.states(t, 2)}
 	by := state.Owner{Grain: statetest.ID("a"), Slot: 1}
 	field := state.Field{Number: 1, Name: "n"}
@@ -117,6 +133,7 @@ func TestStatesOfSilosThatLoseAnswers(t *testing.T) {
 		owner, next := silos[token%2], silos[(token+1)%2]
 		records, err := owner.Load(t.Context(), by, []state.Field{field})
 		require.NoError(t, err)
+
 		last := records[0]
 		for n := range 4 {
 			r := state.Record{Version: last.Version, Value: fmt.Appendf(nil, "%d.%d", token, n)}
@@ -124,11 +141,13 @@ func TestStatesOfSilosThatLoseAnswers(t *testing.T) {
 			require.NoError(t, err)
 			last = r
 		}
+
 		successor := by
 		successor.Token++
 		records, err = next.Load(t.Context(), successor, []state.Field{field})
 		require.NoError(t, err)
 		require.Equal(t, last, records[0])
+
 		_, err = owner.Save(t.Context(), by, field, state.Record{Version: last.Version, Value: []byte("late")})
 		require.True(t, errors.Is(err, state.ErrFenced), "%v", err)
 	}
@@ -140,7 +159,8 @@ func TestAFenceTakesSlotsWithoutALoad(t *testing.T) {
 	f := newFollower()
 	old, next := f.states(t, 2), f.states(t, 2)
 	by := state.Owner{Grain: statetest.ID("a"), Slot: 1, Token: 1}
-	first, second := state.Field{Number: 1}, state.Field{Number: 2}
+	first := state.Field{Number: 1}
+	second := state.Field{Number: 2}
 	_, err := old.Save(t.Context(), by, first, state.Record{Value: []byte("in time")})
 	require.NoError(t, err)
 
@@ -162,8 +182,10 @@ func TestAFenceTakesSlotsWithoutALoad(t *testing.T) {
 
 func TestAClearedStateIsDeletedOnceAllSilosCan(t *testing.T) {
 	t.Parallel()
+
 	f := newFollower()
-	by, field := state.Owner{Grain: statetest.ID("a"), Slot: 1}, state.Field{Number: 1}
+	by := state.Owner{Grain: statetest.ID("a"), Slot: 1}
+	field := state.Field{Number: 1}
 	for _, format := range []int{commit.DeleteFormat - 1, commit.DeleteFormat} {
 		by.Token++
 		s := f.states(t, format)
@@ -171,6 +193,7 @@ func TestAClearedStateIsDeletedOnceAllSilosCan(t *testing.T) {
 		require.NoError(t, err)
 		_, err = s.Save(t.Context(), by, field, state.Record{Version: version})
 		require.NoError(t, err)
+
 		_, _, stored := f.leader.Get(keyOf(by, field))
 		require.Equal(t, format < commit.DeleteFormat, stored)
 	}
@@ -178,22 +201,30 @@ func TestAClearedStateIsDeletedOnceAllSilosCan(t *testing.T) {
 
 func TestSavesThatArriveLate(t *testing.T) {
 	t.Parallel()
+
 	var delay statetest.Delay
 	f := newFollower()
 	s := f.states(t, commit.DeleteFormat)
 	s.Blocks.Leader.Local = func(ctx context.Context, r *link.LeaderRequest) *link.LeaderReply {
 		arrives, arrived := make(chan struct{}), make(chan struct{})
 		defer close(arrived)
-		if r.Op == link.OpPropose && delay.Holds(func() { close(arrives); <-arrived }) {
+
+		if r.Op == link.OpPropose && delay.Holds(func() {
+			close(arrives)
+			<-arrived
+		}) {
 			s.saves[0].mu.Lock()
 			s.saves[0].senders-- // later batches overtake this one, as they do when they are full
 			s.saves[0].mu.Unlock()
+
 			<-arrives
 			s.saves[0].mu.Lock()
 			s.saves[0].senders++
 			s.saves[0].mu.Unlock()
 		}
+
 		return f.do(ctx, r)
 	}
+
 	statetest.RunLate(t, s, &delay)
 }

@@ -33,6 +33,7 @@ func (x *execution) encode(branch *link.Branch) (reply []byte, has bool, err err
 			panic(p)
 		}
 	}()
+
 	reply, has = x.cl.Encode(x.opener.Result())
 	return reply, has, nil
 }
@@ -44,7 +45,8 @@ func (x *execution) submit(ctx context.Context, branch *link.Branch, unused *lin
 	var has bool
 	var err error
 	if x.keepsReply {
-		if reply, has, err = x.encode(branch); err != nil {
+		reply, has, err = x.encode(branch)
+		if err != nil {
 			x.failed = err
 			return x.abandon(branch, err)
 		}
@@ -147,14 +149,19 @@ func (s *submission) send(unused *link.Proposal) {
 	if s.Check(s.decision) != nil {
 		return
 	}
+
 	confirm := s.confirmation(s.decision.Attempt.ID.Client)
-	if s.sent, s.commands = s.Now(), 1; confirm.UpTo > 0 {
+	s.sent = s.Now()
+	s.commands = 1
+	if confirm.UpTo > 0 {
 		s.commands++
 	}
+
 	entry := commit.EncodeDecision(&s.decision, confirm)
 	if s.Format() >= commit.ExactFormat { // the leader would copy the entry to raise its format: see commit.Exactly
 		entry[0] = max(entry[0], commit.ExactFormat)
 	}
+
 	s.proposal = s.Leader.SubmitIn(unused, &link.LeaderRequest{
 		Op: link.OpPropose, Entry: entry, Locked: readsOthers(s.decision), Slack: s.slack(s.sent),
 	})
@@ -179,6 +186,7 @@ func (s submission) pursue(ctx context.Context) commit.Verdict {
 		defer cancel()
 		verdict <- s.decide(deadline)
 	})
+
 	select {
 	case v := <-verdict:
 		return v
@@ -204,17 +212,21 @@ func (s *submission) decide(ctx context.Context) (v commit.Verdict) {
 	if s.proposal == nil {
 		wrong = s.check(ctx, d)
 	}
+
 	for tries := 0; ; tries++ {
 		pause(ctx, tries)
 		var r commit.Result
-		err, tried := wrong, wrong != nil
+		err := wrong
+		tried := wrong != nil
 		if tries == 0 && s.proposal != nil {
 			r, applied, err = s.first()
 			tried = !errors.Is(err, wire.ErrNotExecuted)
 		}
+
 		if !tried {
 			r, applied, err = s.append(ctx, cmd, s.confirm(client)...)
 		}
+
 		s.branch.With(func(b *commit.Block) {
 			switch {
 			case err == nil && b.Phase() == commit.Submitted:
@@ -237,13 +249,16 @@ func (s *submission) decide(ctx context.Context) (v commit.Verdict) {
 				v = b.Lost()
 			}
 		})
+
 		if v.Action != commit.Ask {
 			break
 		}
+
 		cmd = v.Inquire
 		client = v.Inquire.ID.Client
 		mutations.Pause("commit/outcome-lost")
 	}
+
 	return s.finish(v, applied)
 }
 
@@ -266,7 +281,8 @@ func (s *submission) finish(v commit.Verdict, applied uint64) commit.Verdict {
 		n.Kind = link.NoticeCommitted
 		s.changes(s.decision, applied)
 	default:
-		n.Kind, n.Stale = link.NoticeAborted, v.Stale
+		n.Kind = link.NoticeAborted
+		n.Stale = v.Stale
 	}
 	s.end(s.branch, n)
 	return v
@@ -277,6 +293,7 @@ func (x *execution) changes(d commit.Decision, pos uint64) {
 	if len(d.Ops) == 0 || pos == 0 {
 		return
 	}
+
 	raise(&x.changed, pos)
 	for _, o := range d.Ops {
 		x.Committed(o.Variable, pos)

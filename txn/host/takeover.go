@@ -27,18 +27,23 @@ func checkTakeover(ctx context.Context, x *execution, v commit.Verdict) commit.V
 	if !x.hasCallID || x.opener == nil || !errors.Is(v.Err, wire.ErrAborted) || (x.tries+1)%takeoverAttempts != 0 {
 		return v
 	}
+
 	x.blockMu.Lock()
 	abandoned := x.block.Attempt()
 	x.blockMu.Unlock()
+
 	ctx, cancel := context.WithTimeout(ctx, takeoverTimeout)
 	defer cancel()
+
 	mutations.Probe("commit/takeover-suspected")
 	r, err := x.propose(ctx, commit.Inquire{ID: abandoned.ID, N: abandoned.N})
 	if err != nil || r.Code == commit.Invalid {
 		return v
 	}
+
 	x.blockMu.Lock()
 	defer x.blockMu.Unlock()
+
 	x.block.Lost() // a forgotten outcome is in doubt, because the retry may have committed
 	return x.block.Resolved(r)
 }

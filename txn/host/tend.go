@@ -32,11 +32,15 @@ func (c *Coordinator) Tend(ctx context.Context, number int, replica *commit.Ledg
 		at  time.Time
 		pos uint64
 	}
+
 	// When the clients were last compared with ledger 0, and when outcomes were last checked against the quotas.
-	followed, quiet := mark{at: time.Now()}, mark{at: time.Now()}
+	followed := mark{at: time.Now()}
+	quiet := mark{at: time.Now()}
+
 	// A ledger without a leader keeps its askers waiting. That must not hold up the recovery of blocks that other ledgers decide.
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
+
 	start := func(busy *atomic.Bool, task func()) {
 		if !busy.Swap(true) {
 			tasks.Go(func() {
@@ -45,20 +49,24 @@ func (c *Coordinator) Tend(ctx context.Context, number int, replica *commit.Ledg
 			})
 		}
 	}
+
 	var settling atomic.Bool
 	var asking [1 + view.MaxLedgers]atomic.Bool
 	tick := time.NewTicker(tuning.Get().TendTime)
 	defer tick.Stop()
+
 	for {
 		if c.Views != nil {
 			c.Views.Lull.Await(ctx.Done())
 		}
+
 		select {
 		case <-tick.C:
 			backoff.Align(tick, tuning.Get().TendTime)
 		case <-ctx.Done():
 			return
 		}
+
 		if overdue := recovery.Overdue(); leads() { // a follower counts too, so that it need not begin anew when it is elected
 			for home, questions := range overdue {
 				mutations.Pause("commit/prepare-recovered")
@@ -66,9 +74,11 @@ func (c *Coordinator) Tend(ctx context.Context, number int, replica *commit.Ledg
 			}
 			start(&settling, func() { recovery.Settle(via) })
 		}
+
 		if number == 0 || time.Since(followed.at) < tuning.Get().FollowTime {
 			continue
 		}
+
 		now := mark{time.Now(), replica.Pos()}
 		if leads() {
 			// here brings this ledger's clients up to date. there tells ledger 0 which clients were active here, so that it
@@ -77,9 +87,12 @@ func (c *Coordinator) Tend(ctx context.Context, number int, replica *commit.Ledg
 			via.send(number, here)
 			via.send(0, there)
 		}
-		if followed = now; now.at.Sub(quiet.at) < tuning.Get().QuietTime {
+
+		followed = now
+		if now.at.Sub(quiet.at) < tuning.Get().QuietTime {
 			continue
 		}
+
 		if leads() && quiet.pos > 0 {
 			// Surplus forgets outcomes of clients that had no entry after quiet.pos, and Excess those of principals that take
 			// too much. Only ledger 0 may end a client number, so each commit.End is left out.
@@ -89,6 +102,7 @@ func (c *Coordinator) Tend(ctx context.Context, number int, replica *commit.Ledg
 				return ends
 			}))
 		}
+
 		quiet = now
 	}
 }

@@ -26,21 +26,26 @@ func (c *Coordinator) Write(ctx context.Context, reads []commit.Read, writes []c
 	err = runTransaction(wire.WithBlock(ctx, nil), c, wire.Closure{
 		Run: func(ctx context.Context) error {
 			branch := link.BranchOf(wire.BlockOf(ctx))
+
 			// Another attempt would read the same versions, so the caller has to read again.
 			if !version.IsZero() { // a second attempt
 				return ErrStale
 			}
+
 			version = branch.Holder.Attempt
+
 			// No grain is called. So the reads and writes enter the attempt as the first report of a made-up participant.
 			branch.Merge(commit.Record{
 				Participant: commit.Participant{Node: c.Addr, Grain: writes[0].Key.Grain, Activation: 1}, Revision: 1,
 				Reads: reads, Writes: writes,
 			})
+
 			return nil
 		},
 		Encode:  func(any) ([]byte, bool) { return nil, false },
 		Restore: func(any, []byte) error { return nil },
 	}, nil, host.Root{})
+
 	return version, err
 }
 
@@ -58,6 +63,7 @@ func (c *Coordinator) Confirm(ctx context.Context, reads []commit.Read) error {
 func (c *Coordinator) Swap(ctx context.Context, key commit.StateKey, change func(stored []byte) ([]byte, error)) error {
 	ctx, cancel := link.Bounded(ctx)
 	defer cancel()
+
 	for tries := 0; ; tries++ {
 		pause(ctx, tries)
 		version, value, err := c.Load(ctx, key)
@@ -67,6 +73,7 @@ func (c *Coordinator) Swap(ctx context.Context, key commit.StateKey, change func
 		if err == nil {
 			_, err = c.Write(ctx, []commit.Read{{Key: key, Version: version}}, []commit.Write{c.Replacing(key, value)})
 		}
+
 		if !errors.Is(err, ErrStale) || ctx.Err() != nil {
 			return err
 		}
@@ -87,21 +94,26 @@ func (c *Coordinator) Replacing(key commit.StateKey, value []byte) commit.Write 
 func (c *Coordinator) writeOnce(reads []commit.Read, writes []commit.Write) (none commit.Attempt, err error) {
 	ctx, cancel := context.WithTimeout(c.life, c.Settle)
 	defer cancel()
+
 	x, err := c.begin(ctx, wire.Closure{}, nil, host.Root{})
 	if err != nil {
 		return none, err
 	}
+
 	d, err := x.block.Submit(nil, false)
 	if err != nil {
 		return none, err
 	}
-	d.Reads, d.Writes = reads, writes
+
+	d.Reads = reads
+	d.Writes = writes
 	s := submission{execution: x, branch: link.RootBranch(x.block, c.Addr, &x.blockMu), decision: d}
 	v := s.decide(ctx)
 	if v.Action == commit.InDoubt {
 		c.noteInDoubt(x.id)
 		return none, &wire.InDoubt{ID: wire.BlockID(x.id)}
 	}
+
 	c.Answer(wire.BlockID(x.id))
 	switch {
 	case v.Committed:
@@ -109,6 +121,7 @@ func (c *Coordinator) writeOnce(reads []commit.Read, writes []commit.Write) (non
 	case errors.Is(v.Err, wire.ErrNotExecuted):
 		return none, fmt.Errorf("%w: %w", wire.ErrAborted, v.Err)
 	}
+
 	return none, ErrStale
 }
 
@@ -120,25 +133,33 @@ func (c *Coordinator) Operate(ctx context.Context, op commit.Operation, reads []
 	if err != nil {
 		return fmt.Errorf("%s: %w", wire.WithoutFate(err.Error()), wire.ErrNotExecuted)
 	}
+
 	d, err := x.block.Submit(nil, false)
 	if err != nil {
 		return err
 	}
-	d.Ops, d.Reads, d.Writes = []commit.Operation{op}, reads, writes
+
+	d.Ops = []commit.Operation{op}
+	d.Reads = reads
+	d.Writes = writes
 	s := submission{execution: x, branch: link.RootBranch(x.block, c.Addr, &x.blockMu), decision: d}
 	if !x.routes() {
 		s.send(new(link.Proposal))
 	}
+
 	v := s.pursue(ctx)
 	if v.Action == commit.InDoubt {
 		c.noteInDoubt(x.id)
 		return fmt.Errorf("the ledger has not answered in time: %w", wire.ErrUnknown)
 	}
+
 	// A failure that only the id has caused is worth another try too. renew then drops a client number that the ledger has
 	// ended.
 	again := v.Action == commit.Again || v.Action == commit.Fail && x.renew(ctx, v.Err)
-	if c.Answer(wire.BlockID(x.id)); again {
+	c.Answer(wire.BlockID(x.id))
+	if again {
 		return ErrStale
 	}
+
 	return v.Err
 }

@@ -48,6 +48,7 @@ func (d *FS) check() error {
 	if err != nil {
 		return err
 	}
+
 	// Compare each marked file with its mark (d.synced). Those that are gone are judged below.
 	var lost []string
 	for _, name := range slices.Sorted(slices.Values(d.synced.All())) {
@@ -57,24 +58,31 @@ func (d *FS) check() error {
 			return err
 		}
 	}
+
 	found, err := pebble.Peek(d.dir, d.FS)
 	if err != nil {
 		return err
 	}
-	hasLog, hadLog := slices.ContainsFunc(names, isLog), slices.ContainsFunc(names, followsLog)
+
+	hasLog := slices.ContainsFunc(names, isLog)
+	hadLog := slices.ContainsFunc(names, followsLog)
 	if !found.Exists && (hasLog || hadLog) {
 		return errors.New("the file marker.manifest.*, which names the manifest, is missing")
 	}
 	if hadLog && found.FormatMajorVersion == pebble.FormatDefault {
 		return errors.New("the file marker.format-version.* is missing")
 	}
-	if lost = slices.DeleteFunc(lost, func(name string) bool { return !isLog(name) }); len(lost) > 0 {
+
+	lost = slices.DeleteFunc(lost, func(name string) bool { return !isLog(name) })
+	if len(lost) > 0 {
 		var first uint64
 		if found.Exists {
-			if first, err = d.firstLog(found.ManifestFilename); err != nil {
+			first, err = d.firstLog(found.ManifestFilename)
+			if err != nil {
 				return err
 			}
 		}
+
 		// A log before first is no loss: pebble has removed it, and the power was cut before its mark was dropped.
 		for _, name := range lost {
 			if numberOf(name) >= first {
@@ -82,11 +90,13 @@ func (d *FS) check() error {
 			}
 		}
 	}
+
 	// Earlier releases left no marks, so a directory without any log is judged by its other files. Pebble opens in this
 	// order: a new manifest, a log, an options file. Options that are newer than the manifest show that there was a log.
 	if !hasLog && numberOf(d.FS.PathBase(found.OptionsFilename)) > numberOf(d.FS.PathBase(found.ManifestFilename)) {
 		return errors.New("the files *.log, which hold the newest writes, are missing")
 	}
+
 	return nil
 }
 
@@ -96,14 +106,18 @@ func (d *FS) compare(name string) error {
 	if err != nil {
 		return err
 	}
-	mark, h := d.synced.Of(name), xxh3.New()
+
+	mark := d.synced.Of(name)
+	h := xxh3.New()
 	n, err := io.CopyN(h, f, mark.End)
-	if err = errors.Join(err, f.Close()); err != nil && !errors.Is(err, io.EOF) {
+	err = errors.Join(err, f.Close())
+	if err != nil && !errors.Is(err, io.EOF) {
 		return err
 	}
 	if n < mark.End || h.Sum64() != mark.Sum {
 		return fmt.Errorf("%s is not what was written", name)
 	}
+
 	return nil
 }
 
@@ -120,18 +134,21 @@ func (d *FS) firstLog(manifest string) (first uint64, err error) {
 		return 0, err
 	}
 	defer func() { _ = f.Close() }()
+
 	for records := record.NewReader(f, 0); ; {
 		var b []byte
 		r, err := records.Next()
 		if err == nil {
 			b, err = io.ReadAll(r)
 		}
+
 		if errors.Is(err, io.EOF) || record.IsInvalidRecord(err) {
 			return first, nil
 		}
 		if err != nil {
 			return 0, err
 		}
+
 		if len(b) > 1 && b[0] == tagComparer { // its name is short
 			b = b[min(2+int(b[1]), len(b)):]
 		}

@@ -28,5 +28,6 @@ func Line(format string, args []any) string {
 		}
 		shown[i] = arg
 	}
+
 	return fmt.Sprintf(format, shown...)
 }

@@ -46,6 +46,7 @@ func Open(on vfs.FS, dir string, tell func(error)) (*FS, error) {
 	if err := d.check(); err != nil {
 		return nil, err
 	}
+
 	d.FS = lister{on, d} // The check above must see a failure.
 	return d, d.memory.MkdirAll(dir, 0o755)
 }
@@ -106,17 +107,21 @@ func (d *FS) Unwrap() vfs.FS { return d.on }
 
 // Create implements vfs.FS.
 func (d *FS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
-	if d.renew(name); !d.failed() {
+	d.renew(name)
+	if !d.failed() {
 		f, err := d.FS.Create(name, c)
 		if err == nil {
 			return d.writes(f, name), nil
 		}
+
 		if isTable(name) && (errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)) {
 			time.Sleep(tablePause) // too many files are open, which may pass: pebble tries again
 			return nil, err
 		}
+
 		d.note("create", name, err)
 	}
+
 	return d.memory.Create(name, c)
 }
 
@@ -128,14 +133,18 @@ func (d *FS) ReuseForWrite(old, name string, c vfs.DiskWriteCategory) (vfs.File,
 		}
 		return d.Create(name, c)
 	}
-	if d.renew(name); !d.failed() {
+
+	d.renew(name)
+	if !d.failed() {
 		d.synced.Drop(d.FS.PathBase(old))
 		f, err := d.FS.ReuseForWrite(old, name, c)
 		if err == nil {
 			return d.writes(f, name), nil
 		}
+
 		d.note("rename", old, err)
 	}
+
 	return d.memory.Create(name, c)
 }
 
@@ -148,6 +157,7 @@ func (d *FS) OpenReadWrite(name string, c vfs.DiskWriteCategory, o ...vfs.OpenOp
 		}
 		d.note("open", name, err)
 	}
+
 	return d.memory.OpenReadWrite(name, c, o...)
 }
 
@@ -167,6 +177,7 @@ func (d *FS) Open(name string, o ...vfs.OpenOption) (vfs.File, error) {
 			return f, nil
 		}
 	}
+
 	return d.FS.Open(name, o...)
 }
 
@@ -177,6 +188,7 @@ func (d *FS) Stat(name string) (vfs.FileInfo, error) {
 			return i, nil
 		}
 	}
+
 	return d.FS.Stat(name)
 }
 
@@ -198,6 +210,7 @@ func (d *FS) Rename(old, name string) error {
 		}
 		d.note("rename", old, err)
 	}
+
 	_ = d.memory.Rename(old, name)
 	return nil
 }
@@ -215,6 +228,7 @@ func (l lister) List(dir string) ([]string, error) {
 		l.disk.note("list", dir, err)
 		return l.disk.memory.List(dir)
 	}
+
 	return names, err
 }
 
@@ -224,6 +238,7 @@ func (d *FS) Remove(name string) error {
 		_ = d.memory.Remove(name)
 		return nil
 	}
+
 	d.synced.Drop(d.FS.PathBase(name))
 	return d.FS.Remove(name)
 }
@@ -258,9 +273,11 @@ func (f *written) do(what string, operation func() error) error {
 		}
 		f.disk.note(what, f.name, err)
 	}
+
 	if isTable(f.name) {
 		return f.disk.Err()
 	}
+
 	return nil
 }
 
@@ -269,16 +286,25 @@ func (f *written) Write(b []byte) (int, error) {
 		_, _ = f.sum.Write(b)
 		f.end += int64(len(b))
 	}
-	if err := f.do("write", func() error { _, err := f.File.Write(b); return err }); err != nil {
+
+	if err := f.do("write", func() error {
+		_, err := f.File.Write(b)
+		return err
+	}); err != nil {
 		return 0, err
 	}
+
 	return len(b), nil
 }
 
 func (f *written) WriteAt(b []byte, offset int64) (int, error) {
-	if err := f.do("write", func() error { _, err := f.File.WriteAt(b, offset); return err }); err != nil {
+	if err := f.do("write", func() error {
+		_, err := f.File.WriteAt(b, offset)
+		return err
+	}); err != nil {
 		return 0, err
 	}
+
 	return len(b), nil
 }
 
@@ -297,11 +323,13 @@ func (f *written) mark(err error) error {
 
 func (f *written) SyncTo(n int64) (full bool, err error) {
 	err = f.do("sync", func() (err error) {
-		if full, err = f.File.SyncTo(n); full {
+		full, err = f.File.SyncTo(n)
+		if full {
 			err = f.mark(err)
 		}
 		return err
 	})
+
 	return full, err
 }
 
@@ -312,6 +340,7 @@ func (f *written) Stat() (vfs.FileInfo, error) {
 		f.disk.note("stat", f.name, err)
 		return f.disk.memory.Stat(f.disk.dir) // The size only goes into pebble's metrics.
 	}
+
 	return info, err
 }
 

@@ -33,6 +33,7 @@ func TestPebbleSeesNoFailureWhileItReplacesALog(t *testing.T) {
 				return nil
 			}))
 			require.NoError(t, on.MkdirAll("db", 0o700))
+
 			files, err := Open(on, "db", func(error) {})
 			require.NoError(t, err)
 			old, err := files.Create("db/000001.log", vfs.WriteCategoryUnspecified)
@@ -90,9 +91,11 @@ func TestPebbleSeesNoFailureAtTheEndOfOpening(t *testing.T) {
 // Pebble writes its first manifest again if a crash has interrupted the creation of the database.
 func TestAFileThatIsWrittenAnewIsNotTakenForDamaged(t *testing.T) {
 	t.Parallel()
+
 	const manifest = "db/MANIFEST-000001"
 	mem := vfs.NewCrashableMem()
 	require.NoError(t, disk.MakeDir(mem, "db"))
+
 	for _, syncs := range []bool{true, false} {
 		files, err := Open(mem, "db", func(error) {})
 		require.NoError(t, err)
@@ -100,12 +103,15 @@ func TestAFileThatIsWrittenAnewIsNotTakenForDamaged(t *testing.T) {
 		require.NoError(t, err)
 		_, err = f.Write([]byte("a record"))
 		require.NoError(t, err)
+
 		if syncs {
 			require.NoError(t, f.Sync())
 		}
+
 		require.NoError(t, disk.SyncDir(mem, "db"))
 		mem = mem.CrashClone(vfs.CrashCloneCfg{})
 	}
+
 	_, err := Open(mem, "db", func(error) {})
 	require.NoError(t, err)
 }

@@ -47,7 +47,9 @@ func (p Purge) Run(ctx context.Context) error {
 		p.Logs.purges.Add(1)
 		defer p.Logs.purges.Add(-1)
 	}
+
 	spans := slices.Concat(p.Mixed, p.Gone)
+
 	// All that is to be purged was deleted below this sequence number.
 	before, err := p.pad()
 	if err == nil {
@@ -56,15 +58,19 @@ func (p Purge) Run(ctx context.Context) error {
 			return open.Count == 0 || open.EarliestSeqNum > before, nil
 		})
 	}
+
 	for i := 0; i < len(p.Replaced) && err == nil; i++ {
 		err = p.mergeAll(ctx, p.Replaced[i])
 	}
+
 	for i := 0; i < len(spans) && err == nil; i++ {
 		err = p.repeat(ctx, func() (bool, error) { return p.merge(ctx, spans[i], i >= len(p.Mixed), before) })
 	}
+
 	if err == nil {
 		err = p.outliveFiles(ctx)
 	}
+
 	return cmp.Or(p.Err(), Explain(err))
 }
 
@@ -78,12 +84,14 @@ func (p Purge) repeat(ctx context.Context, step func() (done bool, err error)) e
 			return cmp.Or(err, p.Err())
 		}
 	}
+
 	return ErrInUse
 }
 
 // merge has the tables of a span written anew, unless it is clean. gone says that the span is one of Purge.Gone.
 func (p Purge) merge(ctx context.Context, span pebble.KeyRange, gone bool, before pebble.SeqNum) (clean bool, err error) {
-	if clean, err = isClean(ctx, p.DB, span, gone, before); clean || err != nil {
+	clean, err = isClean(ctx, p.DB, span, gone, before)
+	if clean || err != nil {
 		return clean, err
 	}
 	return false, p.sink(ctx, span)
@@ -121,6 +129,7 @@ func isClean(ctx context.Context, db *pebble.DB, span pebble.KeyRange, gone bool
 	if err != nil {
 		return false, err
 	}
+
 	err = db.ScanInternal(ctx, 0, span.Start, span.End,
 		func(key *pebble.InternalKey, _ pebble.LazyValue, _ pebble.IteratorLevel) error {
 			switch lives := key.Kind() == pebble.InternalKeyKindSet || key.Kind() == pebble.InternalKeyKindSetWithDelete; {
@@ -129,11 +138,16 @@ func isClean(ctx context.Context, db *pebble.DB, span pebble.KeyRange, gone bool
 			case !lives && (gone || key.SeqNum() < before):
 				clean = false
 			}
+
 			return nil
 		},
 		// Any deletion of a range of ordinary keys counts as a tombstone. Range keys, next, are left to hasSunk.
-		func(_, _ []byte, _ pebble.SeqNum) error { clean = false; return nil },
+		func(_, _ []byte, _ pebble.SeqNum) error {
+			clean = false
+			return nil
+		},
 		func(_, _ []byte, _ []rangekey.Key) error { return nil }, nil, nil)
+
 	return clean, err
 }
 
@@ -146,9 +160,11 @@ func (p Purge) pad() (pebble.SeqNum, error) {
 	db := p.DB
 	batch := db.NewBatch()
 	defer batch.Close()
+
 	if err := cmp.Or(batch.Delete(bytes.Repeat([]byte{0xff}, padBytes), nil), batch.Commit(pebble.NoSync), p.Err()); err != nil {
 		return 0, err
 	}
+
 	return batch.SeqNum(), cmp.Or(db.Flush(), p.Err())
 }
 
@@ -159,6 +175,7 @@ func (p Purge) outliveFiles(ctx context.Context) error {
 	isOldLog := func(name string) bool {
 		return p.Logs != nil && strings.HasSuffix(name, ".log") && slices.Contains(old, name)
 	}
+
 	// Pad until two new manifests have been seen, and no old log is left. Two, because pebble keeps one manifest beside the
 	// present one. Each flush uses up one of the logs that pebble keeps for reuse.
 	for seen, logs := map[string]bool{}, true; (len(seen) < 2 || logs) && err == nil; {
@@ -169,11 +186,15 @@ func (p Purge) outliveFiles(ctx context.Context) error {
 				seen[name] = true
 			}
 		}
-		logs, err = slices.ContainsFunc(now, isOldLog), cmp.Or(unwritten, unlisted, ctx.Err())
+
+		logs = slices.ContainsFunc(now, isOldLog)
+		err = cmp.Or(unwritten, unlisted, ctx.Err())
 	}
+
 	if err != nil {
 		return err
 	}
+
 	return p.repeat(ctx, func() (bool, error) {
 		levels, err := p.DB.SSTables()
 		now, unlisted := p.On.List(p.Dir)
@@ -181,10 +202,12 @@ func (p Purge) outliveFiles(ctx context.Context) error {
 		for _, t := range slices.Concat(levels...) {
 			live[t.BackingSSTNum.String()+".sst"] = true
 		}
+
 		// Go on waiting only for old manifests and replaced tables that are still on the disk.
 		old = slices.DeleteFunc(old, func(name string) bool {
 			return live[name] || !slices.Contains(now, name) || !isManifest(name) && !strings.HasSuffix(name, ".sst")
 		})
+
 		return len(old) == 0, cmp.Or(err, unlisted, disk.SyncDir(p.On, p.Dir))
 	})
 }

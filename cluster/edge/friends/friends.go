@@ -38,6 +38,7 @@ func Enable(c Config) *edge.Friends {
 	if c.MaxBytes <= 0 {
 		c.MaxBytes = 32 << 20
 	}
+
 	return circle.NewOption(func(n circle.Node) circle.Driver {
 		machine := device.NewFriends(n.Machine, device.FriendsConfig{Scheme: signing.Scheme{}, MaxBytes: c.MaxBytes})
 		return &driver{Friends: machine, node: n, links: map[device.PeerID]link{}}
@@ -72,16 +73,19 @@ func (d *driver) Credentials() *grant.Credentials { return d.credentials.Load() 
 func (d *driver) Act() {
 	effects := d.Take()
 	d.credentials.Store(d.Friends.Credentials())
+
 	for _, s := range effects.Sends {
 		if l, ok := d.links[s.To]; ok {
 			l.put(s.Message.Append(nil))
 		}
 	}
+
 	for _, id := range effects.Ended {
 		if l, ok := d.links[id]; ok {
 			l.session.Close(nil)
 		}
 	}
+
 	for _, a := range effects.Asks {
 		go d.ask(d.silo, a, a.Request.Append(nil)) // it ends with the session
 	}
@@ -92,11 +96,13 @@ func (d *driver) Act() {
 func (d *driver) ask(s *session.Session, a *device.Ask, request []byte) {
 	ctx, cancel := context.WithTimeout(s.Context(), askTime)
 	defer cancel()
+
 	var answer friend.Answer
 	b, err := s.Request(ctx, session.ServiceFriends, session.Changes, request)
 	if err == nil {
 		answer, err = friend.DecodeAnswer(b)
 	}
+
 	d.node.Step(func(*device.Machine) {
 		if s.Context().Err() == nil {
 			d.Answered(a, answer, err)
@@ -128,15 +134,19 @@ func (d *driver) meet(id device.PeerID, s *session.Session, who *grant.Certifica
 				pause = d.Pause(id, len(b))
 			})
 		}
+
 		if err != nil {
 			d.node.Warn("edge: the connection to a friend is closed", "error", err)
 			return err
 		}
+
 		if pause > 0 { // the connection's buffers fill, and hold the friend back
 			backoff.Sleep(s.Context(), pause)
 		}
+
 		return nil
 	})
+
 	d.Friends.Meet(id, who)
 	return func() {
 		d.node.Step(func(*device.Machine) {
@@ -157,6 +167,7 @@ func (d *driver) ServeFriend(ctx context.Context, c session.Conn, who grant.Cert
 		leave = d.meet(firstFriend+d.met, s, &who)
 	})
 	defer leave()
+
 	s.Start()
 	select {
 	case <-ctx.Done():
@@ -172,9 +183,11 @@ func (d *driver) Admit(other circle.Driver, now time.Time) (grant.Certificate, e
 	if own == nil || theirs == nil {
 		return grant.Certificate{}, errors.New("a node has no certificate for friends. Call Share while it is online")
 	}
+
 	who, err := own.Check(theirs.Prove(own.Public), own.Public, now.UnixNano())
 	if err != nil {
 		return who, fmt.Errorf("%q refuses the certificate of %q: %w", own.Principal(), theirs.Principal(), err)
 	}
+
 	return who, nil
 }

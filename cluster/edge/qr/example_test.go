@@ -15,6 +15,7 @@ func ExampleSVG() {
 	if err != nil {
 		log.Fatal(err)
 	}
+
 	fmt.Println(strings.HasPrefix(picture, "<svg "))
 	// Output: true
 }

@@ -22,6 +22,7 @@ func SVG(text string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("draw %d bytes as a QR code: %w", len(text), err)
 	}
+
 	var squares strings.Builder
 	for y := range code.GetHeight() {
 		for x := range code.GetWidth() {
@@ -30,6 +31,7 @@ func SVG(text string) (string, error) {
 			}
 		}
 	}
+
 	return fmt.Sprintf(`<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %[1]d %[1]d" shape-rendering="crispEdges">`+
 		`<rect width="%[1]d" height="%[1]d" fill="#fff"/><path d="%[2]s"/></svg>`, code.GetWidth(), &squares), nil
 }
@@ -40,13 +42,16 @@ func Read(picture image.Image) (string, error) {
 	if picture.Bounds().Empty() {
 		return "", ErrNoCode
 	}
+
 	bitmap, err := gozxing.NewBinaryBitmapFromImage(picture)
 	if err != nil {
 		return "", fmt.Errorf("%w (%v)", ErrNoCode, err)
 	}
+
 	found, err := qrcode.NewQRCodeReader().Decode(bitmap, map[gozxing.DecodeHintType]any{gozxing.DecodeHintType_TRY_HARDER: true})
 	if err != nil {
 		return "", ErrNoCode
 	}
+
 	return found.GetText(), nil
 }

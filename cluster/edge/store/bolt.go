@@ -35,11 +35,13 @@ type bolt struct {
 // causes both.
 func guard(dir string, f func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
+
 	defer func() {
 		if p := recover(); p != nil {
 			err = &DamagedError{dir, fmt.Errorf("%v", p)}
 		}
 	}()
+
 	return f()
 }
 
@@ -47,16 +49,19 @@ func guard(dir string, f func() error) (err error) {
 func (s *bolt) use(f func() error) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.db == nil {
 		return ErrClosed
 	}
 	if s.damage != nil {
 		return s.damage
 	}
+
 	err := guard(s.dir, f)
 	if _, ok := errors.AsType[*DamagedError](err); ok {
 		s.damage = err
 	}
+
 	return err
 }
 
@@ -64,11 +69,13 @@ func (s *bolt) Load(ctx context.Context, each func(key string, value []byte) err
 	if err := ctx.Err(); err != nil {
 		return err
 	}
+
 	// each runs afterwards: it sees nothing of a damaged store, and its own panics are not taken for damage.
 	var records []Record
 	err := s.use(func() error {
 		return s.db.View(func(tx *bbolt.Tx) (err error) {
-			if records, err = readAll(tx); err != nil {
+			records, err = readAll(tx)
+			if err != nil {
 				return &DamagedError{s.dir, err}
 			}
 			return nil
@@ -77,6 +84,7 @@ func (s *bolt) Load(ctx context.Context, each func(key string, value []byte) err
 	if err != nil {
 		return err
 	}
+
 	return visit(records, each)
 }
 
@@ -85,11 +93,13 @@ func readAll(tx *bbolt.Tx) (records []Record, err error) {
 	if b == nil {
 		return nil, errors.New("the file has no list of records")
 	}
+
 	var total uint64
 	err = b.ForEach(func(key, stored []byte) error {
 		if len(stored) < sumSize || binary.BigEndian.Uint32(stored) != checksum(key, stored[sumSize:]) {
 			return errChecksum
 		}
+
 		total += weight(stored)
 		records = append(records, Record{string(key[len(prefix):]), bytes.Clone(stored[sumSize:])})
 		return nil
@@ -97,6 +107,7 @@ func readAll(tx *bbolt.Tx) (records []Record, err error) {
 	if err == nil && total != b.Sequence() {
 		err = errors.New("records are missing")
 	}
+
 	return records, err
 }
 
@@ -114,6 +125,7 @@ func (s *bolt) Write(ctx context.Context, batch []Record, _ bool) error {
 		if err := checkBatch(ctx, batch); err != nil || len(batch) == 0 {
 			return err
 		}
+
 		var id int
 		err := s.db.Update(func(tx *bbolt.Tx) error {
 			id = tx.ID()
@@ -122,6 +134,7 @@ func (s *bolt) Write(ctx context.Context, batch []Record, _ bool) error {
 		if err == nil {
 			return nil
 		}
+
 		// If only the last sync failed, the file shows the batch and the disk may not. A reader then gets this transaction's id.
 		_ = s.db.View(func(tx *bbolt.Tx) error {
 			if tx.ID() == id {
@@ -129,6 +142,7 @@ func (s *bolt) Write(ctx context.Context, batch []Record, _ bool) error {
 			}
 			return nil
 		})
+
 		return explain("write to", s.dir, err)
 	})
 }
@@ -145,24 +159,29 @@ func apply(b *bbolt.Bucket, batch []Record) (err error) {
 			total += weight(stored)
 			err = b.Put(key, append(stored, r.Value...))
 		}
+
 		if err != nil {
 			return err
 		}
 	}
+
 	return b.SetSequence(total)
 }
 
 func (s *bolt) Close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.db == nil {
 		return nil
 	}
+
 	db := s.db
 	s.db = nil
 	if s.damage != nil {
 		// After a panic bbolt may hold its own locks for ever. Then only its mapping stays behind.
 		return s.release()
 	}
+
 	return db.Close()
 }

@@ -48,17 +48,20 @@ func inspect(dir, path string) error {
 		return err
 	}
 	defer f.Close()
+
 	return guard(dir, func() error {
 		db, err := bbolt.Open(path, 0, &bbolt.Options{ReadOnly: true, Timeout: lockWait})
 		if err == nil {
 			defer db.Close()
 			err = inspectPages(f, int64(db.Info().PageSize))
 		}
+
 		_, system := errors.AsType[syscall.Errno](err)
 		// A held lock, a missing permission and other errors of the system say nothing about the file. All else is damage.
 		if err == nil || errors.Is(err, bolterrors.ErrTimeout) || errors.Is(err, fs.ErrPermission) || system && !errors.Is(err, syscall.EBADF) {
 			return err
 		}
+
 		return &DamagedError{dir, err} // bbolt tries to write to an empty file: EBADF
 	})
 }
@@ -79,16 +82,21 @@ func inspectPages(f *os.File, size int64) error {
 		if _, err := f.ReadAt(meta, i*size+pageHeader); err != nil {
 			return err
 		}
+
 		sum := fnv.New64a()
 		_, _ = sum.Write(meta[:metaSize-8])
 		if sum.Sum64() != native.Uint64(meta[metaSize-8:]) {
 			return fmt.Errorf("page %d does not match its checksum", i)
 		}
+
 		if newest == nil || native.Uint64(meta[48:]) > native.Uint64(newest[48:]) {
 			newest = meta
 		}
 	}
-	root, freelist, count := native.Uint64(newest[16:]), native.Uint64(newest[32:]), native.Uint64(newest[40:])
+
+	root := native.Uint64(newest[16:])
+	freelist := native.Uint64(newest[32:])
+	count := native.Uint64(newest[40:])
 	info, err := f.Stat()
 	if err != nil {
 		return err
@@ -96,10 +104,12 @@ func inspectPages(f *os.File, size int64) error {
 	if count > uint64(info.Size()/size) {
 		return errors.New("the end of the file is missing")
 	}
+
 	p := pages{f, size, make([]bool, count)}
 	if _, err := p.tree(root); err != nil {
 		return err
 	}
+
 	return p.free(freelist)
 }
 
@@ -117,6 +127,7 @@ func (p pages) read(id uint64) (page []byte, kind uint16, count int, err error) 
 	if err := p.claim(id); err != nil {
 		return nil, 0, 0, err
 	}
+
 	page = make([]byte, p.size)
 	if _, err := p.file.ReadAt(page, int64(id)*p.size); err != nil {
 		return nil, 0, 0, err
@@ -124,15 +135,18 @@ func (p pages) read(id uint64) (page []byte, kind uint16, count int, err error) 
 	if native.Uint64(page) != id {
 		return nil, 0, 0, fmt.Errorf("page %d has another number", id)
 	}
+
 	if further := native.Uint32(page[12:]); further > 0 {
 		for i := range uint64(further) {
 			if err := p.claim(id + 1 + i); err != nil {
 				return nil, 0, 0, err
 			}
 		}
+
 		page = make([]byte, (int64(further)+1)*p.size)
 		_, err = p.file.ReadAt(page, int64(id)*p.size)
 	}
+
 	return page, native.Uint16(page[8:]), int(native.Uint16(page[10:])), err
 }
 
@@ -148,15 +162,18 @@ func (p pages) tree(id uint64) (first string, err error) {
 	if kind != branchPage || count == 0 {
 		return "", fmt.Errorf("page %d is no part of a tree", id)
 	}
+
 	for i := count - 1; i >= 0; i-- {
 		element := page[pageHeader+i*pageElement:]
-		if first, err = p.tree(native.Uint64(element[8:])); err != nil {
+		first, err = p.tree(native.Uint64(element[8:]))
+		if err != nil {
 			return "", err
 		}
 		if first != string(element[native.Uint32(element):][:native.Uint32(element[4:])]) {
 			return "", fmt.Errorf("page %d has a wrong key", id)
 		}
 	}
+
 	return first, nil
 }
 
@@ -164,14 +181,18 @@ func (p pages) tree(id uint64) (first string, err error) {
 func (p pages) leaf(page []byte, count int) (first string, err error) {
 	for i := 0; i < count && err == nil; i++ {
 		element := page[pageHeader+i*pageElement:]
-		data, keySize := element[native.Uint32(element[4:]):], native.Uint32(element[8:])
+		data := element[native.Uint32(element[4:]):]
+		keySize := native.Uint32(element[8:])
 		value := data[keySize:][:native.Uint32(element[12:])]
+
 		if i == 0 {
 			first = string(data[:keySize])
 		}
+
 		if native.Uint32(element)&1 == 0 { // not a bucket
 			continue
 		}
+
 		// A bucket's value is its root page and its sequence. A small bucket has no root page: its leaf follows.
 		if root := native.Uint64(value); root != 0 {
 			_, err = p.tree(root)
@@ -181,6 +202,7 @@ func (p pages) leaf(page []byte, count int) (first string, err error) {
 			err = errors.New("a bucket has no leaf")
 		}
 	}
+
 	return first, err
 }
 
@@ -193,14 +215,18 @@ func (p pages) free(id uint64) error {
 	if kind != freelistPage {
 		return fmt.Errorf("page %d is no list of free pages", id)
 	}
-	ids, count := page[pageHeader:], uint64(short)
+
+	ids := page[pageHeader:]
+	count := uint64(short)
 	if count == 0xFFFF { // the count does not fit into the header, and precedes the ids
 		ids, count = ids[8:], native.Uint64(ids)
 	}
+
 	for i := range count {
 		if err := p.claim(native.Uint64(ids[8*i:])); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }

@@ -34,23 +34,28 @@ func Open(ctx context.Context, dir string) (Store, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	s, path := &bolt{dir: dir}, filepath.Join(dir, fileName)
+
+	s := &bolt{dir: dir}
+	path := filepath.Join(dir, fileName)
 	err := create(path)
 	if err == nil {
 		err = inspect(dir, path)
 	}
+
 	if err == nil {
 		err = guard(dir, func() (err error) {
 			s.db, err = bbolt.Open(path, 0o600, &bbolt.Options{Timeout: lockWait, NoStatistics: true, OpenFile: s.openFile})
 			return err
 		})
 	}
+
 	if err != nil {
 		if s.release != nil {
 			_ = s.release()
 		}
 		return nil, explain("open", dir, err)
 	}
+
 	return s, nil
 }
 
@@ -63,6 +68,7 @@ func (s *bolt) openFile(name string, flag int, mode os.FileMode) (*os.File, erro
 			return f.Close()
 		}
 	}
+
 	return f, err
 }
 
@@ -72,24 +78,30 @@ func create(path string) error {
 	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
+
 	dir := filepath.Dir(path)
 	if err := makeDir(dir); err != nil {
 		return err
 	}
+
 	draft, err := os.CreateTemp(dir, fileName+".new-")
 	if err != nil {
 		return err
 	}
 	defer os.Remove(draft.Name())
+
 	if err := errors.Join(draft.Close(), format(draft.Name())); err != nil {
 		return err
 	}
+
 	// A link never replaces the file of a process that was faster. Some file systems have no links.
 	if os.Link(draft.Name(), path) != nil {
-		if _, err = os.Stat(path); errors.Is(err, fs.ErrNotExist) {
+		_, err = os.Stat(path)
+		if errors.Is(err, fs.ErrNotExist) {
 			err = os.Rename(draft.Name(), path)
 		}
 	}
+
 	return errors.Join(err, syncDir(dir))
 }
 
@@ -98,10 +110,12 @@ func format(path string) error {
 	if err != nil {
 		return err
 	}
+
 	err = db.Update(func(tx *bbolt.Tx) error {
 		_, err := tx.CreateBucket(bucket)
 		return err
 	})
+
 	return errors.Join(err, db.Close())
 }
 
@@ -117,6 +131,7 @@ func makeDir(dir string) error {
 	if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
+
 	return syncDir(parent)
 }
 
@@ -124,10 +139,12 @@ func syncDir(dir string) error {
 	if runtime.GOOS == "windows" { // it cannot, and logs changes of directories itself
 		return nil
 	}
+
 	d, err := os.Open(dir)
 	if err != nil {
 		return err
 	}
+
 	return errors.Join(d.Sync(), d.Close())
 }
 
@@ -136,12 +153,14 @@ func explain(doing, dir string, err error) error {
 	if _, ok := errors.AsType[*DamagedError](err); ok {
 		return err
 	}
+
 	switch {
 	case errors.Is(err, bolterrors.ErrTimeout):
 		err = ErrInUse
 	case full(err):
 		err = fmt.Errorf("%w (%v)", ErrFull, err)
 	}
+
 	return fmt.Errorf("%s the database %q: %w", doing, dir, err)
 }
 
@@ -152,10 +171,12 @@ func full(err error) bool {
 	if runtime.GOOS == "windows" {
 		numbers = []syscall.Errno{39, 112} // ERROR_HANDLE_DISK_FULL, ERROR_DISK_FULL
 	}
+
 	for _, number := range numbers {
 		if errors.Is(err, number) || strings.HasSuffix(err.Error(), number.Error()) {
 			return true
 		}
 	}
+
 	return false
 }

@@ -79,36 +79,54 @@ func Open(ctx context.Context, dir string) (Store, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
+
 	s, navigator := &indexed{name: dir}, js.Global().Get("navigator")
 	if !navigator.Truthy() || !navigator.Get("locks").Truthy() || !js.Global().Get("indexedDB").Truthy() {
 		return nil, ErrUnavailable
 	}
+
 	s.life, s.gone = context.WithCancel(context.Background())
 	var err error
-	if s.unlock, err = lock(ctx, lockName(dir)); err != nil {
+	s.unlock, err = lock(ctx, lockName(dir))
+	if err != nil {
 		return nil, s.explain("open", err)
 	}
+
 	s.mu.Lock() // against reconnect
 	defer s.mu.Unlock()
+
 	if err := s.connect(true); err != nil {
 		s.unlock()
 		return nil, s.explain("open", err)
 	}
+
 	s.unfollow = s.followPage()
 	s.ended = make(chan error, 1)
-	s.onComplete = js.FuncOf(func(js.Value, []js.Value) any { s.ended <- nil; return nil })
-	s.onAbort = js.FuncOf(func(tx js.Value, _ []js.Value) any { s.ended <- script.Thrown(tx.Get("error")); return nil })
+	s.onComplete = js.FuncOf(func(js.Value, []js.Value) any {
+		s.ended <- nil
+		return nil
+	})
+
+	s.onAbort = js.FuncOf(func(tx js.Value, _ []js.Value) any {
+		s.ended <- script.Thrown(tx.Get("error"))
+		return nil
+	})
+
 	if err := s.recoverJournal(ctx); err != nil {
 		s.closed = true
 		s.disconnect()
 		return nil, err
 	}
+
 	life, cancel := context.WithCancel(context.Background())
-	s.stop, s.started = cancel, make(chan struct{})
+	s.stop = cancel
+	s.started = make(chan struct{})
 	go s.startJournal(life)
+
 	if storage := navigator.Get("storage"); storage.Truthy() && storage.Get("persist").Truthy() {
 		go script.Await(context.Background(), storage, "persist") // ends when the user has answered
 	}
+
 	return s, nil
 }
 
@@ -129,31 +147,41 @@ func (s *indexed) connectBy(factory js.Value, create bool) error {
 	if err := script.Try(func() { request = factory.Call("open", s.name, 1) }); err != nil {
 		return err
 	}
+
 	missing := false
 	defer script.Listen(request, "upgradeneeded", func(js.Value) {
-		if missing = !create; missing {
+		missing = !create
+		if missing {
 			request.Get("transaction").Call("abort")
 		} else {
 			request.Get("result").Call("createObjectStore", objects)
 		}
 	})()
+
 	if err := outcome(request); missing {
 		s.gone()
 		return ErrCleared
 	} else if err != nil {
 		return err
 	}
+
 	s.closeConnection()
 	s.db = request.Get("result")
 	s.lost.Store(false)
+
 	db := s.db
 	lose := func(js.Value) {
 		db.Call("close") // A deletion would wait for this, and later take all that was written meanwhile.
 		s.lost.Store(true)
 		go s.reconnect()
 	}
+
 	closing, deleting := script.Listen(db, "close", lose), script.Listen(db, "versionchange", lose)
-	s.unlisten = func() { closing(); deleting() }
+	s.unlisten = func() {
+		closing()
+		deleting()
+	}
+
 	return nil
 }
 
@@ -178,21 +206,25 @@ func (s *indexed) closeConnection() {
 // doubt says that a try has failed in that way, so its transaction may or may not have been committed.
 func (s *indexed) connected(try func() error) (doubt bool, err error) {
 	for range 2 {
-		if err = nil; s.lost.Load() {
+		err = nil
+		if s.lost.Load() {
 			err = s.connect(false)
 		}
 		if err == nil {
 			err = try()
 		}
+
 		thrown, _ := errors.AsType[*script.Error](err)
 		// Try again only after an exception of the browser that means a lost connection: lost is set, or it has one of these
 		// names.
 		if thrown == nil || !s.lost.Load() && thrown.Name != "InvalidStateError" && thrown.Name != "UnknownError" {
 			break
 		}
+
 		doubt = true
 		s.lost.Store(true)
 	}
+
 	return doubt, err
 }
 
@@ -207,21 +239,25 @@ func outcome(request js.Value) error {
 func (s *indexed) Load(ctx context.Context, each func(key string, value []byte) error) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.closed {
 		return ErrClosed
 	}
 	if err := ctx.Err(); err != nil {
 		return err
 	}
+
 	// The mark's key is a number, and IndexedDB sorts numbers before binary keys. So this range has all records, and not the
 	// mark.
 	records, err := s.read(ctx, js.Global().Get("IDBKeyRange").Call("lowerBound", markKey, true))
 	if err != nil {
 		return err
 	}
+
 	for _, r := range records {
 		s.sizes.note(r.Key)
 	}
+
 	s.sizes.loaded = true
 	return visit(s.journal.overlay(records), each)
 }
@@ -238,18 +274,22 @@ func (s *indexed) read(ctx context.Context, keys js.Value) ([]Record, error) {
 	if err != nil {
 		return nil, s.explain("load", err)
 	}
+
 	values := request.Get("result")
 	if values.Length() == 0 {
 		return nil, nil
 	}
+
 	buffer, err := script.Await(ctx, js.Global().Get("Blob").New(values), "arrayBuffer")
 	if err != nil {
 		return nil, s.explain("load", err)
 	}
+
 	records, ok := readFrames(script.Bytes(buffer))
 	if !ok || len(records) != values.Length() {
 		return nil, &DamagedError{s.name, errChecksum}
 	}
+
 	return records, nil
 }
 
@@ -262,18 +302,23 @@ func appendFrame(b []byte, r Record) []byte {
 
 func readFrames(b []byte) (records []Record, ok bool) {
 	for len(b) >= frameHeader {
-		keySize, valueSize, body := int(binary.BigEndian.Uint16(b)), int(binary.BigEndian.Uint32(b[2:])), b[frameHeader:]
+		keySize := int(binary.BigEndian.Uint16(b))
+		valueSize := int(binary.BigEndian.Uint32(b[2:]))
+		body := b[frameHeader:]
 		if keySize+valueSize > len(body) {
 			return nil, false
 		}
+
 		key, value := body[:keySize], body[keySize:][:valueSize]
 		if checksum(key, value) != binary.BigEndian.Uint32(b[6:]) {
 			return nil, false
 		}
+
 		// A copy, or one value that is kept would keep them all.
 		records = append(records, Record{string(key), append([]byte{}, value...)})
 		b = body[keySize+valueSize:]
 	}
+
 	return records, len(b) == 0
 }
 
@@ -281,16 +326,20 @@ func (s *indexed) Close() error {
 	if s.recovered {
 		<-s.started // only the worker can erase the journal
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.closed {
 		return nil
 	}
+
 	s.relock()
 	s.closed = true
 	s.stop()
 	s.closeJournal()
 	s.disconnect()
+
 	return nil
 }
 
@@ -307,6 +356,7 @@ func (s *indexed) explain(doing string, err error) error {
 	if err == nil {
 		return nil
 	}
+
 	if thrown, ok := errors.AsType[*script.Error](err); ok {
 		switch thrown.Name {
 		case "QuotaExceededError":
@@ -319,5 +369,6 @@ func (s *indexed) explain(doing string, err error) error {
 			return &DamagedError{s.name, err}
 		}
 	}
+
 	return fmt.Errorf("%s the database %q: %w", doing, s.name, err)
 }

@@ -31,6 +31,7 @@ func TestStoreFindsDamage(t *testing.T) {
 	frame := appendFrame(nil, put("a", "value"))
 	flipped := bytes.Clone(frame)
 	flipped[len(flipped)-1] ^= 1
+
 	s := mustOpen(t, place(t))
 	for _, stored := range []any{script.Array(flipped), script.Array(frame[:len(frame)-1]), script.Array(nil), "another program's"} {
 		is(t, s.(*indexed).transact(relaxed, func(objects js.Value) { objects.Call("put", stored, script.Array([]byte("a"))) }), nil)
@@ -56,6 +57,7 @@ func TestStoreAsksForDurability(t *testing.T) {
 	asked := durabilities(t, s.(*indexed))
 	is(t, s.Write(t.Context(), numbered(1, 1), true), nil)
 	is(t, s.Write(t.Context(), numbered(1, 1), false), nil)
+
 	if !slices.Equal(*asked, []string{"strict", "relaxed"}) {
 		t.Fatal(*asked)
 	}
@@ -70,7 +72,12 @@ func durabilities(t *testing.T, s *indexed) *[]string {
 		asked = append(asked, tx.Get("durability").String())
 		return tx
 	})
-	t.Cleanup(func() { db.Delete("transaction"); spy.Release() })
+
+	t.Cleanup(func() {
+		db.Delete("transaction")
+		spy.Release()
+	})
+
 	db.Set("transaction", spy)
 	return &asked
 }
@@ -84,13 +91,15 @@ func role(t *testing.T) {
 
 func TestRoleFigures(t *testing.T) {
 	role(t)
-	s, all := openJournaled(t, place(t)), numbered(10_000, 100)
+	s := openJournaled(t, place(t))
+	all := numbered(10_000, 100)
 	began := time.Now()
 	is(t, s.Write(t.Context(), all, true), nil)
 	t.Logf("10,000 records of 100 bytes are written in %v", time.Since(began))
 	began = time.Now()
 	holds(t, s, all...)
 	t.Logf("they are loaded in %v", time.Since(began))
+
 	for _, durable := range []bool{true, false} {
 		var took []time.Duration
 		for i := range 500 {
@@ -98,6 +107,7 @@ func TestRoleFigures(t *testing.T) {
 			is(t, s.Write(t.Context(), all[i:i+1], durable), nil)
 			took = append(took, time.Since(began))
 		}
+
 		slices.Sort(took)
 		t.Logf("one write, durable %v: median %v, p99 %v", durable, took[250], took[494])
 	}
@@ -112,12 +122,14 @@ func TestRoleWriter(t *testing.T) {
 	if *journaled {
 		<-s.(*indexed).started
 	}
+
 	all, err := load(s)
 	is(t, err, nil)
 	last := 0
 	if len(all) > 0 {
 		last, _ = strconv.Atoi(string(bytes.TrimSpace(all[0].Value)))
 	}
+
 	batch := func(n int) []Record {
 		batch := numbered(keys, 0)
 		for i := range batch {
@@ -125,12 +137,14 @@ func TestRoleWriter(t *testing.T) {
 		}
 		return batch
 	}
+
 	if last < *acknowledged {
 		t.Fatalf("batch %d was acknowledged, and the store has %d", *acknowledged, last)
 	}
 	if len(all) > 0 {
 		holds(t, s, batch(last)...)
 	}
+
 	for n := last + 1; ; n++ {
 		is(t, s.Write(t.Context(), batch(n), true), nil)
 		fmt.Println("acknowledged", n)
@@ -146,7 +160,8 @@ func TestRoleSecondTab(t *testing.T) {
 
 func TestRoleSmallQuota(t *testing.T) {
 	role(t)
-	s, batch := mustOpen(t, place(t)), numbered(400, 10_000)
+	s := mustOpen(t, place(t))
+	batch := numbered(400, 10_000)
 	for _, r := range batch {
 		_, _ = rand.Read(r.Value) // the browser compresses
 	}

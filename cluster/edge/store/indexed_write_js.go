@@ -39,13 +39,17 @@ func (s *indexed) recoverJournal(ctx context.Context) error {
 	if len(marks[0].Value) != len(markPrefix)+8 {
 		return &DamagedError{s.name, errChecksum}
 	}
+
 	file, err := loadJournalFile(ctx, s.name)
 	if err != nil {
 		return s.explain("read the write-ahead file of", err)
 	}
-	if s.journal, err = readJournal(file, binary.BigEndian.Uint64(marks[0].Value[len(markPrefix):])); err != nil {
+
+	s.journal, err = readJournal(file, binary.BigEndian.Uint64(marks[0].Value[len(markPrefix):]))
+	if err != nil {
 		return &DamagedError{s.name, err}
 	}
+
 	s.recovered = true
 	return nil
 }
@@ -55,15 +59,19 @@ func (s *indexed) recoverJournal(ctx context.Context) error {
 // used is old enough.
 func (s *indexed) startJournal(ctx context.Context) {
 	defer close(s.started)
+
 	f, age, err := openJournalFile(ctx, s.name)
 	if err != nil {
 		return
 	}
+
 	if !s.recovered && age < journalAge {
 		backoff.Sleep(ctx, journalAge-max(age, 0))
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.file = f
 	if s.closed || s.broken != nil {
 		s.stopJournal()
@@ -83,18 +91,22 @@ func (s *indexed) closeJournal() {
 	f := s.file
 	s.file = nil
 	moved := s.journal.epoch == 0 || s.checkpoint(nil, true) == nil
+
 	if f == nil {
 		return
 	}
+
 	if moved || s.life.Err() != nil {
 		_ = f.write(make([]byte, journalSize-journalStart), journalStart, false)
 	}
+
 	f.close()
 }
 
 func (s *indexed) Write(ctx context.Context, batch []Record, durable bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.relock()
 	switch {
 	case s.closed:
@@ -102,30 +114,36 @@ func (s *indexed) Write(ctx context.Context, batch []Record, durable bool) error
 	case s.broken != nil:
 		return s.broken
 	}
+
 	if err := checkBatch(ctx, batch); err != nil || len(batch) == 0 && !durable {
 		return err
 	}
+
 	// failure is an error of the file, which may then have the batch or not. A checkpoint that succeeds makes that harmless,
 	// because it ends the epoch.
 	done, failure := s.append(batch, checkpointAt, durable)
 	if done {
 		return nil
 	}
+
 	err := s.explain("write to", s.checkpoint(batch, durable))
 	// The database has no room for the journal's records. Deletions must still succeed, so they go to the reserved half of
 	// the file.
 	if errors.Is(err, ErrFull) && !slices.ContainsFunc(batch, isPut) && failure == nil {
-		if done, failure = s.append(batch, journalSize, true); done {
+		done, failure = s.append(batch, journalSize, true)
+		if done {
 			// The deletions are durable in the journal, so this transaction may fail. It frees room in the database, which would
 			// otherwise stay full for ever.
 			_ = s.transact(relaxed, func(objects js.Value) { s.apply(objects, slices.DeleteFunc(s.journal.records(), isPut)) })
 			return nil
 		}
 	}
+
 	if err != nil && failure != nil { // the file may have the batch
 		s.broken = &DamagedError{s.name, fmt.Errorf("%w, and then %v", failure, err)}
 		return s.broken
 	}
+
 	return err
 }
 
@@ -136,10 +154,12 @@ func (s *indexed) append(batch []Record, limit int, sync bool) (done bool, err e
 	if s.file == nil || s.doubt || s.lost.Load() { // a journal counts only with its database
 		return false, nil
 	}
+
 	entry, at := s.journal.entry(batch, limit)
 	if entry == nil {
 		return false, nil
 	}
+
 	switch err := s.file.write(entry, at, sync); {
 	case errors.Is(s.explain("write to", err), ErrFull): // nothing was written
 		return false, nil
@@ -147,6 +167,7 @@ func (s *indexed) append(batch []Record, limit int, sync bool) (done bool, err e
 		s.stopJournal()
 		return false, err
 	}
+
 	s.journal.written(entry, sync)
 	return true, nil
 }
@@ -159,15 +180,19 @@ func (s *indexed) checkpoint(batch []Record, durable bool) error {
 	if s.file != nil && (slices.ContainsFunc(batch, isPut) || slices.ContainsFunc(before, isPut)) { // deletions must need no room
 		epoch = max(rand.Uint64(), 1)
 	}
+
 	durability := relaxed
+
 	// With a journal the transaction must be on the disk. The next entry overwrites the old ones, and counts only with the
 	// new mark. A sync of that entry also promises that this batch is durable.
 	if durable || epoch != 0 || s.journal.epoch != 0 {
 		durability = strict
 	}
+
 	err := s.transact(durability, func(objects js.Value) {
 		s.apply(objects, before)
 		s.apply(objects, batch)
+
 		switch {
 		case epoch != 0:
 			objects.Call("put", script.Array(markOf(epoch)), markKey)
@@ -182,6 +207,7 @@ func (s *indexed) checkpoint(batch []Record, durable bool) error {
 		s.doubt = false
 		s.journal.restart(epoch)
 	}
+
 	return err
 }
 
@@ -190,6 +216,7 @@ func (s *indexed) apply(objects js.Value, records []Record) {
 	for _, r := range records {
 		s.sizes.note(r.Key)
 	}
+
 	var room [256]byte
 	for rest := records; len(rest) > 0; {
 		r, n := rest[0], s.sizes.rangeLength(rest) // a range costs the browser as much as one key
@@ -201,6 +228,7 @@ func (s *indexed) apply(objects js.Value, records []Record) {
 		default:
 			objects.Call("put", s.frame.fill(appendFrame(room[:0], r)), key)
 		}
+
 		rest = rest[n:]
 	}
 }
@@ -213,6 +241,7 @@ func (s *indexed) transact(durability js.Value, fill func(objects js.Value)) err
 		s.doubt = true
 		return fmt.Errorf("the connection to the database was lost, and it may have the records: %v", err) // so it is no ErrFull
 	}
+
 	return err
 }
 
@@ -228,9 +257,11 @@ func (s *indexed) transactOnce(durability js.Value, fill func(objects js.Value))
 		tx.Set("onabort", s.onAbort)
 		return <-s.ended
 	}
+
 	if tx.Truthy() {
 		_ = script.Try(func() { tx.Call("abort") })
 	}
+
 	return err
 }
 
@@ -249,9 +280,12 @@ func (r *reusedArray) fill(b []byte) js.Value {
 		js.CopyBytesToJS(r.array, b)
 		return r.array
 	}
+
 	array := script.Array(b)
 	if len(b) <= maxReused {
-		r.array, r.size = array, len(b)
+		r.array = array
+		r.size = len(b)
 	}
+
 	return array
 }

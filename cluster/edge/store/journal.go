@@ -42,13 +42,16 @@ func (j *journal) entry(batch []Record, limit int) (entry []byte, at int) {
 	at = journalStart + len(j.entries)
 	room := limit - at - entryHeader
 	for _, r := range batch {
-		if room -= len(r.Key) + len(r.Value) + 2*binary.MaxVarintLen32; room < 0 {
+		room -= len(r.Key) + len(r.Value) + 2*binary.MaxVarintLen32
+		if room < 0 {
 			break
 		}
 	}
+
 	if j.epoch == 0 || room < 0 {
 		return nil, 0
 	}
+
 	j.entries = slices.Grow(j.entries, limit-at-room)
 	b := j.entries[len(j.entries):][:entryHeader]
 	for _, r := range batch {
@@ -59,11 +62,13 @@ func (j *journal) entry(batch []Record, limit int) (entry []byte, at int) {
 			b = append(binary.AppendUvarint(b, uint64(len(r.Value))+1), r.Value...)
 		}
 	}
+
 	binary.BigEndian.PutUint64(b[4:], j.epoch)
 	binary.BigEndian.PutUint32(b[12:], j.sum)
 	binary.BigEndian.PutUint32(b[16:], uint32(j.synced))
 	binary.BigEndian.PutUint32(b[20:], uint32(len(b)-entryHeader))
 	binary.BigEndian.PutUint32(b, crc32.ChecksumIEEE(b[4:]))
+
 	return b, at
 }
 
@@ -84,14 +89,20 @@ func readJournal(file []byte, epoch uint64) (journal, error) {
 	if len(file) != journalSize {
 		return journal{}, errJournal
 	}
-	j, all, end := journal{epoch: epoch}, file[journalStart:], 0
+
+	j := journal{epoch: epoch}
+	all := file[journalStart:]
+	end := 0
 	for {
 		e := wholeEntry(all[end:], epoch)
 		if e == nil || binary.BigEndian.Uint32(e[12:]) != j.sum { // an entry from before a crash may lie behind newer ones
 			break
 		}
-		end, j.sum = end+len(e), binary.BigEndian.Uint32(e)
+
+		end = end + len(e)
+		j.sum = binary.BigEndian.Uint32(e)
 	}
+
 	// Search the rest of the file for a whole entry of this epoch that was written when more than end bytes were synced.
 	name := binary.BigEndian.AppendUint64(nil, epoch)
 	for rest := all[end:]; len(rest) > entryHeader; rest = rest[1:] {
@@ -99,11 +110,13 @@ func readJournal(file []byte, epoch uint64) (journal, error) {
 		if i < 0 {
 			break
 		}
+
 		rest = rest[i:]
 		if e := wholeEntry(rest, epoch); e != nil && int(binary.BigEndian.Uint32(e[16:])) > end {
 			return journal{}, errJournal
 		}
 	}
+
 	j.entries = bytes.Clone(all[:end])
 	return j, nil
 }
@@ -113,10 +126,12 @@ func wholeEntry(b []byte, epoch uint64) []byte {
 	if len(b) < entryHeader || binary.BigEndian.Uint64(b[4:]) != epoch {
 		return nil
 	}
+
 	size := entryHeader + uint64(binary.BigEndian.Uint32(b[20:]))
 	if size > uint64(len(b)) || crc32.ChecksumIEEE(b[4:size]) != binary.BigEndian.Uint32(b) {
 		return nil
 	}
+
 	return b[:size]
 }
 
@@ -130,13 +145,18 @@ func (j *journal) records() []Record {
 			r := Record{Key: string(b[n:][:length])}
 			b = b[n:][length:]
 			length, n = binary.Uvarint(b)
-			if b = b[n:]; length > 0 {
-				r.Value, b = b[:length-1], b[length-1:]
+			b = b[n:]
+			if length > 0 {
+				r.Value = b[:length-1]
+				b = b[length-1:]
 			}
+
 			all = append(all, r)
 		}
+
 		rest = rest[size:]
 	}
+
 	slices.Reverse(all)
 	sort.SliceStable(all, func(i, j int) bool { return all[i].Key < all[j].Key }) // smaller in a browser than slices.SortStableFunc
 	return slices.CompactFunc(all, func(a, b Record) bool { return a.Key == b.Key })
@@ -148,6 +168,7 @@ func (j *journal) overlay(stored []Record) []Record {
 	if len(newer) == 0 {
 		return stored
 	}
+
 	all := make([]Record, 0, len(stored)+len(newer))
 	for _, r := range newer {
 		for ; len(stored) > 0 && stored[0].Key <= r.Key; stored = stored[1:] {
@@ -155,9 +176,11 @@ func (j *journal) overlay(stored []Record) []Record {
 				all = append(all, stored[0])
 			}
 		}
+
 		if r.Value != nil {
 			all = append(all, Record{r.Key, bytes.Clone(r.Value)})
 		}
 	}
+
 	return append(all, stored...)
 }

@@ -56,6 +56,7 @@ func loadJournalFile(ctx context.Context, store string) (file []byte, err error)
 			break
 		}
 	}
+
 	return file, err
 }
 
@@ -70,7 +71,8 @@ func readFile(ctx context.Context, name string) ([]byte, error) {
 		args   []any
 	}{{"getDirectory", nil}, {"getFileHandle", []any{name}}, {"getFile", nil}, {"arrayBuffer", nil}} {
 		var err error
-		if v, err = script.Await(ctx, v, step.method, step.args...); err != nil {
+		v, err = script.Await(ctx, v, step.method, step.args...)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -84,13 +86,16 @@ func openJournalFile(ctx context.Context, store string) (f *journalFile, age tim
 	if !global.Get("Worker").Truthy() {
 		return nil, 0, errNoWorker
 	}
+
 	f = &journalFile{answers: make(chan answer, 1), request: js.ValueOf([]any{nil, 0, false}), late: time.NewTimer(workerTime)}
 	source := global.Get("Blob").New([]any{workerSource}, map[string]any{"type": "text/javascript"})
 	url := global.Get("URL").Call("createObjectURL", source)
 	defer global.Get("URL").Call("revokeObjectURL", url)
+
 	if err := script.Try(func() { f.worker = global.Get("Worker").New(url) }); err != nil {
 		return nil, 0, err
 	}
+
 	f.listen()
 	f.worker.Call("postMessage", map[string]any{"name": journalName(store), "size": journalSize})
 	a := f.await(ctx)
@@ -98,6 +103,7 @@ func openJournalFile(ctx context.Context, store string) (f *journalFile, age tim
 		f.close()
 		return nil, 0, a.err
 	}
+
 	return f, time.Duration(a.number) * time.Millisecond, nil
 }
 
@@ -108,6 +114,7 @@ func (f *journalFile) listen() {
 		default:
 		}
 	}
+
 	failures := script.Listen(f.worker, "error", func(js.Value) { tell(answer{err: errNoWorker}) })
 	messages := script.Listen(f.worker, "message", func(event js.Value) {
 		if data := event.Get("data"); data.Type() == js.TypeNumber {
@@ -116,22 +123,29 @@ func (f *journalFile) listen() {
 			tell(answer{err: script.Thrown(data)})
 		}
 	})
-	f.stop = func() { failures(); messages() }
+
+	f.stop = func() {
+		failures()
+		messages()
+	}
 }
 
 func (f *journalFile) write(entry []byte, at int, sync bool) error {
 	f.request.SetIndex(0, f.entry.fill(entry))
 	f.request.SetIndex(1, at)
 	f.request.SetIndex(2, sync)
+
 	if err := script.Try(func() { f.worker.Call("postMessage", f.request) }); err != nil {
 		return err
 	}
+
 	return f.await(context.Background()).err
 }
 
 func (f *journalFile) await(ctx context.Context) answer {
 	f.late.Reset(workerTime)
 	defer f.late.Stop()
+
 	select {
 	case a := <-f.answers:
 		return a

@@ -17,14 +17,18 @@ import (
 func openJournaled(t *testing.T, name string) *indexed {
 	t.Helper()
 	defer func(age time.Duration) { journalAge = age }(journalAge)
+
 	journalAge = 0
 	s := mustOpen(t, name).(*indexed)
-	if <-s.started; s.file == nil {
+	<-s.started
+
+	if s.file == nil {
 		t.Fatal("the journal has not started")
 	}
 	if s.journal.epoch == 0 {
 		is(t, s.Write(t.Context(), []Record{put("mark", ""), {"mark", nil}}, true), nil)
 	}
+
 	return s
 }
 
@@ -32,6 +36,7 @@ func openJournaled(t *testing.T, name string) *indexed {
 func (s *indexed) abandon() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.closed = true
 	s.stop()
 	s.stopJournal()
@@ -55,6 +60,7 @@ func await(t *testing.T, object js.Value, method string, args ...any) js.Value {
 func TestStoreContractWithAJournal(t *testing.T) {
 	name := place(t)
 	defer func(age time.Duration) { journalAge = age }(journalAge)
+
 	journalAge = 0
 	contract(t, func() (Store, error) {
 		s, err := Open(t.Context(), name)
@@ -66,7 +72,8 @@ func TestStoreContractWithAJournal(t *testing.T) {
 }
 
 func TestStoreRecoversItsJournal(t *testing.T) {
-	s, all := openJournaled(t, place(t)), numbered(40, 20_000)
+	s := openJournaled(t, place(t))
+	all := numbered(40, 20_000)
 	for i := range all { // past several checkpoints
 		is(t, s.Write(t.Context(), all[i:i+1], true), nil)
 	}
@@ -94,6 +101,7 @@ func TestStoreDoesNotUseANewJournal(t *testing.T) {
 		t.Fatal("the journal has started, or failed")
 	case <-time.After(time.Second):
 	}
+
 	is(t, s.Write(t.Context(), numbered(1, 1), true), nil)
 	same(t, s.journal.epoch, 0)
 }
@@ -105,6 +113,7 @@ func TestStoreSyncsItsJournal(t *testing.T) {
 		is(t, s.Write(t.Context(), numbered(1, 1), durable), nil)
 		same(t, s.file.request.Index(2).Bool(), durable)
 	}
+
 	asked := durabilities(t, s)
 	is(t, s.Write(t.Context(), numbered(1, checkpointAt), false), nil)
 	s.stopJournal()
@@ -130,8 +139,14 @@ const faulty = `{
 }`
 
 func TestStoreTellsWhatAFailedJournalMayHave(t *testing.T) {
-	name, source, patience := place(t), workerSource, workerTime
-	defer func() { workerSource, workerTime = source, patience }()
+	name := place(t)
+	source := workerSource
+	patience := workerTime
+	defer func() {
+		workerSource = source
+		workerTime = patience
+	}()
+
 	workerSource = faulty + source
 	full := js.Global().Call("eval", `() => { throw new DOMException("", "QuotaExceededError") }`)
 	for _, fault := range []string{"refused", "short", "unsynced", "hangs"} {
@@ -140,18 +155,22 @@ func TestStoreTellsWhatAFailedJournalMayHave(t *testing.T) {
 		if fault == "hangs" {
 			workerTime = 100 * time.Millisecond
 		}
+
 		s.db.Set("transaction", full)
 		err := s.Write(t.Context(), []Record{put("a", fault)}, true)
 		s.db.Delete("transaction")
+
 		if fault == "refused" {
 			is(t, err, ErrFull)
 			s.abandon()
 			holds(t, mustOpen(t, name+fault))
 			continue
 		}
+
 		if !errors.As(err, new(*DamagedError)) || errors.Is(err, ErrFull) {
 			t.Fatalf("%s: the error is %v", fault, err)
 		}
+
 		is(t, s.Write(t.Context(), numbered(1, 1), true), err)
 	}
 }
@@ -172,6 +191,7 @@ func TestStoreRefusesWritesOnceTheSiteIsCleared(t *testing.T) {
 	s := openJournaled(t, place(t))
 	s.loseConnection(true)
 	is(t, outcome(js.Global().Get("indexedDB").Call("deleteDatabase", s.name)), nil)
+
 	for range 2 { // the first has made no new database
 		is(t, s.Write(t.Context(), numbered(1, 1), true), ErrClosed)
 	}
@@ -189,7 +209,8 @@ func TestStoreLetsItsDatabaseBeDeletedAndSaysSo(t *testing.T) {
 
 // loseConnection closes the connection as a browser does, which may tell of it.
 func (s *indexed) loseConnection(told bool) {
-	if s.db.Call("close"); told {
+	s.db.Call("close")
+	if told {
 		s.db.Call("dispatchEvent", js.Global().Get("Event").New("close"))
 	}
 }
@@ -203,10 +224,12 @@ func TestStoreConnectsAgain(t *testing.T) {
 		} else {
 			s = mustOpen(t, name).(*indexed)
 		}
+
 		for i := range all {
 			s.loseConnection(i%3 == 0)
 			is(t, s.Write(t.Context(), all[i:i+1], true), nil)
 		}
+
 		s.loseConnection(false)
 		holds(t, s, all...)
 		s.abandon()
@@ -216,18 +239,22 @@ func TestStoreConnectsAgain(t *testing.T) {
 
 // Safari fails a transaction in this way, and may have committed it.
 func TestStoreDoesNotTrustItsJournalAfterALostTransaction(t *testing.T) {
-	s, all := openJournaled(t, place(t)), numbered(2, checkpointAt)
+	s := openJournaled(t, place(t))
+	all := numbered(2, checkpointAt)
+
 	mend := js.Global().Call("eval", `{
 		const tx = IDBTransaction.prototype, {commit, abort} = tx;
 		tx.commit = function () { commit.call(this); throw new DOMException("Connection to Indexed Database server lost", "UnknownError") };
 		tx.abort = () => {};
 		() => Object.assign(tx, {commit, abort})
 	}`)
+
 	err := s.Write(t.Context(), all[:1], true)
 	mend.Invoke()
 	if err == nil || errors.Is(err, ErrFull) {
 		t.Fatalf("the error is %v", err)
 	}
+
 	holds(t, s, all[0]) // it has a connection again
 	all[1].Value = []byte("small")
 	is(t, s.Write(t.Context(), all[1:], true), nil)
@@ -236,7 +263,8 @@ func TestStoreDoesNotTrustItsJournalAfterALostTransaction(t *testing.T) {
 }
 
 func TestStoreGoesOnWithoutAWorker(t *testing.T) {
-	s, all := openJournaled(t, place(t)), numbered(3, 1)
+	s := openJournaled(t, place(t))
+	all := numbered(3, 1)
 	is(t, s.Write(t.Context(), all[:1], true), nil)
 	s.file.answers <- answer{err: errNoWorker}
 	is(t, s.Write(t.Context(), all[1:2], true), nil)
@@ -247,6 +275,7 @@ func TestStoreGoesOnWithoutAWorker(t *testing.T) {
 	is(t, s.Write(t.Context(), all[2:], true), nil)
 	s.abandon()
 	defer js.Global().Set("Worker", js.Global().Get("Worker"))
+
 	js.Global().Set("Worker", js.Undefined())
 	s = mustOpen(t, t.Name()).(*indexed)
 	<-s.started
@@ -269,6 +298,7 @@ func TestStoreMissesADeletedJournal(t *testing.T) {
 	s := openJournaled(t, place(t))
 	is(t, s.Write(t.Context(), numbered(1, 1), true), nil)
 	s.abandon()
+
 	files := await(t, js.Global().Get("navigator").Get("storage"), "getDirectory")
 	for { // until the worker has ended
 		_, err := script.Await(t.Context(), files, "removeEntry", journalName(t.Name()))
@@ -277,6 +307,7 @@ func TestStoreMissesADeletedJournal(t *testing.T) {
 			break
 		}
 	}
+
 	if _, err := Open(t.Context(), t.Name()); !errors.As(err, new(*DamagedError)) {
 		t.Fatalf("the error is %v", err)
 	}
@@ -294,7 +325,8 @@ func TestStoreWithAJournalIsRefusedByEarlierReleases(t *testing.T) {
 // TestRoleJournalInSmallQuota fills the database, and then the journal.
 func TestRoleJournalInSmallQuota(t *testing.T) {
 	role(t)
-	s, all := openJournaled(t, place(t)), numbered(400, 10_000)
+	s := openJournaled(t, place(t))
+	all := numbered(400, 10_000)
 	n := 0
 	for ; ; n++ {
 		_, _ = rand.Read(all[n].Value) // the browser compresses
@@ -303,6 +335,7 @@ func TestRoleJournalInSmallQuota(t *testing.T) {
 			break
 		}
 	}
+
 	holds(t, s, all[:n]...)
 	stored := len(inDatabase(t, s))
 	long := Record{Key: string(make([]byte, MaxKey))}

@@ -32,13 +32,16 @@ func (d *journalDisk) add(sync bool, batch ...Record) []byte {
 // reopen reads the file, and returns its keys.
 func (d *journalDisk) reopen(t *testing.T) string {
 	t.Helper()
+
 	var err error
 	d.journal, err = readJournal(d.file, d.epoch)
 	is(t, err, nil)
+
 	var keys []string
 	for _, r := range d.records() {
 		keys = append(keys, r.Key)
 	}
+
 	return strings.Join(keys, " ")
 }
 
@@ -51,28 +54,37 @@ func same[T comparable](t *testing.T, got, want T) {
 
 func TestJournalShowsTheLastOfEachKey(t *testing.T) {
 	for seed := range uint64(50) {
-		r, d, want := rand.New(rand.NewPCG(seed, 0)), newJournalDisk(7), map[string]string{"": "old", "c": "old", "z": "old"}
+		r := rand.New(rand.NewPCG(seed, 0))
+		d := newJournalDisk(7)
+		want := map[string]string{"": "old", "c": "old", "z": "old"}
 		stored := []Record{put("", "old"), put("c", "old"), put("z", "old")}
+
 		for range r.IntN(30) {
 			batch := make([]Record, r.IntN(4))
 			for i := range batch {
 				key := []string{"", "a", "b", "c", "\xff"}[r.IntN(5)]
-				if batch[i].Key = key; r.IntN(3) == 0 {
+				batch[i].Key = key
+				if r.IntN(3) == 0 {
 					delete(want, key)
 					continue
 				}
+
 				want[key] = strings.Repeat(fmt.Sprint(r.IntN(10)), r.IntN(3)*100)
 				batch[i] = put(key, want[key])
 			}
-			if d.add(r.IntN(2) == 0, batch...); r.IntN(4) == 0 {
+
+			d.add(r.IntN(2) == 0, batch...)
+			if r.IntN(4) == 0 {
 				d.reopen(t)
 			}
 		}
+
 		d.reopen(t)
 		var all []Record
 		for _, key := range slices.Sorted(maps.Keys(want)) {
 			all = append(all, put(key, want[key]))
 		}
+
 		same(t, fmt.Sprintf("%q", d.overlay(stored)), fmt.Sprintf("%q", all))
 	}
 }
@@ -83,9 +95,11 @@ func TestJournalDropsATornBatchAndAllBehindIt(t *testing.T) {
 		d.add(true, put("a", "1"))
 		torn := d.add(false, put("b", "1"), put("c", "1"))
 		d.add(false, put("d", "1"))
+
 		if i == len(torn) {
 			return
 		}
+
 		torn[i] ^= 0x80
 		same(t, d.reopen(t), "a")
 		d.add(true, put("x", "1"), put("y", "1")) // as long as the torn one
@@ -97,12 +111,14 @@ func TestJournalFindsDamageInWhatWasSynced(t *testing.T) {
 	d := newJournalDisk(7)
 	synced := d.add(true, put("a", "1"))
 	d.add(false, put("b", "1"))
+
 	for i := range synced {
 		synced[i] ^= 1
 		_, err := readJournal(d.file, 7)
 		is(t, err, errJournal)
 		synced[i] ^= 1
 	}
+
 	_, err := readJournal(d.file[:journalSize/2], 7)
 	is(t, err, errJournal)
 	same(t, d.reopen(t), "a b")
@@ -119,15 +135,18 @@ func TestJournalIgnoresEarlierEpochs(t *testing.T) {
 }
 
 func TestJournalStaysWithinItsLimit(t *testing.T) {
-	d, batch := newJournalDisk(7), []Record{{"a", bytes.Repeat([]byte{1}, 1000)}}
+	d := newJournalDisk(7)
+	batch := []Record{{"a", bytes.Repeat([]byte{1}, 1000)}}
 	for {
 		entry, at := d.entry(batch, checkpointAt)
 		if entry == nil {
 			break
 		}
+
 		same(t, at+len(entry) <= checkpointAt, true)
 		d.written(entry, false)
 	}
+
 	same(t, len(d.entries) > checkpointAt-1100, true)
 	entry, _ := new(journal).entry(batch, checkpointAt)
 	same(t, len(entry), 0)

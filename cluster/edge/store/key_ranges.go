@@ -12,6 +12,7 @@ func (s *keySizes) note(key string) {
 	if key == "" {
 		return
 	}
+
 	if size := &s.of[key[0]]; *size == 0 {
 		*size = len(key)
 	} else if *size != len(key) {
@@ -25,8 +26,10 @@ func (s *keySizes) rangeLength(batch []Record) (n int) {
 	if first := batch[0]; !s.loaded || first.Value != nil || len(first.Key) < 2 || s.of[first.Key[0]] != len(first.Key) {
 		return 1
 	}
+
 	for n = 1; n < len(batch) && batch[n].Value == nil && follows(batch[n].Key, batch[n-1].Key); n++ {
 	}
+
 	return n
 }
 

@@ -11,6 +11,7 @@ func TestARangeHasNoOtherKey(t *testing.T) {
 	var s keySizes
 	s.note("a1")
 	require.Equal(t, 1, s.rangeLength(batch), "other keys may be stored")
+
 	s.loaded = true
 	require.Equal(t, []int{3, 1, 1}, []int{s.rangeLength(batch), s.rangeLength(batch[3:]), s.rangeLength(batch[4:])})
 	s.note("a1 and more")

@@ -17,14 +17,20 @@ func lockName(store string) string { return "martinelli store " + store }
 func lock(ctx context.Context, name string) (unlock func(), err error) {
 	// The lock is held until the promise that its callback returns is resolved.
 	var resolve js.Value
-	executor := js.FuncOf(func(_ js.Value, args []js.Value) any { resolve = args[0]; return nil })
+	executor := js.FuncOf(func(_ js.Value, args []js.Value) any {
+		resolve = args[0]
+		return nil
+	})
 	held := js.Global().Get("Promise").New(executor)
 	executor.Release()
 
 	granted, ended := make(chan struct{}), make(chan error, 1) // nobody may be waiting any more
 	abort := js.Global().Get("AbortController").New()
 	go func() { // ends with the lock, or with the request for it
-		callback := js.FuncOf(func(js.Value, []js.Value) any { close(granted); return held })
+		callback := js.FuncOf(func(js.Value, []js.Value) any {
+			close(granted)
+			return held
+		})
 		defer callback.Release()
 		options := map[string]any{"signal": abort.Get("signal")}
 		_, err := script.Await(context.Background(), js.Global().Get("navigator").Get("locks"), "request", name, options, callback)
@@ -33,7 +39,10 @@ func lock(ctx context.Context, name string) (unlock func(), err error) {
 
 	select {
 	case <-granted:
-		return func() { resolve.Invoke(); <-ended }, nil
+		return func() {
+			resolve.Invoke()
+			<-ended
+		}, nil
 	case err := <-ended:
 		return nil, err
 	case <-ctx.Done():

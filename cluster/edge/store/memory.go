@@ -27,9 +27,11 @@ func NewMemory() *Memory {
 func (m *Memory) Open() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	if !m.closed {
 		return ErrInUse
 	}
+
 	m.closed = false
 	return nil
 }
@@ -38,17 +40,20 @@ func (m *Memory) Open() error {
 func (m *Memory) Load(ctx context.Context, each func(key string, value []byte) error) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	if m.closed {
 		return ErrClosed
 	}
 	if err := ctx.Err(); err != nil {
 		return err
 	}
+
 	for _, key := range slices.Sorted(maps.Keys(m.records)) {
 		if err := each(key, bytes.Clone(m.records[key])); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -56,32 +61,39 @@ func (m *Memory) Load(ctx context.Context, each func(key string, value []byte) e
 func (m *Memory) Write(ctx context.Context, batch []Record, durable bool) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	if m.closed {
 		return ErrClosed
 	}
 	if err := checkBatch(ctx, batch); err != nil {
 		return err
 	}
-	size, before := m.size, map[string][]byte{}
+
+	size := m.size
+	before := map[string][]byte{}
 	for _, r := range batch {
 		if _, ok := before[r.Key]; !ok {
 			before[r.Key] = m.records[r.Key]
 		}
 		m.set(r.Key, bytes.Clone(r.Value))
 	}
+
 	if m.limit > 0 && m.size > max(m.limit, size) {
 		m.restore(before)
 		return ErrFull
 	}
+
 	if durable {
 		clear(m.undo)
 		return nil
 	}
+
 	for key, value := range before {
 		if _, ok := m.undo[key]; !ok {
 			m.undo[key] = value
 		}
 	}
+
 	return nil
 }
 
@@ -90,6 +102,7 @@ func (m *Memory) set(key string, value []byte) {
 		m.size -= len(key) + len(old)
 		delete(m.records, key)
 	}
+
 	if value != nil {
 		m.size += len(key) + len(value)
 		m.records[key] = value

@@ -92,6 +92,7 @@ func localStorage(method string, args ...any) (result js.Value) {
 			result = storage.Call(method, args...)
 		}
 	})
+
 	return result
 }
 

@@ -17,6 +17,7 @@ func inChild(t *testing.T, dir string) string {
 	if dir := os.Getenv(variable); dir != "" {
 		return dir
 	}
+
 	cmd := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$")
 	cmd.Env = append(os.Environ(), variable+"="+dir)
 	said, err := cmd.CombinedOutput()
@@ -26,9 +27,11 @@ func inChild(t *testing.T, dir string) string {
 
 func TestAnotherProcessIsRefused(t *testing.T) {
 	t.Parallel()
+
 	dir := place(t)
 	mustOpen(t, dir)
-	if dir = inChild(t, dir); dir != "" {
+	dir = inChild(t, dir)
+	if dir != "" {
 		_, err := Open(t.Context(), dir)
 		require.ErrorIs(t, err, ErrInUse)
 	}
@@ -36,13 +39,16 @@ func TestAnotherProcessIsRefused(t *testing.T) {
 
 func TestNoRoomOnDisk(t *testing.T) {
 	t.Parallel()
+
 	dir := inChild(t, place(t))
 	if dir == "" {
 		return
 	}
+
 	require.NoError(t, syscall.Setrlimit(syscall.RLIMIT_FSIZE, &syscall.Rlimit{Cur: 1 << 20, Max: 1 << 20}))
 	s := mustOpen(t, dir)
 	require.ErrorIs(t, s.Write(t.Context(), numbered(2000, 1000), true), ErrFull)
+
 	holds(t, s)
 	require.NoError(t, s.Write(t.Context(), numbered(10, 10), true))
 	require.NoError(t, s.Close())

@@ -63,7 +63,8 @@ type DamagedError struct {
 }
 
 func (e *DamagedError) Error() string {
-	return fmt.Sprintf("the database %q is damaged (%v): keep it, because it may have changes that no silo or peer has yet. Restore a copy, or go on with another Dir", e.Dir, e.Cause)
+	return fmt.Sprintf("the database %q is damaged (%v): keep it, because it may have changes that no silo or peer has yet. "+
+		"Restore a copy, or go on with another Dir", e.Dir, e.Cause)
 }
 
 func (e *DamagedError) Unwrap() error { return e.Cause }
@@ -77,6 +78,7 @@ func checkBatch(ctx context.Context, batch []Record) error {
 			return fmt.Errorf("a key of %d bytes with a value of %d: %w", len(r.Key), len(r.Value), ErrTooLarge)
 		}
 	}
+
 	return ctx.Err()
 }
 
@@ -93,5 +95,6 @@ func visit(records []Record, each func(key string, value []byte) error) error {
 			return err
 		}
 	}
+
 	return nil
 }

@@ -36,11 +36,13 @@ func load(s Store) (all []Record, err error) {
 
 func holds(t *testing.T, s Store, want ...Record) {
 	t.Helper()
+
 	all, err := load(s)
 	is(t, err, nil)
 	if len(all) != len(want) {
 		t.Fatalf("the store has %d records, not %d", len(all), len(want))
 	}
+
 	for i, r := range all {
 		if r.Key != want[i].Key || r.Value == nil || !bytes.Equal(r.Value, want[i].Value) {
 			t.Fatalf("record %d is %.40q = %.40q, not %.40q = %.40q", i, r.Key, r.Value, want[i].Key, want[i].Value)
@@ -63,6 +65,7 @@ func TestStoreContract(t *testing.T) {
 		is(t, m.Close(), nil)
 		contract(t, func() (Store, error) { return m, m.Open() })
 	})
+
 	t.Run("platform", func(t *testing.T) {
 		dir := place(t)
 		contract(t, func() (Store, error) { return Open(t.Context(), dir) })
@@ -78,8 +81,12 @@ func contract(t *testing.T, open func() (Store, error)) {
 	is(t, err, ErrInUse)
 
 	// Keys are any bytes, and come back in byte order.
-	long, large := strings.Repeat("k", MaxKey), strings.Repeat("large", 1<<19)
-	want := []Record{put("", "no key"), put("\x00", ""), put("\x00\x00", "2"), put("a", large), put(long, "4"), put("\uFFFF", "5"), put("\U00010000", "6"), put("\xff\xfe", "7")}
+	long := strings.Repeat("k", MaxKey)
+	large := strings.Repeat("large", 1<<19)
+	want := []Record{
+		put("", "no key"), put("\x00", ""), put("\x00\x00", "2"), put("a", large),
+		put(long, "4"), put("\uFFFF", "5"), put("\U00010000", "6"), put("\xff\xfe", "7"),
+	}
 	is(t, s.Write(ctx, want[4:], false), nil)
 	is(t, s.Write(ctx, want[:4], true), nil)
 	holds(t, s, want...)
@@ -93,7 +100,10 @@ func contract(t *testing.T, open func() (Store, error)) {
 	holds(t, s, want...)
 
 	// What Load gives is the caller's too.
-	is(t, s.Load(ctx, func(_ string, value []byte) error { clear(value); return nil }), nil)
+	is(t, s.Load(ctx, func(_ string, value []byte) error {
+		clear(value)
+		return nil
+	}), nil)
 	enough := errors.New("enough")
 	is(t, s.Load(ctx, func(string, []byte) error { return enough }), enough)
 
@@ -122,7 +132,8 @@ func TestStoreNeedsAName(t *testing.T) {
 }
 
 func TestMemoryCrashesAndIsCopied(t *testing.T) {
-	ctx, m := t.Context(), NewMemory()
+	ctx := t.Context()
+	m := NewMemory()
 	is(t, m.Write(ctx, []Record{put("a", "1")}, false), nil)
 	is(t, m.Write(ctx, []Record{put("b", "")}, true), nil)
 	is(t, m.Write(ctx, []Record{put("a", "2"), {"b", nil}, put("c", "3")}, false), nil)
@@ -135,7 +146,8 @@ func TestMemoryCrashesAndIsCopied(t *testing.T) {
 }
 
 func TestMemoryIsLimited(t *testing.T) {
-	ctx, m := t.Context(), NewMemory()
+	ctx := t.Context()
+	m := NewMemory()
 	m.Limit(4)
 	is(t, m.Write(ctx, []Record{put("a", "1"), put("b", "2")}, true), nil)
 	is(t, m.Write(ctx, []Record{{"a", nil}, put("c", "34")}, true), ErrFull)

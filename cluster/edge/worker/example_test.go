@@ -9,10 +9,12 @@ func ExampleConfig() {
 		schema    *Schema       // what the generated function GrainSchema returns
 		recommend grains.Kind   // what Kind of the process returns
 	)
+
 	c := Config{
 		Grains:  append(shared, recommend),
 		Schemas: []*Schema{schema},
 		Types:   []Type{Set(), Counter()}, // only those that the variables have, since each makes the download larger
 	}
+
 	_ = c // give it to Run, which exists only with GOOS=js
 }

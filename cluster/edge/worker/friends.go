@@ -32,20 +32,24 @@ func (s *service) serveFriends(ctx context.Context, r *front.Request) ([]byte, e
 	case "accept":
 		return s.registerMeeting(s.node.Accept(ctx, r.Key))
 	}
+
 	m := s.meetings[r.Key]
 	if m == nil {
 		return nil, front.Refuse(badInvitation, "the invitation has ended, perhaps with the tab that had it. Make a new invitation")
 	}
+
 	if r.Op == "part" {
 		delete(s.meetings, r.Key)
 		m.End()
 		return nil, nil
 	}
+
 	friend, err := m.Wait(ctx)
 	if err != nil {
 		delete(s.meetings, r.Key)
 		return nil, whyNotMet(err)
 	}
+
 	return transcode.AppendText(nil, friend), nil
 }
 
@@ -54,14 +58,17 @@ func (s *service) share(ctx context.Context, r *front.Request) error {
 	if err != nil {
 		return err
 	}
+
 	if r.Op == "unshare" {
 		s.node.Unshare(all...)
 		return nil
 	}
+
 	err = s.node.Share(ctx, all...)
 	if err != nil && codeOf(err) == "" && front.Explain(err).Name == front.Internal.Name {
 		return front.Refuse(notShared, "%v", err)
 	}
+
 	return err
 }
 
@@ -71,6 +78,7 @@ func (s *service) registerMeeting(m *edge.Meeting, err error) ([]byte, error) {
 	if err != nil {
 		return nil, whyNotMet(err)
 	}
+
 	name := strconv.FormatUint(rand.Uint64(), 16)
 	s.meetings[name] = m
 	return front.Object{}.Text("key", name).Text("text", m.Text()).End(), nil
@@ -86,5 +94,6 @@ func whyNotMet(err error) error {
 	case errors.As(err, new(*edge.ConfigError)):
 		return front.Refuse(front.Unsupported, "the offline node has no WebRTC. Allow that in the browser, and set the plugin's option friends")
 	}
+
 	return front.Refuse(noFriend, "%v", err)
 }

@@ -51,19 +51,23 @@ func TestEditorsOfFriends(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := graintest.StartWith(t, graintest.Config{Silos: 3, Grains: board.Shared(), Friends: &silo.Friends{}})
 		ann, bob := openPage(t, c, "ann"), openPage(t, c, "bob")
+
 		shows := func(p *page, text string) {
 			t.Helper()
 			time.Sleep(10 * time.Second)
 			require.Equal(t, `"`+text+`"`, ask(t, p.service, `{"op":"read",%s}`, description))
 		}
+
 		ann.device.Disconnect()
 		bob.device.Disconnect()
 		part, err := ann.node.Pipe(bob.node)
 		require.NoError(t, err)
 		defer part()
+
 		ask(t, ann.service, "%s", ann.Shared.insertion("red", "0.0"))
 		shows(bob, "red")
 		require.Equal(t, `["ann"]`, ask(t, bob.service, `{"op":"read","name":%q}`, friendsName))
+
 		ask(t, bob.service, "%s", bob.Shared.insertion(" wine", ann.Shared.Writer+".3"))
 		shows(ann, "red wine")
 

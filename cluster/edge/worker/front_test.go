@@ -33,13 +33,15 @@ func TestADeletionFromAWatchedMapDoesNotReadItAgain(t *testing.T) {
 		s := start(t, t.TempDir())
 		ask(t, s, `{"op":"create","body":[{%s}]}`, target)
 		ask(t, s, `{"op":"write","id":1,"body":[{%s,"body":{"put":[{"key":"7","value":{}}]}}]}`, target)
-		engine, sent := &counting{Engine: s.engine}, new(strings.Builder)
+		engine := &counting{Engine: s.engine}
+		sent := new(strings.Builder)
 		s.data.Engine = engine
 		conn := front.NewConn(t.Context(), front.ConnConfig{Data: &s.data, Send: func(message []byte) error {
 			_, err := sent.Write(message)
 			return err
 		}})
 		defer conn.Close()
+
 		conn.Receive([]byte(`{"id":1,"op":"watch",` + target + `}`))
 		conn.Receive([]byte(`{"id":2,"op":"write",` + target + `,"body":{"delete":["7"]}}`))
 		synctest.Wait()

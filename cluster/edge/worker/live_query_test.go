@@ -19,7 +19,8 @@ func TestALiveQueryWorksOnlyOnWhatChanges(t *testing.T) {
 			{`"name":"favorites","key":"ann"`, "", `"999"`, `"a"`},
 			{`"name":"likes"`, "key", `{"key":"999","value":1}`, `{"key":"a","value":1}`},
 		} {
-			s, writes := startRanked(t, t.TempDir()), 0
+			s := startRanked(t, t.TempDir())
+			writes := 0
 			write := func(change string) {
 				writes++
 				ask(t, s, `{"op":"write","once":"tab","id":%d,"body":[{"name":"favorites","key":"ann","body":%s}]}`, writes, change)

@@ -20,27 +20,32 @@ import (
 func startRanked(t *testing.T, dir string) *service {
 	counts := flow.Map("counts", wine.Likes, func(e flow.Entry[wine.WineID, int64]) int64 { return e.Value })
 	ranked := flow.OrderBy("ranked", counts, func(int64) wine.WineID { return "all" }, cmp.Compare)
-	number, schema := wire.IntCodec[int64](), *wine.GrainSchema()
+	number := wire.IntCodec[int64]()
+	schema := *wine.GrainSchema()
 	kind := schema.Kinds[slices.IndexFunc(schema.Kinds, func(k wire.KindSchema) bool { return k.Name == "likes" })]
-	kind.Name, kind.Paged = "ranked", true
+	kind.Name = "ranked"
+	kind.Paged = true
 	schema.Kinds = append(slices.Clone(schema.Kinds), kind)
 	kinds := append(wine.Shared(), wire.NewNode(counts, number, 1), wire.NewNode(ranked, flow.EntryCodec(wire.StringCodec[wine.WineID](), number), 1))
 	s, err := open(t.Context(), Config{Grains: kinds, Schemas: []*Schema{&schema}, Types: []Type{Set()}}, edge.Config{Dir: dir}, "ann")
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, s.node.Close()) })
+
 	return s
 }
 
 func TestLocalViewsAsJSON(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const read = `{"op":"read","local":true,%s}`
-		dir, writes := t.TempDir(), 0
+		dir := t.TempDir()
+		writes := 0
 		s := startRanked(t, dir)
 		like := func(user, wine string) {
 			writes++
 			ask(t, s, `{"op":"write","once":"tab","id":%d,"body":[{"name":"favorites","key":%q,"body":{"add":[%q]}}]}`, writes, user, wine)
 			synctest.Wait()
 		}
+
 		ask(t, s, `{"op":"create","body":[{"name":"offline:keys:favorites","key":""}]}`)
 		var changes atomic.Int64
 		go func(s *service) {
@@ -61,10 +66,12 @@ func TestLocalViewsAsJSON(t *testing.T) {
 		} {
 			require.JSONEq(t, `{"local":true,"value":`+value+`}`, ask(t, s, read, request))
 		}
+
 		var next string
 		_, err := fmt.Sscanf(ask(t, s, read, `"name":"ranked","group":"all","size":1`), `{"local":true,"value":{"items":[1],"total":2,"next":%q}}`, &next)
 		require.NoError(t, err)
-		require.JSONEq(t, `{"local":true,"value":{"items":[2],"total":2,"next":""}}`, ask(t, s, read, `"name":"ranked","group":"all","size":1,"after":"`+next+`"`))
+		require.JSONEq(t, `{"local":true,"value":{"items":[2],"total":2,"next":""}}`,
+			ask(t, s, read, `"name":"ranked","group":"all","size":1,"after":"`+next+`"`))
 
 		for request, code := range map[string]string{
 			`{"op":"read","name":"likes","local":false}`:           "NotHeld",

@@ -19,14 +19,17 @@ func (s *service) readLocal(ctx context.Context, r *front.Request) ([]byte, erro
 // client is told even if the rows stay the same, and never gets an earlier page without the mark.
 func (s *service) followLocal(ctx context.Context, r *front.Request, changed func(value []byte)) error {
 	for {
-		partial, flipped := s.engine.Partial(r.Name), make(chan bool, 1)
+		partial := s.engine.Partial(r.Name)
+		flipped := make(chan bool, 1)
 		during, stop := context.WithCancel(ctx)
 		go func() {
 			flipped <- s.engine.AwaitPartial(during, r.Name, !partial) == nil
 			stop()
 		}()
+
 		err := s.followAny(during, r, func(page []byte) { changed(markPartial(page, partial)) })
-		if stop(); !<-flipped || ctx.Err() != nil {
+		stop()
+		if !<-flipped || ctx.Err() != nil {
 			return err
 		}
 	}

@@ -30,26 +30,32 @@ func followTotals(t *testing.T, s *service, target string) *totals {
 			if answer == nil {
 				answer, _ = s.serve(t.Context(), []byte(`{"op":"read",`+target+`}`), nil)
 			}
+
 			var view struct {
 				Partial bool
 				Value   json.RawMessage
 			}
+
 			var page struct{ Items []any }
 			_ = json.Unmarshal(answer, &view)
 			if json.Unmarshal(view.Value, &page) != nil {
 				_ = json.Unmarshal(view.Value, &page.Items)
 			}
+
 			text := fmt.Sprint(page.Items)
 			if view.Partial {
 				text += " partial"
 			}
+
 			all.mu.Lock()
 			defer all.mu.Unlock()
+
 			if len(all.seen) == 0 || all.seen[len(all.seen)-1] != text {
 				all.seen = append(all.seen, text)
 			}
 		})
 	}()
+
 	return all
 }
 

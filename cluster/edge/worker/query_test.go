@@ -9,10 +9,12 @@ import (
 
 func TestAQueryShowsChangesThatWait(t *testing.T) {
 	t.Parallel()
+
 	const (
 		query = `{"op":"read","name":"favorites","key":"ann","method":"query","body":{"where":{"field":"","gt":"3"},"order":[{"field":"","descending":true}]}}`
 		write = `{"op":"write","once":"tab","id":1,"body":[{"name":"favorites","key":"ann","body":{"add":["7","2","9"]}}]}`
 	)
+
 	s := start(t, t.TempDir())
 	ask(t, s, `{"op":"create","body":[%s]}`, query)
 	var work []int
@@ -25,10 +27,12 @@ func TestAQueryShowsChangesThatWait(t *testing.T) {
 
 func TestAQueryTakesOptionsAndFindsEmoji(t *testing.T) {
 	t.Parallel()
+
 	const (
 		read  = `{"op":"read","name":"favorites","key":"ann","method":"query","body":%s}`
 		order = `{"order":[{"field":"","alphabetical":true,"nulls":"last"}]}`
 	)
+
 	s := start(t, t.TempDir())
 	ask(t, s, `{"op":"create","body":[`+read+`]}`, order)
 	ask(t, s, `{"op":"write","once":"tab","id":1,"body":[{"name":"favorites","key":"ann","body":{"add":["Zoe 🍷","adam","Émile"]}}]}`)

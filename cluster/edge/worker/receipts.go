@@ -32,9 +32,12 @@ func (r *receipts) Load(ctx context.Context, each func(key string, value []byte)
 		if !isReceipt {
 			return each(key, value)
 		}
-		if r.last[tab], err = strconv.ParseInt(string(value), 10, 64); err != nil {
+
+		r.last[tab], err = strconv.ParseInt(string(value), 10, 64)
+		if err != nil {
 			return &wire.DecodeFailure{Err: err}
 		}
+
 		return nil
 	})
 }
@@ -60,6 +63,7 @@ func (r *receipts) once(ctx context.Context, tab string, number int64, write fun
 	case -number:
 		return fmt.Errorf("the tab with the database ended while a silo made this change. Read before you repeat it: %w", wire.ErrUnknown)
 	}
+
 	return write(context.WithValue(ctx, embedded.ReceiptKey{}, embedded.Receipt{
 		Record:     device.Record(receipt(tab, number)),
 		BeforeSilo: func() error { return r.Write(ctx, []store.Record{receipt(tab, -number)}, true) },

@@ -39,7 +39,9 @@ func (s *service) status() []byte {
 	if s.receipts.life().Err() != nil {
 		status.Storage = store.ErrCleared
 	}
+
 	o := front.Object{}.Int("pending", int64(status.Pending)).Int("refused", int64(status.Refused))
+
 	// A tab that finds the database new asks again for what it has held and shared.
 	o = o.Raw("fresh", strconv.AppendBool(nil, !s.receipts.used))
 	return o.Text("waits", status.Waits).Raw("offline", whyOffline(status.Offline)).Raw("storage", explain(status.Storage)).End()
@@ -60,14 +62,17 @@ func (s *service) refusals(ctx context.Context) []byte {
 		if r.Group != 0 {
 			o = o.Text("group", strconv.FormatUint(r.Group, 16))
 		}
+
 		// A refusal is also an engine, whose reads return what the refused change wrote.
 		refused := s.data
 		refused.Engine = wire.Of(r)
 		if value, err := refused.Wrote(ctx, &front.Request{Name: r.Variable.Kind(), Key: r.Variable.Key()}); err == nil { // This build may lack it.
 			o = o.Raw("value", value)
 		}
+
 		all = append(all, string(o.End()))
 	}
+
 	return array(all)
 }
 
@@ -100,10 +105,12 @@ func explain(err error) []byte {
 	if errors.Is(err, store.ErrCleared) { // Whatever the database has kept is gone with it, so the fate is known.
 		return problem("Cleared", "the browser has deleted the database. The node makes a new one when the silos have the changes that wait")
 	}
+
 	// problem claims that the request had no effect, so an unknown outcome must go to front.Explain.
 	if code := codeOf(err); code != "" && !errors.Is(err, wire.ErrUnknown) {
 		return problem(code, err.Error())
 	}
+
 	return front.Explain(err).Append(nil)
 }
 
@@ -113,6 +120,7 @@ func codeOf(err error) string {
 			return c.code
 		}
 	}
+
 	switch {
 	case errors.As(err, new(*edge.Damaged)):
 		return "Damaged"
@@ -121,6 +129,7 @@ func codeOf(err error) string {
 	case errors.Is(err, edge.ErrRefused) && !errors.Is(err, wire.ErrDenied):
 		return "Refused"
 	}
+
 	return ""
 }
 
@@ -138,5 +147,6 @@ func whyOffline(err error) []byte {
 	case errors.Is(err, wire.ErrDenied):
 		return problem("Unauthenticated", err.Error())
 	}
+
 	return explain(err)
 }

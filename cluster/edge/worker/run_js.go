@@ -25,6 +25,7 @@ func Run(c Config) {
 		"version": version, "open": exported(p.open), "begin": exported(p.begin), "cancel": exported(p.cancel),
 		"local": true, // Requests may have this field. Scripts of an earlier release ignore the mark, and still work.
 	})
+
 	select {}
 }
 
@@ -45,13 +46,17 @@ func exported(f func(args []js.Value)) js.Func {
 
 // open is open(settings, token, done). It opens the database and the node.
 func (p *program) open(args []js.Value) {
-	settings, token, done := args[0], args[1], args[2]
+	settings := args[0]
+	token := args[1]
+	done := args[2]
+
 	node := edge.Config{
 		Dir: settings.Get("store").String(), Sync: settings.Get("sync").String(), Logger: console{},
 		Keep: time.Duration(min(settings.Get("keep").Float()*1e6, 1<<62)), MaxPending: settings.Get("maxPending").Int(),
 		WebRTC: p.config.Friends != nil && js.Global().Get("RTCPeerConnection").Truthy(), // workers have none; the script supplies a stand-in
 		Token:  func(ctx context.Context) (string, error) { return askToken(ctx, token) },
 	}
+
 	go answer(done, func() ([]byte, error) {
 		s, err := open(context.Background(), p.config, node, settings.Get("user").String())
 		if err == nil {
@@ -67,6 +72,7 @@ func (p *program) begin(args []js.Value) {
 	id, request, done, changed, s := args[0].Int(), args[1].String(), args[2], args[3], p.service
 	ctx, cancel := context.WithCancel(context.Background())
 	p.cancels[id] = cancel
+
 	go answer(done, func() ([]byte, error) {
 		defer delete(p.cancels, id)
 		defer cancel()
@@ -92,8 +98,10 @@ func answer(done js.Value, serve func() ([]byte, error)) {
 		if err != nil {
 			problem = explain(err)
 		}
+
 		done.Invoke(string(result), string(problem))
 	}()
+
 	result, err = serve()
 }
 
@@ -107,15 +115,18 @@ func askToken(ctx context.Context, ask js.Value) (string, error) {
 		take.Release()
 		close(answered)
 	})
+
 	ask.Invoke(take)
 	select {
 	case <-ctx.Done():
 		return "", ctx.Err()
 	case <-answered:
 	}
+
 	if failure != "" {
 		return "", errors.New(failure)
 	}
+
 	return token, nil
 }
 

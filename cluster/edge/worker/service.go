@@ -42,12 +42,17 @@ func open(ctx context.Context, app Config, c edge.Config, user string) (*service
 	if err != nil {
 		return nil, err
 	}
+
 	kept := &receipts{Store: database, last: map[string]int64{}}
-	c.Grains, c.Friends, c.Dir, c.Store = app.Grains, app.Friends, "", kept
+	c.Grains = app.Grains
+	c.Friends = app.Friends
+	c.Dir = ""
+	c.Store = kept
 	node, err := edge.Open(context.WithValue(ctx, embedded.PrincipalKey{}, user), c)
 	if err != nil {
 		return nil, errors.Join(err, database.Close())
 	}
+
 	return newService(app, node, kept, user), nil
 }
 
@@ -57,9 +62,12 @@ func newService(app Config, node *edge.Node, kept *receipts, user string) *servi
 	for _, t := range app.Types {
 		s.data.Shapes[t.name], _ = t.shape.(front.Shape) // a zero Type has none
 	}
+
 	if app.Friends != nil {
-		s.data.Friend, s.meetings = user, map[string]*edge.Meeting{}
+		s.data.Friend = user
+		s.meetings = map[string]*edge.Meeting{}
 	}
+
 	return s
 }
 
@@ -71,6 +79,7 @@ func (s *service) serve(ctx context.Context, message []byte, changed func(value 
 	if err != nil {
 		return nil, err
 	}
+
 	switch r.Op {
 	case "read":
 		if s.isLocalView(r) {
@@ -115,6 +124,7 @@ func (s *service) serve(ctx context.Context, message []byte, changed func(value 
 	default:
 		err = front.Refuse(front.Unsupported, "the offline node has no operation %.40q. Reload all tabs", r.Op)
 	}
+
 	return nil, err
 }
 
@@ -151,14 +161,17 @@ func (s *service) read(ctx context.Context, r *front.Request) ([]byte, error) {
 	case friendsName:
 		return texts(s.node.Friends()), nil
 	}
+
 	if keys := s.rangeOf(r); keys != nil {
 		all, err := keys.Keys(ctx)
 		return texts(all), err
 	}
+
 	value, err := s.data.Read(ctx, r)
 	if err != nil {
 		return nil, err
 	}
+
 	return s.markLocal(r, value), nil
 }
 
@@ -200,6 +213,7 @@ func (s *service) follow(ctx context.Context, r *front.Request, changed func()) 
 		if r.Name == statusName {
 			defer context.AfterFunc(s.receipts.life(), changed)()
 		}
+
 		// The refusals are signalled only at first, and when their count changes.
 		refused := -1
 		for status := range s.node.Watch(ctx) {
@@ -208,8 +222,10 @@ func (s *service) follow(ctx context.Context, r *front.Request, changed func()) 
 				changed()
 			}
 		}
+
 		return edge.ErrClosed
 	}
+
 	if keys := s.rangeOf(r); keys != nil {
 		for _, err := range keys.Watch(ctx) {
 			if err != nil {
@@ -218,6 +234,7 @@ func (s *service) follow(ctx context.Context, r *front.Request, changed func()) 
 			changed()
 		}
 	}
+
 	id, err := s.data.Target(r)
 	if err != nil {
 		return err
@@ -225,6 +242,7 @@ func (s *service) follow(ctx context.Context, r *front.Request, changed func()) 
 	if k := s.data.Table.Kind(r.Name); k.Is == wire.IsView {
 		return s.data.FollowView(ctx, k, r, changed)
 	}
+
 	// With a Tail, each read after the first waits for a change.
 	ctx = wire.WithConsistency(ctx, func(c *wire.Consistency) { c.Tail = new(wire.Tail) })
 	for {
@@ -259,15 +277,20 @@ func (s *service) overtake(ctx context.Context, r *front.Request) error {
 // write makes the edits in a JSON array. Several edits form a group, so they take effect all or none.
 func (s *service) write(ctx context.Context, edits []byte) error {
 	count := 0
-	if err := transcode.Elements(edits, func([]byte) error { count++; return nil }); err != nil {
+	if err := transcode.Elements(edits, func([]byte) error {
+		count++
+		return nil
+	}); err != nil {
 		return err
 	}
+
 	edit := func(ctx context.Context) error {
 		return s.each(edits, func(r *front.Request) error { return s.data.Write(ctx, r) })
 	}
 	if count > 1 {
 		return s.node.Group(ctx, edit)
 	}
+
 	return edit(ctx)
 }
 
@@ -283,13 +306,16 @@ func (s *service) holdables(array []byte) (all []edge.Holdable, err error) {
 			all = append(all, keys)
 			return nil
 		}
+
 		if s.isLocalView(r) {
 			return front.Wrong("local", "view %s is computed from what the node holds. Hold its variables instead", r.Name)
 		}
+
 		id, err := s.data.Target(r)
 		all = append(all, holdable(id))
 		return err
 	})
+
 	return all, err
 }
 
@@ -303,6 +329,7 @@ func (s *service) hold(ctx context.Context, r *front.Request) error {
 	case r.Op == "hold":
 		return s.node.Hold(ctx, all...)
 	}
+
 	s.node.Release(all...)
 	return nil
 }
@@ -318,21 +345,25 @@ func (s *service) redoOrDismiss(ctx context.Context, r *front.Request) error {
 	if err != nil {
 		return err
 	}
+
 	var all []*edge.Refusal
 	for _, refusal := range s.node.Refused() {
 		if meant[s.engine.NameOf(refusal)] {
 			all = append(all, refusal)
 		}
 	}
+
 	if r.Op == "dismiss" {
 		s.node.Dismiss(all...)
 		return nil
 	}
+
 	for _, refusal := range all {
 		if err := s.node.Redo(ctx, refusal); err != nil && !errors.Is(err, edge.ErrDismissed) {
 			return err
 		}
 	}
+
 	return nil
 }
 

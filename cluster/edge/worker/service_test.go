@@ -33,6 +33,7 @@ func ask(t *testing.T, s *service, format string, args ...any) string {
 
 func TestTheNextWorkerKnowsARepeatedWrite(t *testing.T) {
 	t.Parallel()
+
 	const write, edit = `{"op":"write","once":%q,"id":%d,"body":[%s]}`, `{"name":"favorites","key":"ann","body":{"add":["7"]}}`
 	dir := t.TempDir()
 	for range 2 {
@@ -42,9 +43,11 @@ func TestTheNextWorkerKnowsARepeatedWrite(t *testing.T) {
 		require.JSONEq(t, `[{"name":"favorites","key":"ann","count":3,"waits":""}]`, ask(t, s, `{"op":"read","name":%q}`, pendingName))
 		ask(t, s, `{"op":"close"}`)
 	}
+
 	s := start(t, dir)
 	ask(t, s, write, "single", 2, edit)
 	require.Equal(t, 4, s.node.Status().Pending)
+
 	ask(t, s, `{"op":"forget","once":"group"}`)
 	ask(t, s, `{"op":"close"}`)
 	require.Equal(t, `["single"]`, ask(t, start(t, dir), `{"op":"tabs"}`))
@@ -77,11 +80,14 @@ func TestABuildThatLacksAVariableKeepsItsChanges(t *testing.T) {
 
 func TestAWriteThatWentToASiloIsNotRepeated(t *testing.T) {
 	t.Parallel()
-	dir, sent := t.TempDir(), 0
+
+	dir := t.TempDir()
+	sent := 0
 	send := func(ctx context.Context) error {
 		sent++
 		return ctx.Value(embedded.ReceiptKey{}).(embedded.Receipt).BeforeSilo()
 	}
+
 	s := start(t, dir)
 	require.NoError(t, s.receipts.once(t.Context(), "tab", 1, send))
 	ask(t, s, `{"op":"close"}`)
@@ -110,6 +116,7 @@ func TestReceiptsKeepTheirBytes(t *testing.T) {
 
 func TestErrorsHaveCodes(t *testing.T) {
 	t.Parallel()
+
 	s := start(t, t.TempDir())
 	for request, code := range map[string]string{
 		`{"op":"read","name":"favorites","key":"bob"}`:                         "NotHeld",
@@ -124,6 +131,7 @@ func TestErrorsHaveCodes(t *testing.T) {
 		_, err := s.serve(t.Context(), []byte(request), nil)
 		require.Contains(t, string(explain(err)), `"name":"`+code+`"`, request)
 	}
+
 	for code, err := range map[string]error{
 		"WentBack":     &edge.Mismatch{What: "cluster", Earlier: true},
 		"OtherCluster": &edge.Mismatch{What: "cluster"},

@@ -47,32 +47,42 @@ func (l *Log) Count(took time.Duration, failed bool) {
 	if l == nil {
 		return
 	}
+
 	bucket := math.Ceil(2 * math.Log2(float64(max(took, fastest))/float64(fastest)))
-	if l.latency[min(int(bucket), buckets-1)].Add(1); failed {
+	l.latency[min(int(bucket), buckets-1)].Add(1)
+	if failed {
 		l.failed.Add(1)
 	}
 }
 
 // Sampler returns a function that adds the growth of some counters to the present period. It replaces the earlier one.
 func (l *Log) Sampler(read func() Counts) (sample func()) {
-	before, then := read(), time.Now()
+	before := read()
+	then := time.Now()
 	sample = func() {
 		l.sampling.Lock()
 		defer l.sampling.Unlock()
-		counts, now := read(), time.Now()
+
+		counts := read()
+		now := time.Now()
 		p := l.periodAt(now.Truncate(period).Unix())
 		p.Seconds += now.Sub(then).Seconds()
 		p.Calls, p.Commits, p.Aborts = p.Calls+counts.Calls-before.Calls, p.Commits+counts.Commits-before.Commits, p.Aborts+counts.Aborts-before.Aborts
 		p.Failures += l.failed.Swap(0)
+
 		for i := range l.latency {
 			if n := l.latency[i].Swap(0); n > 0 {
 				p.Latency[i] += n
 			}
 		}
-		before, then = counts, now
+
+		before = counts
+		then = now
 	}
+
 	l.sampling.Lock()
 	defer l.sampling.Unlock()
+
 	l.sample = sample
 	return sample
 }
@@ -89,15 +99,19 @@ func (h *history) periods() []Period {
 	h.sampling.Lock()
 	sample := h.sample
 	h.sampling.Unlock()
+
 	if sample != nil {
 		sample()
 	}
+
 	h.sampling.Lock()
 	defer h.sampling.Unlock()
+
 	all := slices.Clone(h.past)
 	for i := range all {
 		all[i].Latency = maps.Clone(all[i].Latency)
 	}
+
 	return all
 }
 
@@ -122,6 +136,7 @@ func Sum(all []Period, now time.Time) []Point {
 			byStart[p.At] = append(byStart[p.At], p)
 		}
 	}
+
 	points := []Point{}
 	for _, at := range slices.Sorted(maps.Keys(byStart)) {
 		sum := Point{At: at}
@@ -131,14 +146,18 @@ func Sum(all []Period, now time.Time) []Point {
 			sum.Commits += float64(p.Commits) / p.Seconds
 			sum.Aborts += float64(p.Aborts) / p.Seconds
 			sum.Failures += float64(p.Failures) / p.Seconds
+
 			for i := range latency {
 				latency[i] += p.Latency[i]
 				sum.Requests += float64(p.Latency[i]) / p.Seconds
 			}
 		}
-		sum.P50, sum.P99 = percentile(latency[:], 0.5), percentile(latency[:], 0.99)
+
+		sum.P50 = percentile(latency[:], 0.5)
+		sum.P99 = percentile(latency[:], 0.99)
 		points = append(points, sum)
 	}
+
 	return points
 }
 
@@ -147,10 +166,13 @@ func percentile(histogram []uint64, share float64) *float64 {
 	for _, n := range histogram {
 		total += n
 	}
+
 	for i, n := range histogram {
-		if seen += n; n > 0 && float64(seen) >= share*float64(total) {
+		seen += n
+		if n > 0 && float64(seen) >= share*float64(total) {
 			return new(fastest.Seconds() * math.Exp2(float64(i)/2))
 		}
 	}
+
 	return nil
 }

@@ -82,12 +82,15 @@ func (l *Log) Add(r Request) {
 	if !l.Keeps() {
 		return
 	}
+
 	for _, name := range []*string{&r.Op, &r.Kind, &r.Key, &r.Method, &r.Principal} {
 		*name = strings.Clone(wire.Cut(*name, longestName))
 	}
+
 	r.Error = strings.Clone(wire.Cut(r.Error, longestError))
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if r.Result == OK {
 		l.successes.add(r)
 	} else {
@@ -100,9 +103,12 @@ func (l *Log) Clear() {
 	if !l.Keeps() {
 		return
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.successes, l.failures = ring{}, ring{}
+
+	l.successes = ring{}
+	l.failures = ring{}
 }
 
 // Query selects requests.
@@ -127,12 +133,14 @@ func (l *Log) Report(q *Query) *Report {
 	case q == nil:
 		return &Report{History: l.periods()}
 	}
+
 	l.mu.Lock()
 	all := slices.Clone(l.failures.all)
 	if !q.Failed {
 		all = append(all, l.successes.all...)
 	}
 	l.mu.Unlock()
+
 	// A denial has two entries, so twice as many are needed. They are joined first, because a word may be in only one of them.
 	all = slices.DeleteFunc(join(all), func(r Request) bool { return !r.matches(q.Search) })
 	return &Report{Keeps: l.keeps, Requests: all[:min(len(all), 2*Shown)]}
@@ -162,24 +170,29 @@ func join(all []Request) []Request {
 			denials[t] = append(denials[t], i)
 		}
 	}
+
 	joined := map[int]bool{}
 	for i := range all {
 		r := &all[i]
 		if r.Via == "" || r.Result != Denied {
 			continue
 		}
+
 		for _, at := range denials[target{r.Principal, r.Kind, r.Key}] {
 			if r.wasEndedBy(&all[at]) {
-				r.Rules, joined[at] = cmp.Or(r.Rules, all[at].Rules), true
+				r.Rules = cmp.Or(r.Rules, all[at].Rules)
+				joined[at] = true
 			}
 		}
 	}
+
 	left := []Request{}
 	for i, r := range all {
 		if !joined[i] {
 			left = append(left, r)
 		}
 	}
+
 	slices.SortStableFunc(left, func(a, b Request) int { return b.At.Compare(a.At) })
 	return left
 }
@@ -190,6 +203,7 @@ func (r *Request) wasEndedBy(denial *Request) bool {
 	if denial.Silo != r.Silo {
 		slack = skew
 	}
+
 	after := denial.At.Sub(r.At)
 	isDuring := after >= -slack && after.Seconds() <= r.Seconds+slack.Seconds()
 	return isDuring && (r.Op != "call" || strings.EqualFold(r.Method, denial.Method))

@@ -14,25 +14,32 @@ func (h *handler) note(via, principal string, r *front.Request, p *front.Problem
 	if h.Activity == nil || r.Began.IsZero() || r.Op == "" && p == nil { // The last is a health probe of gRPC.
 		return
 	}
+
 	took := time.Since(r.Began)
 	if !waitsForOthers(r) {
 		h.Activity.Count(took, p != nil)
 	}
+
 	if !h.Activity.Keeps() {
 		return
 	}
+
 	one := activity.Request{
 		At: r.Began, Via: via, Op: r.Op, Kind: r.Name, Key: r.Key, Method: r.Method, Principal: principal, Seconds: took.Seconds(),
 		Result: activity.OK,
 	}
+
 	if r.Op == "saga" {
 		one.Kind = txn.SagaPrefix + strings.TrimPrefix(r.Name, txn.SagaPrefix)
 	} else if k := h.table.Kind(r.Name); r.Op == "call" && k != nil && k.Method(r.Method) != nil {
 		one.Method = k.Method(r.Method).Name // Callers may spell it in other ways.
 	}
+
 	if p != nil {
-		one.Result, one.Error = p.Name, p.Detail
+		one.Result = p.Name
+		one.Error = p.Detail
 	}
+
 	h.Activity.Add(one)
 }
 

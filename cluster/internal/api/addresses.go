@@ -78,6 +78,7 @@ func readerOf(v *gateway.Visitor, expires time.Time) reader {
 			r.Claims = append(r.Claims, []byte(text))
 		}
 	}
+
 	return r
 }
 
@@ -85,10 +86,12 @@ func (r reader) claims() *wire.Claims {
 	if len(r.Claims) < 2 {
 		return nil
 	}
+
 	c := &wire.Claims{Name: string(r.Claims[0]), Email: string(r.Claims[1])}
 	for _, role := range r.Claims[2:] {
 		c.Roles = append(c.Roles, string(role))
 	}
+
 	return c
 }
 
@@ -98,10 +101,12 @@ func cipherOf(key, salt []byte) (cipher.AEAD, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	block, err := aes.NewCipher(own)
 	if err != nil {
 		return nil, err
 	}
+
 	return cipher.NewGCMWithRandomNonce(block)
 }
 
@@ -114,6 +119,7 @@ func (r reader) seal(key []byte, file wire.ID) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	plain, err := json.Marshal(r)
 	return base64.RawURLEncoding.EncodeToString(aead.Seal(salt, nil, plain, signedPart(file))), err
 }
@@ -123,14 +129,17 @@ func unseal(key []byte, signature string, file wire.ID) (r reader, _ error) {
 	if err != nil || len(sealed) < saltBytes || len(signature) > maxSignature {
 		return r, errWrongAddress
 	}
+
 	aead, err := cipherOf(key, sealed[:saltBytes])
 	if err != nil {
 		return r, err
 	}
+
 	plain, err := aead.Open(nil, nil, sealed[saltBytes:], signedPart(file))
 	if err != nil || json.Unmarshal(plain, &r) != nil {
 		return r, errWrongAddress
 	}
+
 	return r, nil
 }
 
@@ -147,26 +156,32 @@ func (c *caller) address(ctx context.Context, w http.ResponseWriter, host seam.H
 
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
+
 	if _, err := host.Stat(ctx, file); err != nil {
 		return err
 	}
+
 	secrets := c.Secrets()
 	if secrets == nil {
 		return tryAgain("the silo does not serve")
 	}
+
 	r := readerOf(c.visitor, time.Now().Add(c.AddressTime))
 	r.Filename = name
 	key, err := secrets.Key(ctx)
 	if err == nil {
 		r.Epoch, err = secrets.Epoch(ctx, string(r.Principal))
 	}
+
 	if err != nil {
 		return noSecrets(err)
 	}
+
 	// Revoke ends the visitor before it changes the epoch. So a login that was checked before a Revoke never gets the new epoch.
 	if visit := c.visitor.Context(); visit.Err() != nil {
 		return whyEnded(visit)
 	}
+
 	signature, err := r.seal(key, file)
 	if err != nil {
 		return err
@@ -174,16 +189,20 @@ func (c *caller) address(ctx context.Context, w http.ResponseWriter, host seam.H
 	if len(signature) > maxSignature {
 		return front.Refuse(front.TooLarge, "the claims of the login do not fit into an address. Download the file, or give the user fewer roles")
 	}
-	query, last := url.Values{signatureParameter: {signature}}, url.PathEscape(file.Key())
+
+	query := url.Values{signatureParameter: {signature}}
+	last := url.PathEscape(file.Key())
 	if last == "." || last == ".." || last == "-" { // URLs lose the first two, and the third stands for the parameter.
 		query.Set("key", last)
 		last = "-"
 	}
+
 	w.Header().Set("Content-Type", "application/json")
 	_ = json.NewEncoder(w).Encode(struct { // Nobody is left to tell.
 		Path      string  `json:"path"`
 		ExpiresIn float64 `json:"expiresIn"`
 	}{"/files/" + strings.TrimPrefix(file.Kind(), seam.Prefix) + "/" + last + "?" + query.Encode(), c.AddressTime.Seconds()})
+
 	return nil
 }
 
@@ -192,18 +211,23 @@ func (h *handler) fileByAddress(w http.ResponseWriter, r *http.Request, to *rout
 	if err := h.routeFile(r, to); err != nil {
 		return err
 	}
+
 	secrets := h.Secrets()
 	if secrets == nil {
 		return tryAgain("the silo does not serve")
 	}
+
 	ctx, end := context.WithCancelCause(r.Context())
 	defer end(nil)
+
 	asking, cancel := context.WithTimeout(ctx, h.Timeout)
 	defer cancel()
+
 	key, err := secrets.Key(asking)
 	if err != nil {
 		return noSecrets(err)
 	}
+
 	signed, err := unseal(key, r.URL.Query().Get(signatureParameter), wire.NewID(to.Name, to.Key))
 	if err != nil {
 		return err
@@ -211,14 +235,17 @@ func (h *handler) fileByAddress(w http.ResponseWriter, r *http.Request, to *rout
 	if !time.Now().Before(signed.Expires) {
 		return errExpiredAddress
 	}
+
 	principal := string(signed.Principal)
 	defer secrets.OnRevoke(principal, func() { end(errRevokedAddress) })() // first, so that no Revoke falls between the two
+
 	switch epoch, err := secrets.Epoch(asking, principal); {
 	case err != nil:
 		return noSecrets(err)
 	case !bytes.Equal(epoch, signed.Epoch):
 		return errRevokedAddress
 	}
+
 	v, done, err := h.visitAs(r, logins.Note{Principal: principal, Claims: signed.claims()})
 	if err != nil {
 		return err

@@ -24,6 +24,7 @@ func NewAdministrator(kinds []wire.Kind, e wire.Engine, maxMessage int) *Adminis
 		Config: Config{MaxBody: maxMessage, Timeout: calling.DefaultTimeout}, Silo: Silo{Kinds: kinds, MaxMessage: maxMessage},
 		table: transcode.Of(kinds), served: map[servedName]bool{},
 	}
+
 	h.serve("*")
 	return &Administrator{h.table, &caller{handler: h, data: front.Data{Engine: encodedCalls{e}, Table: h.table, Serves: h.serves}}}
 }
@@ -43,9 +44,11 @@ func (a *Administrator) Do(ctx context.Context, r *front.Request, emit front.Emi
 	default:
 		err = front.Wrong("op", "there is no such operation")
 	}
+
 	if err != nil {
 		return nil, explain(err)
 	}
+
 	return result, nil
 }
 
@@ -58,10 +61,12 @@ func (e encodedCalls) Call(ctx context.Context, to wire.ID, inv wire.Invocation)
 	if own == nil || wire.IsAboutReminders(own) { // Those have types of the framework.
 		return e.Engine.Call(ctx, to, inv)
 	}
+
 	err := e.Engine.Call(ctx, to, encodedCall{inv, own})
 	if refused, ok := errors.AsType[*wire.CallError](err); err == nil || ok && refused.To == to {
 		return err
 	}
+
 	return front.Ran{Err: err}
 }
 
@@ -80,5 +85,6 @@ func (c encodedCall) Run(ctx context.Context, impl any) error {
 	if c.Traits().OneWay { // The caller has gone on, and may be reading the result.
 		return nil
 	}
+
 	return c.DecodeResult(result)
 }

@@ -25,6 +25,7 @@ func (c *caller) mayBegin(ctx context.Context, r *front.Request) error {
 	if r.Admitted {
 		return nil
 	}
+
 	r.Admitted = true
 	access := wire.Access{Grain: wire.NewID(r.Name, r.Key)}
 	switch r.Op {
@@ -40,14 +41,17 @@ func (c *caller) mayBegin(ctx context.Context, r *front.Request) error {
 		access.Method = "Publish"
 	case "saga":
 		name := txn.SagaPrefix + strings.TrimPrefix(r.Name, txn.SagaPrefix)
-		if access = (wire.Access{Grain: wire.NewID(name, r.Key), Method: sagaMethods[r.Method]}); !c.served[servedName{name, access.Method}] {
+		access = (wire.Access{Grain: wire.NewID(name, r.Key), Method: sagaMethods[r.Method]})
+		if !c.served[servedName{name, access.Method}] {
 			return nil
 		}
 	default:
 		return nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
+
 	return c.visitor.MayBegin(ctx, access, r.Once)
 }
 
@@ -60,15 +64,18 @@ func (c *caller) admit(ctx context.Context, r *front.Request) (release func(), e
 	if err := c.mayBegin(ctx, r); err != nil {
 		return nil, err
 	}
+
 	total := len(r.Body)
 	if r.Op == "write" {
 		_, values := front.Count(r.Body)
 		// A write takes about three times its JSON, and more for each value.
 		total = 3*total + valueBytes*values
 	}
+
 	reserve, release := c.visitor.Weigh(len(r.Body))
 	if total > smallBody {
 		err = reserve(total)
 	}
+
 	return release, err
 }

@@ -106,9 +106,11 @@ func New(who func(*http.Request) (string, error), c Config, s Silo) http.Handler
 		s.Logger.Error("all requests will be refused", "error", err)
 		h.broken = err
 	}
+
 	if h.broken != nil {
 		s.Metrics.broken.Note(h.broken)
 	}
+
 	s.Metrics.silo.Store(&s)
 	s.sweepKeys()
 	return h
@@ -128,11 +130,13 @@ func (h *handler) configure() error {
 	if len(h.Serve) == 0 {
 		return errors.New("APIConfig.Serve is empty. List the kinds that the handler serves")
 	}
+
 	for _, pattern := range h.Serve {
 		if stores := h.serveStores(pattern); !h.serve(pattern) && !stores {
 			return fmt.Errorf("%q in APIConfig.Serve names nothing that can be served. %s", pattern, h.advice(pattern))
 		}
 	}
+
 	return h.publish()
 }
 
@@ -144,6 +148,7 @@ func (h *handler) advice(pattern string) string {
 		if name == "" || h.table.Kind(hosted.Name()) == nil {
 			continue
 		}
+
 		for _, rest := range []string{bare, pattern} {
 			fits := rest == name || strings.HasPrefix(rest, name+".") || pattern == "main.*"
 			if meant := pkg + "." + rest; fits && meant != pattern {
@@ -151,6 +156,7 @@ func (h *handler) advice(pattern string) string {
 			}
 		}
 	}
+
 	return "Check the name, add the Grains() of its package to Config.Grains, and run go generate"
 }
 
@@ -161,19 +167,24 @@ func (h *handler) serve(pattern string) (found bool) {
 		if k == nil {
 			continue
 		}
+
 		whole, _ := path.Match(pattern, k.Name) // A malformed pattern names nothing.
 		some := whole
 		if g := hosted.Grain(); g != nil {
 			for _, m := range g.Methods {
 				if m != nil && !m.Info().Reminder && (whole || pattern == k.Name+"."+m.Info().Name) {
-					h.served[servedName{k.Name, m.Info().Name}], some = true, true
+					h.served[servedName{k.Name, m.Info().Name}] = true
+					some = true
 				}
 			}
 		}
+
 		if some {
-			h.served[servedName{kind: k.Name}], found = true, true
+			h.served[servedName{kind: k.Name}] = true
+			found = true
 		}
 	}
+
 	return found
 }
 

@@ -26,25 +26,31 @@ func (h *handler) tooLarge() error {
 func (c *caller) receive(w http.ResponseWriter, r *http.Request, to *route) (release func(), err error) {
 	if keys := r.Header["Idempotency-Key"]; keys != nil {
 		// The draft of the IETF puts a key in quotes, and most clients do not.
-		if to.Once = strings.Trim(keys[0], `"`); to.Once == "" || len(keys) > 1 {
+		to.Once = strings.Trim(keys[0], `"`)
+		if to.Once == "" || len(keys) > 1 {
 			return nil, front.Wrong("Idempotency-Key", "give one key that is not empty")
 		}
 	}
+
 	if r.ContentLength > int64(c.MaxBody) {
 		return nil, c.tooLarge()
 	}
+
 	if !to.keyInBody && (r.ContentLength > lightBody || r.ContentLength < 0) {
 		if err := c.mayBegin(r.Context(), &to.Request); err != nil {
 			return nil, err
 		}
 	}
+
 	held := &countedMemory{hold: c.visitor.Hold}
+
 	// Package grpcapi makes the body while it is read. The memory for that counts as the principal's too.
 	if inner := front.InnerOf(r.Context()); inner != nil {
 		reserve, release := c.visitor.Weigh(0)
 		defer release()
 		inner.Reserve, inner.MaxBody = reserve, c.MaxBody
 	}
+
 	body, err := held.read(http.MaxBytesReader(w, r.Body, int64(c.MaxBody)), nil, int(r.ContentLength), c.MaxBody+1)
 	switch {
 	case err == nil:
@@ -54,16 +60,19 @@ func (c *caller) receive(w http.ResponseWriter, r *http.Request, to *route) (rel
 	case !errors.Is(err, wire.ErrNotExecuted) && !errors.As(err, new(*front.Problem)): // Otherwise a quota or package grpcapi has refused it.
 		err = front.Wrong("body", "%v", err)
 	}
+
 	if err != nil {
 		held.release()
 		return nil, err
 	}
+
 	if to.keyInBody {
 		to.Key = front.InnerOf(r.Context()).Key
 	}
 	if len(body) > smallBody {
 		c.visitor.Pace(r.Context(), len(body))
 	}
+
 	return held.release, nil
 }
 
@@ -85,10 +94,12 @@ func (c *countedMemory) read(r io.Reader, b []byte, expected, most int) ([]byte,
 	for len(b) < most {
 		if len(b) == cap(b) {
 			room := min(max(2*cap(b), lightBody), most)
+
 			// One byte more lets the reader report the end without another step.
 			if expected >= len(b) {
 				room = expected + 1
 			}
+
 			// The first smallBody bytes are free.
 			if more := room - max(cap(b), smallBody); more > 0 {
 				release, err := c.hold(more)
@@ -97,15 +108,19 @@ func (c *countedMemory) read(r io.Reader, b []byte, expected, most int) ([]byte,
 				}
 				c.releases = append(c.releases, release)
 			}
+
 			b = append(make([]byte, 0, room), b...)
 		}
+
 		n, err := r.Read(b[len(b):min(cap(b), most)])
-		if b = b[:len(b)+n]; err == io.EOF {
+		b = b[:len(b)+n]
+		if err == io.EOF {
 			break
 		} else if err != nil {
 			return b, err
 		}
 	}
+
 	return b, nil
 }
 
@@ -114,10 +129,12 @@ func toUTF8(header http.Header, body []byte) ([]byte, error) {
 	if coding := header.Get("Content-Encoding"); coding != "" && coding != "identity" {
 		return nil, front.Refuse(unsupportedMedia, "the body is encoded as %.40q. Send it uncompressed", coding)
 	}
+
 	name, err := charsetOf(header.Get("Content-Type"))
 	if err != nil {
 		return nil, err
 	}
+
 	switch marked := bytes.HasPrefix(body, []byte("\xff\xfe")) || bytes.HasPrefix(body, []byte("\xfe\xff")); {
 	case marked: // Decode reads the mark, whatever the header says.
 	case name == "iso-8859-1" || name == "latin1":
@@ -135,10 +152,12 @@ func toUTF8(header http.Header, body []byte) ([]byte, error) {
 	default:
 		return bytes.TrimPrefix(body, []byte("\ufeff")), nil
 	}
+
 	text, _, err := charset.Decode(string(body))
 	if err != nil {
 		return nil, front.Wrong("body", "%v", err)
 	}
+
 	return []byte(text), nil
 }
 
@@ -147,9 +166,11 @@ func charsetOf(contentType string) (string, error) {
 	if contentType == "" || contentType == "application/json" {
 		return "", nil
 	}
+
 	media, parameters, err := mime.ParseMediaType(contentType)
 	if err != nil || !strings.HasSuffix(media, "json") && media != "text/plain" && media != "application/x-www-form-urlencoded" {
 		return "", front.Refuse(unsupportedMedia, "the body is of the type %.100q. Send application/json", contentType)
 	}
+
 	return strings.ToLower(parameters["charset"]), nil
 }

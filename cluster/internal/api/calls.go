@@ -35,6 +35,7 @@ func (h *handler) caller(v *gateway.Visitor) *caller {
 		Engine: v, Table: h.table, Shapes: h.shapes, Serves: h.serves, MaxSize: h.MaxBody, Follow: v.FollowView, Hold: v.Hold,
 		Pace: v.Pace, Admit: c.admit, Sealer: v, Guard: v, KeepsKeys: true,
 	}
+
 	return c
 }
 
@@ -58,6 +59,7 @@ func (c *caller) do(ctx context.Context, r *front.Request, emit front.Emit) ([]b
 		}
 		defer release()
 	}
+
 	switch r.Op {
 	case "call":
 		return c.call(ctx, r, emit)
@@ -80,6 +82,7 @@ func (c *caller) do(ctx context.Context, r *front.Request, emit front.Emit) ([]b
 	case "observe":
 		return nil, c.observe(ctx, r, emit)
 	}
+
 	return nil, front.Wrong("op", "there is no operation %.40q", r.Op)
 }
 
@@ -110,10 +113,12 @@ func (c *caller) servedMethod(r *front.Request) (*transcode.Kind, *transcode.Met
 	if err != nil {
 		return nil, nil, err
 	}
+
 	m := k.Method(r.Method)
 	if m == nil || !c.served[servedName{k.Name, m.Name}] {
 		return nil, nil, noMethod(k.Name, r.Method)
 	}
+
 	return k, m, nil
 }
 
@@ -144,43 +149,71 @@ func (c *caller) call(ctx context.Context, r *front.Request, emit front.Emit) (_
 	if err != nil {
 		return nil, err
 	}
+
 	args, err := c.encode(m.Args, r.Body)
 	if err != nil {
 		return nil, err
 	}
+
 	// Build the method as generated code would, with encoded bytes as its types. Of identifies the version of the interface,
 	// and table encodes the application's errors.
 	hosted, _ := c.data.Engine.Hosted(k.Name)
 	own := hosted.Grain().Method(m.Number)
 	defer func() { err = c.blameArguments(err, hosted, m, args) }()
+
 	ref, of, table := wire.NewRef(wire.NewCaller(c.data.Engine), k.Name, r.Key), own.Info().Of, own.ErrorTable()
 	key := r.Once
 	if m.ReadOnly {
 		key = ""
 	}
+
 	if m.Stream {
 		if key != "" {
 			return nil, front.Wrong("Idempotency-Key", "an iterator cannot be made to run once. Leave the key out")
 		}
-		method := &wire.StreamMethod[wire.Encoded, wire.Encoded]{Number: m.Number, Name: m.Name, Traits: m.Traits, Of: of, Args: encoded, Element: encoded, Errors: table}
+
+		method := &wire.StreamMethod[wire.Encoded, wire.Encoded]{
+			Number:  m.Number,
+			Name:    m.Name,
+			Traits:  m.Traits,
+			Of:      of,
+			Args:    encoded,
+			Element: encoded,
+			Errors:  table,
+		}
+
 		return nil, c.iterate(wire.Stream(ctx, ref, method, args), k, m, table, emit)
 	}
+
 	ctx, cancel := c.bound(ctx, key, strconv.Itoa(int(m.Number)), args)
 	defer cancel()
+
 	var result wire.Encoded
+
 	// Post stores the call, and does not wait for the method.
 	if m.Durable {
 		err = wire.Post(ctx, ref, &wire.Method[wire.Encoded, struct{}]{Number: m.Number, Name: m.Name, Args: encoded}, args)
 	} else {
-		method := &wire.Method[wire.Encoded, wire.Encoded]{Number: m.Number, Name: m.Name, Traits: m.Traits, Of: of, Args: encoded, Result: encoded, Errors: table}
+		method := &wire.Method[wire.Encoded, wire.Encoded]{
+			Number: m.Number,
+			Name:   m.Name,
+			Traits: m.Traits,
+			Of:     of,
+			Args:   encoded,
+			Result: encoded,
+			Errors: table,
+		}
+
 		result, err = wire.Call(ctx, ref, method, args)
 	}
+
 	if _, ran := err.(front.Ran); ran { // Not explain: an error of a saga or a stream that the method returns does not refuse this request.
 		return nil, c.withStatus(withErrorName(front.Explain(err), err, k, table), err, table)
 	}
 	if err != nil || m.Result.Class == transcode.Nothing {
 		return nil, err
 	}
+
 	return resultJSON(m.Result, result)
 }
 
@@ -195,14 +228,18 @@ func (c *caller) iterate(elements iter.Seq2[wire.Encoded, error], k *transcode.K
 			}
 			return c.withStatus(withErrorName(p, err, k, table), err, table)
 		}
+
 		json, err := resultJSON(m.Result, element)
-		if begun = true; err == nil {
+		begun = true
+		if err == nil {
 			err = emit(front.Update{JSON: front.Object{}.Raw("value", json).End()})
 		}
+
 		if err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -213,6 +250,7 @@ func (c *caller) outcome(ctx context.Context, r *front.Request) ([]byte, error) 
 	if err1 != nil || err2 != nil || client == 0 {
 		return nil, front.Wrong("id", "give the id of a problem, such as 12.345")
 	}
+
 	outcome, err := c.visitor.Outcome(ctx, wire.BlockID{Client: client, Seq: seq})
 	return transcode.AppendText(nil, outcome.String()), err
 }
@@ -239,8 +277,10 @@ func (c *caller) observe(ctx context.Context, r *front.Request, emit front.Emit)
 	if k == nil || k.Is != wire.IsObserver {
 		return front.Refuse(front.NotFound, "there is no observer %.100q. Check the name", r.Name)
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	calls := make(chan wire.Told) // They wait in the observer's queue, which is bounded.
 	ref, stop, err := c.visitor.Observe(func(_ context.Context, t wire.Told) error {
 		select {
@@ -252,10 +292,12 @@ func (c *caller) observe(ctx context.Context, r *front.Request, emit front.Emit)
 	if err != nil {
 		return err
 	}
+
 	context.AfterFunc(ctx, stop)
 	id := strconv.FormatInt(r.ID, 10)
 	c.observers.Store(id, observer{k.Name, ref})
 	defer c.observers.Delete(id)
+
 	for err = emit(front.Update{JSON: front.Object{}.Text("ref", id).End()}); err == nil; {
 		select {
 		case t := <-calls:
@@ -264,6 +306,7 @@ func (c *caller) observe(ctx context.Context, r *front.Request, emit front.Emit)
 			err = ctx.Err()
 		}
 	}
+
 	return err
 }
 
@@ -273,11 +316,14 @@ func tell(k *transcode.Kind, t wire.Told, emit front.Emit) error {
 		if m.Number != t.Method {
 			continue
 		}
+
 		args, err := resultJSON(m.Args, t.Args)
 		if err != nil {
 			return err
 		}
+
 		return emit(front.Update{JSON: front.Object{}.Text("method", m.Name).Raw("args", args).End()})
 	}
+
 	return nil
 }

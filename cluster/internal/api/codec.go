@@ -38,14 +38,17 @@ func (c *caller) stored(own codec, value []byte) ([]byte, error) {
 		defer release()
 		scale.Reserve = reserve
 	}
+
 	if err := scale.WeighValue(value, own.decode.Type().Out(0), try); errors.Is(err, meter.ErrTooMuch) {
 		return nil, front.Refuse(front.TooLarge, "the value is refused, because %v. Send fewer elements at a time", err)
 	} else if err != nil {
 		return nil, err
 	}
+
 	value, err := own.recode(value)
 	if err != nil {
 		return nil, front.Wrong("body", "%v", err)
 	}
+
 	return value, nil
 }

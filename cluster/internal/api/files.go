@@ -42,9 +42,11 @@ type fileServer interface {
 func (h *handler) serveStores(pattern string) (found bool) {
 	for _, k := range h.Kinds {
 		if named, _ := path.Match(strings.TrimPrefix(pattern, seam.Prefix), strings.TrimPrefix(k.Name(), seam.Prefix)); named && k.Files() != nil {
-			h.served[servedName{kind: k.Name()}], found = true, true
+			h.served[servedName{kind: k.Name()}] = true
+			found = true
 		}
 	}
+
 	return found
 }
 
@@ -57,6 +59,7 @@ func (h *handler) publish() error {
 		}
 		h.public[kind] = true
 	}
+
 	return nil
 }
 
@@ -81,29 +84,37 @@ func (h *handler) routeFile(r *http.Request, to *route) (err error) {
 	name, _ = url.PathUnescape(name) // EscapedPath is valid.
 	to.Key, _ = url.PathUnescape(key)
 	to.Name, to.Op, to.allow = seam.Prefix+name, fileOps[r.Method], fileMethods
-	if to.query, err = url.ParseQuery(r.URL.RawQuery); err != nil {
+	to.query, err = url.ParseQuery(r.URL.RawQuery)
+	if err != nil {
 		return front.Wrong("query", "%v", err)
 	}
-	if to.keyInQuery = to.Key == "-" && to.query.Has("key"); to.keyInQuery {
+
+	to.keyInQuery = to.Key == "-" && to.query.Has("key")
+	if to.keyInQuery {
 		to.Key = to.query.Get("key")
 	}
+
 	switch {
 	case root == "addresses":
-		if to.Op, to.allow = "", onlyGet; r.Method == http.MethodGet {
+		to.Op, to.allow = "", onlyGet
+		if r.Method == http.MethodGet {
 			to.Op = "address"
 		}
 	case to.query.Has(signatureParameter):
-		if to.allow = "GET, HEAD"; writesFile(to) {
+		to.allow = "GET, HEAD"
+		if writesFile(to) {
 			to.Op = ""
 		}
 		to.query.Del(signatureParameter)
 	}
+
 	switch {
 	case !h.serves(to.Name):
 		return front.Refuse(front.NotFound, "no store of files %.100q is served here. Check the name, and APIConfig.Serve", name)
 	case to.Op == "":
 		return front.Refuse(methodNotAllowed, "this route takes only %s", to.allow)
 	}
+
 	return h.checkQuery("files", to)
 }
 
@@ -112,11 +123,13 @@ func (c *caller) file(w http.ResponseWriter, r *http.Request, to *route) error {
 	if err := c.routeFile(r, to); err != nil {
 		return err
 	}
+
 	if meant := r.Header.Get(principalHeader); meant != "" {
 		if principal, err := url.PathUnescape(meant); err != nil || principal != c.visitor.Identity().Principal {
 			return front.Refuse(unauthenticated, "the login is not that of the principal in the header %s. Sign in as that user", principalHeader)
 		}
 	}
+
 	return c.serveFile(w, r, to)
 }
 
@@ -125,40 +138,49 @@ func (c *caller) file(w http.ResponseWriter, r *http.Request, to *route) error {
 func (c *caller) serveFile(w http.ResponseWriter, r *http.Request, to *route) error {
 	ctx, cancel := context.WithCancelCause(r.Context())
 	defer cancel(nil)
+
 	endWithVisitor := func() {
 		if visit := c.visitor.Context(); visit.Err() != nil {
 			cancel(whyEnded(visit))
 		}
 	}
 	defer context.AfterFunc(c.visitor.Context(), endWithVisitor)()
+
 	id := wire.NewID(to.Name, to.Key)
 	ask := func(may func(context.Context, wire.ID, bool) error) error {
 		ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 		defer cancel()
 		return may(ctx, id, writesFile(to))
 	}
+
 	if err := ask(c.visitor.BeginFile); err != nil {
 		return err
 	}
+
 	host, err := seam.HostOf(c.Engine)
 	if err != nil {
 		return err
 	}
+
 	if to.Op == "address" {
-		if err = c.address(ctx, w, host, id, r.Header.Get(nameHeader)); err == nil {
+		err = c.address(ctx, w, host, id, r.Header.Get(nameHeader))
+		if err == nil {
 			c.Metrics.count(&to.Request, nil)
 		}
 		return err
 	}
+
 	memory := fileMemory
 	if !c.FilesOnDisk {
 		memory += int(min(uint64(r.ContentLength), uploadMemory)) // An unknown length is -1.
 	}
+
 	release, err := c.visitor.Hold(memory)
 	if err != nil {
 		return err
 	}
 	defer release()
+
 	err = host.(fileServer).ServeFile(w, r.WithContext(ctx), seam.Request{
 		ID: id, Principal: c.visitor.Identity().Principal,
 		Allowed: func() error { return ask(c.visitor.MayUseFile) },
@@ -167,6 +189,7 @@ func (c *caller) serveFile(w http.ResponseWriter, r *http.Request, to *route) er
 			c.visitor.Pace(ctx, bytes/fileWork)
 		},
 	})
+
 	switch {
 	case errors.Is(err, seam.ErrStorage): // Its text has paths and names of the provider.
 		c.Logger.Warn("the storage of files has failed", "store", to.Name, "error", err)
@@ -174,5 +197,6 @@ func (c *caller) serveFile(w http.ResponseWriter, r *http.Request, to *route) er
 	case err == nil:
 		c.Metrics.count(&to.Request, nil)
 	}
+
 	return err
 }

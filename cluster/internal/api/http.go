@@ -26,24 +26,29 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		h.socket(w, r)
 		return
 	}
+
 	var to route
 	to.Began = time.Now()
 	err := h.admits(r)
 	if err == nil && shareWithOrigin(w, r) {
 		return
 	}
+
 	if err == nil {
 		err = h.respond(w, r, &to)
 	}
+
 	var p *front.Problem
 	if err != nil {
 		p = h.shown(explain(err))
 		if r.Method == http.MethodPost && r.Header.Get("Idempotency-Key") != "" && !hasLegacyKey(r) { // to.Once may not be set yet
 			p = p.UnderKey()
 		}
+
 		h.Metrics.count(&to.Request, p)
 		writeProblem(w, r, p, &to)
 	}
+
 	h.note("HTTP", to.principal, &to.Request, p)
 }
 
@@ -60,11 +65,13 @@ func hasLegacyKey(r *http.Request) bool {
 	if len(key) < minLegacyKey || strings.Count(key, "-") != 3 || r.Header.Get("Origin") == "" && r.Header.Get("Sec-Fetch-Mode") == "" {
 		return false
 	}
+
 	for part := range strings.SplitSeq(key, "-") {
 		if n, err := strconv.ParseUint(part, 10, 32); err != nil || strconv.FormatUint(n, 10) != part {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -76,29 +83,37 @@ func (h *handler) admits(r *http.Request) error {
 	case !h.reception.Allows(r):
 		return front.Refuse(wrongOrigin, "pages from %.200q may not call. Add that origin to APIConfig.Origins", r.Header.Get("Origin"))
 	}
+
 	return nil
 }
 
 // shareWithOrigin sets the headers of CORS for an origin that is allowed. It answers a preflight, and returns true then.
 func shareWithOrigin(w http.ResponseWriter, r *http.Request) (answered bool) {
-	origin, header := r.Header.Get("Origin"), w.Header()
+	origin := r.Header.Get("Origin")
+	header := w.Header()
 	if origin == "" {
 		return false
 	}
+
 	header.Add("Vary", "Origin")
 	header.Set("Access-Control-Allow-Origin", origin)
 	header.Set("Access-Control-Allow-Credentials", "true")
+
 	if r.Method != http.MethodOptions {
-		header.Set("Access-Control-Expose-Headers", "Retry-After, Idempotent-Replayed, Martinelli-Session, ETag, Content-Range, Content-Disposition, Martinelli-File-Size")
+		header.Set("Access-Control-Expose-Headers",
+			"Retry-After, Idempotent-Replayed, Martinelli-Session, ETag, Content-Range, Content-Disposition, Martinelli-File-Size")
 		return false
 	}
+
 	header.Set("Access-Control-Allow-Methods", getAndPost)
 	if _, _, isFile := fileOf(r); isFile {
 		header.Set("Access-Control-Allow-Methods", fileMethods)
 	}
+
 	header.Set("Access-Control-Allow-Headers", r.Header.Get("Access-Control-Request-Headers"))
 	header.Set("Access-Control-Max-Age", "7200")
 	w.WriteHeader(http.StatusNoContent)
+
 	return true
 }
 
@@ -108,6 +123,7 @@ func (h *handler) respond(w http.ResponseWriter, r *http.Request, to *route) err
 		w.Header().Set("Cache-Control", "no-store")
 		w.Header().Set("X-Content-Type-Options", "nosniff")
 	}
+
 	inner := front.InnerOf(r.Context())
 	if inner != nil && inner.Probe {
 		if h.Host() == nil {
@@ -116,16 +132,21 @@ func (h *handler) respond(w http.ResponseWriter, r *http.Request, to *route) err
 		w.WriteHeader(http.StatusNoContent)
 		return nil
 	}
+
 	if isSigned(r) {
 		return h.fileByAddress(w, r, to)
 	}
+
 	v, done, err := h.visit(r)
 	if err != nil {
 		return err
 	}
 	defer done()
-	c, ctx := h.sharedCaller(v), r.Context()
+
+	c := h.sharedCaller(v)
+	ctx := r.Context()
 	to.principal = v.Identity().Principal
+
 	if inner != nil {
 		if inner.Refusal != nil {
 			return inner.Refusal
@@ -136,6 +157,7 @@ func (h *handler) respond(w http.ResponseWriter, r *http.Request, to *route) err
 		c.data.Table = h.innerTable()
 		to.keyInBody = inner.KeyInBody
 	}
+
 	if _, _, isFile := fileOf(r); isFile {
 		return c.file(w, r, to)
 	}
@@ -145,19 +167,23 @@ func (h *handler) respond(w http.ResponseWriter, r *http.Request, to *route) err
 	if err := c.awaitToken(r); err != nil {
 		return err
 	}
+
 	if to.posts {
 		release, err := c.receive(w, r, to)
 		if err != nil {
 			return err
 		}
 		defer release()
+
 		to.posts = to.Op != "read" && to.Op != "watch" // A query has a body, and changes nothing.
 	}
+
 	if inner != nil && !inner.Deadline.IsZero() && !to.iterates {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithDeadline(ctx, inner.Deadline)
 		defer cancel()
 	}
+
 	switch {
 	case to.Op == "watch" || to.Op == "events" || to.iterates:
 		return c.stream(w, r, to)
@@ -165,23 +191,27 @@ func (h *handler) respond(w http.ResponseWriter, r *http.Request, to *route) err
 		ctx, done = c.longLivedContext(r)
 		defer done()
 	}
+
 	if to.Once != "" {
 		ctx = gateway.Keeping{Time: h.KeepKeys, Replayed: func() {
 			h.Metrics.replays.Add(1)
 			w.Header().Set("Idempotent-Replayed", "true")
 		}}.In(ctx)
 	}
+
 	result, err := c.do(ctx, &to.Request, nil)
 	// A request that has failed gets a session token too, if it may have written.
 	if err == nil || to.posts && explain(err).Fate != front.NotRun {
 		c.giveToken(w, r, to.posts)
 	}
+
 	// A read can be repeated, so say why it was ended. A write keeps its own error, which has its fate.
 	if err != nil && ctx.Err() != nil && !to.posts {
 		return whyEnded(ctx)
 	} else if err != nil {
 		return err
 	}
+
 	return c.answer(w, r, to, result)
 }
 
@@ -193,6 +223,7 @@ func (c *caller) longLivedContext(r *http.Request) (context.Context, func()) {
 	if !ok {
 		return ctx, cancel
 	}
+
 	// A server never forgets a function of RegisterOnShutdown. So register one for each server, and not for each request.
 	fresh, end := context.WithCancel(context.Background())
 	running, known := c.shutdowns.LoadOrStore(server, fresh)
@@ -201,6 +232,7 @@ func (c *caller) longLivedContext(r *http.Request) (context.Context, func()) {
 	} else {
 		server.RegisterOnShutdown(end)
 	}
+
 	unlink := context.AfterFunc(running.(context.Context), cancel)
 	return ctx, func() {
 		unlink()
@@ -217,9 +249,11 @@ func (c *caller) answer(w http.ResponseWriter, r *http.Request, to *route, resul
 			return err
 		}
 		defer release()
+
 		c.visitor.Pace(r.Context(), len(result))
 		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(sendTime(len(result)))) // A client may never read it.
 	}
+
 	c.Metrics.count(&to.Request, nil)
 	switch {
 	case to.accepted:
@@ -230,6 +264,7 @@ func (c *caller) answer(w http.ResponseWriter, r *http.Request, to *route, resul
 		w.Header().Set("Content-Type", "application/json")
 		_, _ = w.Write(append(result, '\n')) // Nobody is left to tell.
 	}
+
 	return nil
 }
 
@@ -240,6 +275,7 @@ func writeProblem(w http.ResponseWriter, r *http.Request, p *front.Problem, to *
 		_, _ = w.Write(event("problem", "", p.Append(nil)))
 		return
 	}
+
 	header.Set("Content-Type", "application/problem+json")
 	switch {
 	case p.Status == http.StatusUnauthorized:
@@ -249,6 +285,7 @@ func writeProblem(w http.ResponseWriter, r *http.Request, p *front.Problem, to *
 	case p.Retry:
 		header.Set("Retry-After", strconv.Itoa(max(int(p.RetryAfter/time.Second), 1)))
 	}
+
 	w.WriteHeader(p.Status)
 	_, _ = w.Write(append(p.Append(nil), '\n')) // Nobody is left to tell.
 }

@@ -65,12 +65,14 @@ func (c *caller) serveIterator(ctx context.Context, r *front.Request, last strin
 	if last == "" {
 		return c.startIterator(r).emitFrom(ctx, 0, emit)
 	}
+
 	id, count, _ := strings.Cut(last, ".")
 	t, found := c.iterators.Load(iteratorKey{c.visitor, id})
 	next, err := strconv.Atoi(count)
 	if !found || err != nil {
 		return errIteratorLost
 	}
+
 	return t.(*resumableIterator).emitFrom(ctx, next, emit)
 }
 
@@ -80,19 +82,24 @@ func (c *caller) startIterator(r *front.Request) *resumableIterator {
 	t := &resumableIterator{id: rand.Text(), expiry: time.AfterFunc(resumeTime, cancel), wanted: make(chan struct{}, 1), changed: make(chan struct{})}
 	name := iteratorKey{c.visitor, t.id}
 	c.iterators.Store(name, t)
+
 	go func() {
 		defer cancel()
 		defer c.iterators.Delete(name)
+
 		// After its end the iterator stays until it expires, if the handler has room. The last elements may not have reached
 		// the client.
 		kept := t.end(c.fill(ctx, r, t))
 		size := int64(kept + streamBytes)
 		defer c.endedBytes.Add(-size)
+
 		if c.endedBytes.Add(size) <= maxEndedBytes && kept > 0 { // The reader may yet miss them.
 			<-ctx.Done()
 		}
+
 		t.change(func() { t.trim(0, 0) })
 	}()
+
 	return t
 }
 
@@ -100,12 +107,16 @@ func (c *caller) startIterator(r *front.Request) *resumableIterator {
 // taken them all. It returns their size.
 func (t *resumableIterator) end(err error) (bytes int) {
 	t.change(func() {
-		t.ended, t.err, bytes = true, err, t.bytes
+		t.ended = true
+		t.err = err
+		bytes = t.bytes
+
 		for i := range t.elements {
 			t.elements[i].release()
 			t.elements[i].release = func() {}
 		}
 	})
+
 	return bytes
 }
 
@@ -116,25 +127,32 @@ func (c *caller) fill(ctx context.Context, r *front.Request, t *resumableIterato
 			err = fmt.Errorf("%v: %w", v, wire.ErrPanic)
 		}
 	}()
+
 	_, err = c.do(ctx, r, func(u front.Update) error {
 		release, err := c.visitor.Hold(len(u.JSON) + elementBytes)
 		if err != nil {
 			return front.Ran{Err: err}
 		}
+
 		t.change(func() {
-			t.elements, t.bytes = append(t.elements, keptElement{u.JSON, release}), t.bytes+len(u.JSON)+elementBytes
+			t.elements = append(t.elements, keptElement{u.JSON, release})
+			t.bytes = t.bytes + len(u.JSON) + elementBytes
 			t.trim(replayBytes, 2)
+
 			select {
 			case <-t.wanted: // The reader was waiting for this element, not for the next.
 			default:
 			}
 		})
+
 		select {
 		case <-t.wanted:
 		case <-ctx.Done():
 		}
+
 		return ctx.Err()
 	})
+
 	return err
 }
 
@@ -161,7 +179,9 @@ func (t *resumableIterator) trim(bytes, least int) {
 func (t *resumableIterator) addReaders(more int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.readers += more; t.readers > 0 {
+
+	t.readers += more
+	if t.readers > 0 {
 		t.expiry.Stop()
 	} else {
 		t.expiry.Reset(resumeTime)
@@ -171,6 +191,7 @@ func (t *resumableIterator) addReaders(more int) {
 func (t *resumableIterator) emitFrom(ctx context.Context, next int, emit front.Emit) error {
 	t.addReaders(+1)
 	defer t.addReaders(-1)
+
 	for ctx.Err() == nil {
 		json, changed, err := t.at(next)
 		switch {
@@ -188,6 +209,7 @@ func (t *resumableIterator) emitFrom(ctx context.Context, next int, emit front.E
 			}
 		}
 	}
+
 	return ctx.Err()
 }
 
@@ -196,6 +218,7 @@ func (t *resumableIterator) emitFrom(ctx context.Context, next int, emit front.E
 func (t *resumableIterator) at(n int) (json []byte, changed <-chan struct{}, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	switch end := t.first + len(t.elements); {
 	case n < t.first || n > end:
 		return nil, nil, errIteratorLost
@@ -204,9 +227,11 @@ func (t *resumableIterator) at(n int) (json []byte, changed <-chan struct{}, err
 	case t.ended:
 		return nil, nil, t.err
 	}
+
 	select {
 	case t.wanted <- struct{}{}:
 	default:
 	}
+
 	return nil, t.changed, nil
 }

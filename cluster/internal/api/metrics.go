@@ -31,14 +31,18 @@ func (m *Metrics) count(r *front.Request, p *front.Problem) {
 	case "call", "read", "watch", "keys", "write", "publish", "events", "saga", "outcome", "observe", "hello", "upload", "download", "remove", "address":
 		e.op = r.Op
 	}
+
 	if p != nil {
 		e.status = p.Status
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	if m.ended == nil {
 		m.ended = map[requestLabels]uint64{}
 	}
+
 	m.ended[e]++
 }
 
@@ -47,16 +51,20 @@ func (m *Metrics) Examine(f *wire.Findings) {
 	if s := m.silo.Load(); s != nil { // A silo that has joined again has a new host, and nothing else tells the handler.
 		s.sweepKeys()
 	}
+
 	m.broken.Report(f, wire.Trouble{Area: wire.AreaSilo, Name: "api", What: "a handler refuses all requests", Next: "Fix the arguments of Silo.API"})
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	if m.ended == nil && m.streams.Load() == 0 {
 		return
 	}
+
 	for e, n := range m.ended {
 		f.Figure("martinelli_api_requests_total", "Requests of Silo.API that have ended. Each success counts as status 200.",
 			float64(n), "op", e.op, "status", strconv.Itoa(e.status))
 	}
+
 	f.Figure("martinelli_api_sockets", "Open WebSockets of Silo.API.", float64(m.sockets.Load()))
 	f.Figure("martinelli_api_event_streams", "Open streams of server-sent events.", float64(m.streams.Load()))
 	f.Figure("martinelli_api_replays_total", "Requests that got the stored answer of their idempotency key.", float64(m.replays.Load()))

@@ -54,6 +54,7 @@ func explain(err error) *front.Problem {
 			return front.Refuse(r.class, "%v", err)
 		}
 	}
+
 	switch refused, ok := errors.AsType[*session.Refused](err); {
 	case !ok:
 		return front.Explain(err)
@@ -72,9 +73,11 @@ func (h *handler) shown(p *front.Problem) *front.Problem {
 	if p == nil || p.Shown {
 		return p
 	}
+
 	own := *p
 	own.Detail, own.Reason = h.reception.Shown(p.Detail), h.reception.Shown(p.Reason)
 	own.GRPCStatus = conceal.Status(p.GRPCStatus, h.reception.Shown)
+
 	return &own
 }
 
@@ -93,6 +96,7 @@ func whyEnded(ctx context.Context) *front.Problem {
 	if p := explain(cause); p.Fate == front.NotRun {
 		return p
 	}
+
 	return tryAgain(cause.Error())
 }
 
@@ -120,5 +124,6 @@ func resultJSON(t *transcode.Type, encoded []byte) ([]byte, error) {
 		p.Fate = front.Run
 		return nil, p
 	}
+
 	return json, nil
 }

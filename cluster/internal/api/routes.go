@@ -41,8 +41,9 @@ const (
 	usualPage = "50"
 )
 
-var errNoRoute = front.Refuse(front.NotFound, "there is no such route. Paths begin with /grains, /variables, /views, /queries, /streams, /sagas, /files or /addresses. "+
-	"If the handler is mounted below a prefix, use http.StripPrefix")
+var errNoRoute = front.Refuse(front.NotFound,
+	"there is no such route. Paths begin with /grains, /variables, /views, /queries, /streams, /sagas, /files or /addresses. "+
+		"If the handler is mounted below a prefix, use http.StripPrefix")
 
 // noRoute says what is wrong with a path that begins with root.
 func noRoute(root string) error {
@@ -59,6 +60,7 @@ func noRoute(root string) error {
 	if !known {
 		return errNoRoute
 	}
+
 	return front.Refuse(front.NotFound, "there is no such route. Use /%s/%s", root, form)
 }
 
@@ -77,17 +79,20 @@ func (h *handler) checkQuery(root string, to *route) error {
 	case to.Op == "events":
 		known = []string{"key", "after"}
 	}
+
 	for name, values := range to.query {
 		switch {
 		case slices.Contains(h.Query, name):
 		case !slices.Contains(known, name):
-			return front.Wrong(name, "this route has no such parameter, only %s. If your own code reads it, add it to APIConfig.Query", strings.Join(known, ", "))
+			return front.Wrong(name, "this route has no such parameter, only %s. If your own code reads it, add it to APIConfig.Query",
+				strings.Join(known, ", "))
 		case name == "key" && !to.keyInQuery && values[0] != to.Key:
 			return front.Wrong(name, "the path names another key. Write - in its place. If your own code reads the parameter, add it to APIConfig.Query")
 		case len(values) > 1:
 			return front.Wrong(name, "the parameter comes twice")
 		}
 	}
+
 	return nil
 }
 
@@ -97,24 +102,31 @@ func (c *caller) route(r *http.Request, to *route) (err error) {
 	for i := range parts {
 		parts[i], _ = url.PathUnescape(parts[i]) // EscapedPath is valid.
 	}
+
 	if len(parts) < 2 {
 		return noRoute(parts[0])
 	}
+
 	if r.URL.RawQuery != "" {
-		if to.query, err = url.ParseQuery(r.URL.RawQuery); err != nil {
+		to.query, err = url.ParseQuery(r.URL.RawQuery)
+		if err != nil {
 			return front.Wrong("query", "%v", err)
 		}
 	}
+
 	to.Name, to.posts, to.allow = parts[1], r.Method == http.MethodPost, getAndPost
 	rest := parts[2:]
 	keyed := len(rest) > 0
+
 	// ?key= gives the key if the path has "-" in its place. It also does if the path has no key, unless the application
 	// reads that parameter itself. Without ?key=, "-" is an ordinary key.
-	if to.keyInQuery = keyed && rest[0] == "-" || !keyed && !slices.Contains(c.Query, "key"); to.keyInQuery && to.query.Has("key") {
+	to.keyInQuery = keyed && rest[0] == "-" || !keyed && !slices.Contains(c.Query, "key")
+	if to.keyInQuery && to.query.Has("key") {
 		to.Key, keyed = to.query.Get("key"), true
 	} else if keyed {
 		to.Key = rest[0]
 	}
+
 	switch root := parts[0]; {
 	case root == "grains" && len(rest) == 2:
 		err = c.routeCall(to, rest[1])
@@ -134,13 +146,16 @@ func (c *caller) route(r *http.Request, to *route) (err error) {
 	default:
 		err = noRoute(root)
 	}
+
 	if to.Op == "read" && strings.Contains(r.Header.Get("Accept"), eventStream) {
 		to.Op = "watch"
 	}
+
 	allowed := to.posts && to.allow != onlyGet || r.Method == http.MethodGet && to.allow != onlyPost
 	if err == nil && !allowed {
 		return front.Refuse(methodNotAllowed, "this route takes only %s", to.allow)
 	}
+
 	return cmp.Or(err, c.checkQuery(parts[0], to))
 }
 
@@ -150,39 +165,49 @@ func (c *caller) routeCall(to *route, method string) error {
 	if err == nil && !to.keyInBody {
 		err = front.CheckKey(k, to.Key)
 	}
+
 	if err != nil {
 		return err
 	}
 	if to.posts && len(to.Body) > 0 {
 		return front.Wrong("args", "a POST has its arguments in the body")
 	}
+
 	to.accepted, to.iterates = m.OneWay || m.Durable, m.Stream
+
 	// GET is only for readonly methods, and not for those of a room of presence.
 	if hosted, _ := c.visitor.Hosted(to.Name); !m.ReadOnly || hosted.Presence() != nil { // Any page can cause a GET with the user's cookies.
 		to.allow = onlyPost
 	}
+
 	return nil
 }
 
 func (c *caller) routeVariable(to *route, keyed bool) error {
-	if to.Op = "read"; to.posts {
+	to.Op = "read"
+	if to.posts {
 		to.Op = "write"
 	}
+
 	k, err := c.data.Kind(to.Name, wire.IsVariable)
 	if err == nil && k.Key != "" && !keyed {
 		to.Op, to.allow = "keys", onlyGet
 	}
+
 	return err
 }
 
 func (c *caller) routeStream(to *route, keyed bool) error {
-	if to.Op = "events"; to.posts {
+	to.Op = "events"
+	if to.posts {
 		to.Op = "publish"
 	}
+
 	k, err := c.data.Kind(to.Name, wire.IsStream)
 	if err == nil && k.Key != "" && !keyed {
 		return front.Wrong("key", "stream %s has keys. Add one to the path", k.Name)
 	}
+
 	return err
 }
 
@@ -192,12 +217,15 @@ func (c *caller) routeView(to *route, paged bool) error {
 	if err != nil {
 		return err
 	}
+
 	to.readGroup(k)
 	if paged {
-		if to.Size, err = strconv.ParseInt(cmp.Or(to.query.Get("size"), usualPage), 10, 64); err != nil || to.Size == 0 {
+		to.Size, err = strconv.ParseInt(cmp.Or(to.query.Get("size"), usualPage), 10, 64)
+		if err != nil || to.Size == 0 {
 			return front.Wrong("size", "give a positive number")
 		}
 	}
+
 	return nil
 }
 
@@ -206,7 +234,8 @@ func (c *caller) routeView(to *route, paged bool) error {
 func (to *route) readGroup(k *transcode.Kind) {
 	if group := to.query.Get("group"); to.query.Has("group") {
 		isText := k.Value.Class == transcode.Entry && k.Value.Of[0].Class == transcode.String
-		if to.Group = []byte(group); isText || !json.Valid(to.Group) {
+		to.Group = []byte(group)
+		if isText || !json.Valid(to.Group) {
 			to.Group = transcode.AppendText(nil, group)
 		}
 	}
@@ -225,6 +254,7 @@ func (c *caller) routeQuery(to *route, keyed bool) error {
 	case k.Is == wire.IsView && keyed:
 		return front.Wrong("key", "the key of a view is the parameter group. Move it there")
 	}
+
 	to.readGroup(k)
 	return nil
 }
@@ -242,7 +272,8 @@ func routeSaga(to *route, rest []string) error {
 	case len(rest) == 3 && rest[0] == "signals":
 		to.Method, to.Signal, to.allow = "signal", rest[1], onlyPost
 		var err error
-		if to.Round, err = strconv.ParseInt(rest[2], 10, 64); err != nil || to.Round < 1 {
+		to.Round, err = strconv.ParseInt(rest[2], 10, 64)
+		if err != nil || to.Round < 1 {
 			return errWrongRound
 		}
 	case to.Method == "result" && to.posts:
@@ -255,5 +286,6 @@ func routeSaga(to *route, rest []string) error {
 	default:
 		return noRoute("sagas")
 	}
+
 	return nil
 }

@@ -28,14 +28,17 @@ var sagaMethods = map[string]string{
 }
 
 func (c *caller) saga(ctx context.Context, r *front.Request) ([]byte, error) {
-	name, method := strings.TrimPrefix(r.Name, txn.SagaPrefix), sagaMethods[r.Method]
+	name := strings.TrimPrefix(r.Name, txn.SagaPrefix)
+	method := sagaMethods[r.Method]
 	if method == "" {
 		return nil, noMethod("a saga", r.Method)
 	}
+
 	k, err := c.kind(txn.SagaPrefix+name, wire.IsSaga, method)
 	if err != nil {
 		return nil, err
 	}
+
 	run := txn.Saga[wire.Encoded](name).At(wire.NewCaller(c.data.Engine), r.Key)
 	var data wire.Encoded
 	switch r.Method {
@@ -46,6 +49,7 @@ func (c *caller) saga(ctx context.Context, r *front.Request) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
+
 		status.Problem, status.Cause = c.reception.Shown(status.Problem), c.reception.Shown(status.Cause)
 		return json.Marshal(status)
 	case "data":
@@ -55,6 +59,7 @@ func (c *caller) saga(ctx context.Context, r *front.Request) ([]byte, error) {
 	default:
 		return nil, c.controlSaga(ctx, r, k, run)
 	}
+
 	if failure, ok := errors.AsType[*txn.Failure](err); ok {
 		p := front.Refuse(sagaFailed, "%v", err)
 		p.Fate, p.Step, p.Reason = front.Run, failure.Step, fmt.Sprint(failure.Cause)
@@ -62,6 +67,7 @@ func (c *caller) saga(ctx context.Context, r *front.Request) ([]byte, error) {
 	} else if err != nil {
 		return nil, err
 	}
+
 	return resultJSON(k.Value, data)
 }
 
@@ -79,14 +85,17 @@ func (c *caller) startAndWait(ctx context.Context, start front.Request) ([]byte,
 	if _, err := c.saga(ctx, &start); err != nil {
 		return nil, err
 	}
+
 	result, err := c.saga(ctx, &wait)
 	if err == nil {
 		return result, nil
 	}
+
 	p := explain(err)
 	if p.Fate != front.Run && ctx.Err() != nil {
 		p = whyEnded(ctx)
 	}
+
 	// The run is stored, so the fate cannot be "not-run". Clients repeat a request after an unknown fate, so a permanent refusal
 	// must not have that either.
 	if p.Fate == front.NotRun && p.Retry {
@@ -94,6 +103,7 @@ func (c *caller) startAndWait(ctx context.Context, start front.Request) ([]byte,
 	} else if p.Fate == front.NotRun {
 		p.Fate = front.Run
 	}
+
 	return nil, p
 }
 
@@ -113,20 +123,26 @@ func (c *caller) controlSaga(ctx context.Context, r *front.Request, k *transcode
 		body, err = c.encode(signal, r.Body)
 		own = c.sagaProgram(k).Codec(r.Signal)
 	}
+
 	if err != nil {
 		return err
 	}
+
 	part := r.Signal
 	if r.Round != 0 {
 		part += fmt.Sprint("/", r.Round)
 	}
+
 	ctx, cancel := c.bound(ctx, r.Once, part, body)
 	defer cancel()
+
 	if own != nil {
-		if body, err = c.stored(codecOf(own), body); err != nil {
+		body, err = c.stored(codecOf(own), body)
+		if err != nil {
 			return err
 		}
 	}
+
 	switch r.Method {
 	case "start":
 		return run.Start(ctx, body)
@@ -137,6 +153,7 @@ func (c *caller) controlSaga(ctx context.Context, r *front.Request, k *transcode
 	case "resume":
 		return run.Resume(ctx)
 	}
+
 	return run.Abandon(ctx)
 }
 
@@ -153,5 +170,6 @@ func (c *caller) sagaProgram(k *transcode.Kind) sagaProgram {
 			return start
 		}
 	}
+
 	return nil
 }

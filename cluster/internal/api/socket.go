@@ -49,8 +49,10 @@ func (h *handler) socket(w http.ResponseWriter, r *http.Request) {
 		return // It has answered.
 	}
 	defer ws.CloseNow()
+
 	r = r.WithContext(context.WithoutCancel(r.Context())) // The timeouts of middleware are for plain requests.
-	s, hello := &socket{handler: h, ws: ws}, &front.Request{Op: "hello"}
+	s := &socket{handler: h, ws: ws}
+	hello := &front.Request{Op: "hello"}
 	v, err := h.reception.Greet(r, func(ctx context.Context) (string, error) { return s.hello(ctx, r) })
 	if err != nil {
 		h.Metrics.count(hello, explain(err))
@@ -58,9 +60,11 @@ func (h *handler) socket(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer v.Close()
+
 	h.Metrics.count(hello, nil)
 	h.Metrics.sockets.Add(1)
 	defer h.Metrics.sockets.Add(-1)
+
 	who := v.Identity()
 	welcome := front.Object{}.Text("op", "welcome").Text("principal", who.Principal).Text("cluster", who.Cluster)
 	if h.Region != nil {
@@ -79,6 +83,7 @@ func (s *socket) hello(ctx context.Context, r *http.Request) (string, error) {
 	if err != nil {
 		return "", front.Wrong("op", "no hello has come: %v", err)
 	}
+
 	hello, err := front.ParseRequest(message)
 	switch {
 	case hello.Op != "hello":
@@ -90,6 +95,7 @@ func (s *socket) hello(ctx context.Context, r *http.Request) (string, error) {
 	case hello.Token != "":
 		s.tokens = make(chan string, 1)
 	}
+
 	return hello.Token, s.admits(r)
 }
 
@@ -97,6 +103,7 @@ func (s *socket) hello(ctx context.Context, r *http.Request) (string, error) {
 func (s *socket) run(r *http.Request, v *gateway.Visitor) *front.Problem {
 	ctx, cancel := s.reception.Stay(r, v, s.token)
 	defer cancel()
+
 	c := s.caller(v)
 	c.observers = new(sync.Map)
 	keeping := gateway.Keeping{Time: min(s.KeepKeys, socketKeys), Replayed: func() { s.Metrics.replays.Add(1) }}
@@ -118,16 +125,19 @@ func (s *socket) run(r *http.Request, v *gateway.Visitor) *front.Problem {
 			}
 		},
 	})
+
 	s.ws.SetReadLimit(s.readLimit())
 	go func() {
 		defer conn.Close()
 		for conn.Context().Err() == nil && s.read(conn, v) == nil {
 		}
 	}()
+
 	go s.beat(conn)
 	if awaitIsolation(conn.Context(), v) {
 		return tryAgain("the silo does not reach a majority of the silos")
 	}
+
 	return whyEnded(conn.Context())
 }
 
@@ -147,12 +157,15 @@ func (s *socket) beat(conn *front.Conn) {
 func awaitIsolation(ctx context.Context, v *gateway.Visitor) bool {
 	// Had says that the silo has had its lease during this socket. Two misses in a row count.
 	for had, misses := v.Leased(), 0; backoff.Sleep(ctx, leaseEvery); {
-		if misses++; v.Leased() {
-			had, misses = true, 0
+		misses++
+		if v.Leased() {
+			had = true
+			misses = 0
 		} else if had && misses > 1 {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -167,37 +180,49 @@ func (s *socket) read(conn *front.Conn, v *gateway.Visitor) error {
 	if err != nil {
 		return err
 	}
+
 	message, err := io.ReadAll(io.LimitReader(r, smallBody))
 	if err != nil {
 		return err
 	}
+
 	var refusal error
 	var dropped int64
+
 	// A longer message is read under the quota, up to most bytes. Half of readLimit more is dropped before the refusal is
 	// sent, and any rest after it.
 	if len(message) == smallBody {
-		held, most := &countedMemory{hold: v.Hold}, smallBody+s.MaxBody+maxEnvelope
+		held := &countedMemory{hold: v.Hold}
+		most := smallBody + s.MaxBody + maxEnvelope
 		message, refusal = held.read(r, slices.Clip(message), -1, most)
-		if held.release(); refusal != nil && !errors.Is(refusal, wire.ErrNotExecuted) { // Otherwise a quota has refused it.
+		held.release()
+
+		if refusal != nil && !errors.Is(refusal, wire.ErrNotExecuted) { // Otherwise a quota has refused it.
 			return refusal
 		}
+
 		if refusal != nil || len(message) == most {
 			refusal = cmp.Or(refusal, s.tooLarge())
-			if dropped, err = io.Copy(io.Discard, io.LimitReader(r, s.readLimit()/2)); err != nil {
+			dropped, err = io.Copy(io.Discard, io.LimitReader(r, s.readLimit()/2))
+			if err != nil {
 				return err
 			}
 		}
 	}
-	if v.Pace(conn.Context(), len(message)+int(dropped)); dropped == 0 {
+
+	v.Pace(conn.Context(), len(message)+int(dropped))
+	if dropped == 0 {
 		conn.Receive(message)
 		return nil
 	}
+
 	request, _ := front.ParseRequest(message) // It is cut short.
 	conn.Refuse(request, refusal)
 	if dropped == s.readLimit()/2 {
 		dropped, err = io.Copy(io.Discard, r)
 		v.Pace(conn.Context(), int(dropped))
 	}
+
 	return err
 }
 
@@ -209,6 +234,7 @@ func (s *socket) send(message []byte) error {
 	if inTime := tooSlow.Stop(); err != nil && !inTime {
 		s.Metrics.slow.Add(1)
 	}
+
 	return err
 }
 
@@ -220,6 +246,7 @@ func (s *socket) token(ctx context.Context) (string, error) {
 	if err := s.send(front.Object{}.Text("op", "token").End()); err != nil {
 		return "", err
 	}
+
 	select {
 	case token := <-s.tokens:
 		return token, nil

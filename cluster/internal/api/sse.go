@@ -44,18 +44,23 @@ func (c *caller) stream(w http.ResponseWriter, r *http.Request, to *route) error
 	if last == endOfStream {
 		return c.answer(w, r, to, nil)
 	}
+
 	release, err := c.visitor.Hold(streamBytes)
 	if err != nil {
 		return err
 	}
 	defer release()
+
 	c.Metrics.streams.Add(1)
 	defer c.Metrics.streams.Add(-1)
+
 	control := http.NewResponseController(w) // The server's timeouts would end the stream.
-	_, _ = control.SetReadDeadline(time.Time{}), control.SetWriteDeadline(time.Now().Add(beatEvery+sendTime(0)))
+	_ = control.SetReadDeadline(time.Time{})
+	_ = control.SetWriteDeadline(time.Now().Add(beatEvery + sendTime(0)))
 	out := &eventWriter{caller: c, w: w, writing: make(chan struct{}, 1)}
 	p := c.shown(out.run(r, to, last))
 	c.Metrics.count(&to.Request, p)
+
 	switch {
 	case out.err != nil || r.Context().Err() != nil: // The client has gone.
 	case p == nil:
@@ -65,6 +70,7 @@ func (c *caller) stream(w http.ResponseWriter, r *http.Request, to *route) error
 	default:
 		writeProblem(w, r, p, to)
 	}
+
 	return nil
 }
 
@@ -74,46 +80,60 @@ func (out *eventWriter) run(r *http.Request, to *route, last string) *front.Prob
 	var beating sync.WaitGroup
 	defer beating.Wait()
 	defer cancel()
+
 	beating.Go(func() {
 		for backoff.Sleep(ctx, beatEvery) && out.write([]byte(":\n\n")) == nil {
 		}
 		cancel()
 	})
+
 	emit := func(u front.Update) error {
 		// A watch that resumes begins with the whole value. If the client has that already, a comment only starts the
 		// response.
 		known := last != "" && u.Position == last
-		if last = ""; known {
+		last = ""
+		if known {
 			return out.write([]byte(":\n\n"))
 		}
+
 		release, err := out.visitor.Hold(len(u.JSON))
 		if err != nil {
 			return err
 		}
 		defer release()
-		if out.visitor.Pace(ctx, len(u.JSON)); ctx.Err() != nil {
+
+		out.visitor.Pace(ctx, len(u.JSON))
+		if ctx.Err() != nil {
 			return ctx.Err()
 		}
+
 		return out.write(event("", u.Position, u.JSON))
 	}
+
 	var err error
+
 	// An iterator of package grpcapi never resumes, so it runs on this goroutine.
 	if to.iterates && front.InnerOf(r.Context()) == nil {
 		err = out.serveIterator(ctx, &to.Request, last, emit)
 	} else {
 		_, err = out.do(ctx, &to.Request, emit)
 	}
+
 	switch {
 	case err == nil || r.Context().Err() != nil:
 		return nil
 	case ctx.Err() == nil:
 		return explain(err)
 	}
+
 	p := whyEnded(ctx)
+
 	// The silo has ended the request while the method ran, so calling again may not be safe.
 	if to.iterates {
-		p.Fate, p.Retry = front.Unknown, false
+		p.Fate = front.Unknown
+		p.Retry = false
 	}
+
 	return p
 }
 
@@ -124,31 +144,38 @@ func event(name, id string, data []byte) (b []byte) {
 	if id != "" {
 		b = append(b, "id: "+id+"\n"...)
 	}
+
 	return append(append(append(b, "data: "...), data...), "\n\n"...)
 }
 
 func (out *eventWriter) write(b []byte) error {
 	out.writing <- struct{}{}
 	defer func() { <-out.writing }()
+
 	if out.err != nil {
 		return out.err
 	}
+
 	if header := out.w.Header(); !out.begun {
 		out.begun = true
 		header.Set("Content-Type", eventStream)
 		header.Set("Cache-Control", "no-store, no-transform")
 		header.Set("X-Accel-Buffering", "no") // for nginx
 	}
+
 	control := http.NewResponseController(out.w)
 	_ = control.SetWriteDeadline(time.Now().Add(sendTime(len(b)))) // Behind middleware that hides it, the quotas remain.
-	if _, out.err = out.w.Write(b); out.err == nil {
+	_, out.err = out.w.Write(b)
+	if out.err == nil {
 		out.err = control.Flush()
 	}
+
 	switch {
 	case errors.Is(out.err, os.ErrDeadlineExceeded):
 		out.Metrics.slow.Add(1)
 	case errors.Is(out.err, http.ErrNotSupported):
 		out.Logger.Error("server-sent events cannot be sent. Give the ResponseWriter of your middleware a method Unwrap or Flush")
 	}
+
 	return out.err
 }

@@ -38,8 +38,10 @@ func (c *caller) topic(r *front.Request, method string) (*topic, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	hosted, _ := c.visitor.Hosted(k.Name)
 	t := &topic{event: k.Value, codec: codecOf(hosted.Events().Codec)}
+
 	// Declare the stream once more, with string keys and encoded events. Its codec passes each event through the
 	// application's (codec.go).
 	family := stream.By[string](stream.Of[wire.Encoded](k.Name))
@@ -52,18 +54,23 @@ func (c *caller) publish(ctx context.Context, r *front.Request) error {
 	if err != nil {
 		return err
 	}
+
 	event, err := c.encode(t.event, r.Body)
 	if err != nil {
 		return err
 	}
+
 	ctx, cancel := c.bound(ctx, r.Once, "", event)
 	defer cancel()
-	if event, err = c.stored(t.codec, event); err != nil {
+
+	event, err = c.stored(t.codec, event)
+	if err != nil {
 		return err
 	}
 	if r.Once == "" {
 		return t.Publish(ctx, event)
 	}
+
 	return t.PublishOnce(ctx, fmt.Sprintf("%x", sha256.Sum256([]byte(r.Once))), event)
 }
 
@@ -75,10 +82,12 @@ func (t *topic) position(ctx context.Context, text string) (stream.Position, err
 	case text == "start":
 		return stream.Start, nil
 	}
+
 	n, err := strconv.ParseUint(text, 10, 64)
 	if err != nil {
 		return 0, front.Wrong("after", "give the position of an event, start or now")
 	}
+
 	return stream.Position(n), nil
 }
 
@@ -89,10 +98,12 @@ func (c *caller) events(ctx context.Context, r *front.Request, emit front.Emit) 
 	if err != nil {
 		return err
 	}
+
 	after, err := t.position(ctx, r.After)
 	if err != nil {
 		return err
 	}
+
 	err = emit(front.Update{JSON: front.Object{}.Text("at", positionText(after)).End(), Position: positionText(after)})
 	for err == nil {
 		after, err = t.relay(ctx, after, emit)
@@ -100,6 +111,7 @@ func (c *caller) events(ctx context.Context, r *front.Request, emit front.Emit) 
 			err = nil
 		}
 	}
+
 	return err
 }
 
@@ -110,20 +122,27 @@ func (t *topic) relay(ctx context.Context, after stream.Position, emit front.Emi
 		if err == nil {
 			json, err = resultJSON(t.event, e.Value)
 		}
+
 		at := positionText(e.At)
+
 		// The error is about one event. With its position, the client can go on after it.
 		if err != nil && e.At != 0 {
 			p := explain(err)
-			p.At, err = at, p
+			p.At = at
+			err = p
 		}
+
 		if err == nil {
 			o := front.Object{}.Raw("value", json).Text("at", at).Text("time", e.Time.UTC().Format(time.RFC3339Nano))
 			err = emit(front.Update{JSON: o.End(), Position: at})
 		}
+
 		if err != nil {
 			return after, err
 		}
+
 		after = e.At
 	}
+
 	return after, wire.ErrStreamLost
 }

@@ -69,6 +69,7 @@ func preferredWait(header http.Header, longest time.Duration) time.Duration {
 			return min(time.Duration(max(seconds, 1))*time.Second, longest)
 		}
 	}
+
 	return longest
 }
 
@@ -77,16 +78,20 @@ func (c *caller) awaitWrites(ctx context.Context, tokens string, wait time.Durat
 	if tokens == newToken {
 		return nil
 	}
+
 	stamps, err := stampsOf(tokens)
 	if err != nil {
 		return err
 	}
+
 	region := c.Region()
 	if region == nil {
 		return tryAgain("the silo does not serve")
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
+
 	switch err := region.AwaitEverywhere(ctx, stamps); {
 	case err == nil:
 		return nil
@@ -103,17 +108,20 @@ func (c *caller) awaitWrites(ctx context.Context, tokens string, wait time.Durat
 func stampsOf(tokens string) ([]wire.Stamp, error) {
 	var session wire.Session
 	for token := range strings.SplitSeq(tokens, ",") {
-		switch token = strings.TrimSpace(token); token {
+		token = strings.TrimSpace(token)
+		switch token {
 		case newToken:
 			continue
 		case lostToken:
 			return nil, front.Refuse(sessionLost, "the region of the last request could not tell what that has written. Send %s: %s", tokenHeader, newToken)
 		}
+
 		b, err := base64.RawURLEncoding.DecodeString(token)
 		if len(tokens) > maxToken || err != nil || session.Merge(b) != nil {
 			return nil, front.Wrong(tokenHeader, "send the header of the last answer, or %q", newToken)
 		}
 	}
+
 	return session.RegionStamps(), nil
 }
 
@@ -122,6 +130,7 @@ func (c *caller) giveToken(w http.ResponseWriter, r *http.Request, mayHaveWritte
 	if c.token(r) == "" {
 		return
 	}
+
 	if token := c.nextToken(r.Context(), mayHaveWritten); token != "" {
 		w.Header().Set(tokenHeader, token)
 	}
@@ -132,18 +141,22 @@ func (c *caller) nextToken(ctx context.Context, mayHaveWritten bool) (token stri
 	if mayHaveWritten {
 		token = lostToken
 	}
+
 	region := c.Region()
 	if region == nil {
 		return token
 	}
+
 	stamps, err := region.Stamps(ctx)
 	if err != nil {
 		return token
 	}
+
 	var session wire.Session
 	for _, s := range stamps {
 		session.Saw(wire.ID{}, nil, s)
 	}
+
 	return cmp.Or(base64.RawURLEncoding.EncodeToString(session.Append(nil)), newToken)
 }
 

@@ -44,8 +44,10 @@ func Copied(ledger *commit.Ledger, kind string, field uint32) uint64 {
 func (s *Service) newCopying(c Copying) *job {
 	j := &job{
 		Service: s, key: copiesKey(c.Kind, c.Field.Number), now: waitFor("the silo to start"),
-		title: link.Migration{Kind: c.Kind, Part: c.Field.Name}, advice: "The index has the values of the provider. siloctl status shows any that it cannot load",
+		title:  link.Migration{Kind: c.Kind, Part: c.Field.Name},
+		advice: "The index has the values of the provider. siloctl status shows any that it cannot load",
 	}
+
 	records := func(at state.Provider, number uint32) *durable {
 		return &durable{Service: s, kind: c.Kind, at: at, name: c.Field.Name, field: number, has: func(record uint32) bool { return record == number }}
 	}
@@ -54,22 +56,28 @@ func (s *Service) newCopying(c Copying) *job {
 		if err != nil || len(others) > 0 {
 			return waitFor("the silos without this index or without its provider: %s. Upgrade or remove them", strings.Join(others, ", ")), err
 		}
+
 		at, err := s.States.Of(ctx, c.Kind)
 		if err != nil {
 			return plan{}, err
 		}
+
 		// A copy may be of a value that is gone.
 		all := []*durable{records(s.States.InLedger(), commit.CopyOf(c.Field.Number))}
 		if m, ok := at.(*blocks.Move); ok {
-			if at = m.To(); !m.Done() {
+			at = m.To()
+			if !m.Done() {
 				all = append(all, records(m.From(), c.Field.Number))
 			}
 		}
+
 		own := records(at, c.Field.Number)
+
 		// Copies have no versions, so only the round counts.
 		goal := Goal{1, round}
 		return plan{goal: goal, source: copied{own, append(all, own), c, func() progress { return j.progress().towards(goal) }}}, nil
 	}
+
 	return j
 }
 
@@ -91,6 +99,7 @@ func (c copied) prepare(ctx context.Context, of share) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -100,6 +109,7 @@ func (c copied) list(ctx context.Context, of share, each func(int, state.Entry))
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -111,6 +121,7 @@ func (c copied) do(ctx context.Context, of share, records []state.Entry) []outco
 	cancel()
 	ctx, cancel = context.WithTimeout(ctx, stepTime)
 	defer cancel()
+
 	before := sync.OnceValue(c.progress)
 	isUp := sync.OnceValue(func() bool {
 		return !slices.ContainsFunc(c.all, func(d *durable) bool {
@@ -118,15 +129,18 @@ func (c copied) do(ctx context.Context, of share, records []state.Entry) []outco
 			return pings && p.Ping(ctx) != nil
 		})
 	})
+
 	for i, o := range outcomes {
 		// A refusal or a fence is no failure of the grain: this silo has lost the slot.
 		if o.err == nil || errors.As(o.err, new(*view.Refusal)) || errors.Is(o.err, wire.ErrFenced) {
 			continue
 		}
+
 		grain := records[i].Grain
 		if slot := c.States.Host.Slot(grain); before().Failed[slot] > 0 && isUp() {
 			outcomes[i] = outcome{err: c.of.Doubt(ctx, state.Owner{Grain: grain, Slot: slot, Token: of.tokens[slot]})}
 		}
 	}
+
 	return outcomes
 }

@@ -35,7 +35,8 @@ type durable struct {
 
 // held returns the slots of a kind that this silo holds.
 func (s *Service) held(kind string) share {
-	standing, tokens := s.States.Host.Standing(), map[int]uint64{}
+	standing := s.States.Host.Standing()
+	tokens := map[int]uint64{}
 	return share{tokens: tokens, slots: view.SlotsWhere(func(slot int) bool {
 		grant, holds := standing.HoldsSlot(kind, slot)
 		if holds {
@@ -53,11 +54,13 @@ func (d *durable) prepare(ctx context.Context, of share) error {
 	if inLedger(d.at) {
 		return d.States.Fence(ctx, d.kind, of.tokens)
 	}
+
 	if f, ok := d.at.(state.Fencer); ok {
 		if err := f.Fence(ctx, d.kind, of.tokens); err != nil {
 			return err
 		}
 	}
+
 	return d.States.CatchUp(ctx) // for the slots that grains have chosen
 }
 
@@ -69,6 +72,7 @@ func (d *durable) list(ctx context.Context, of share, each func(int, state.Entry
 			each(slot, e)
 		}
 	}
+
 	if inLedger(d.at) {
 		return d.scan(ctx, of, func(e state.Entry, record []byte) {
 			if value, held := blocks.Held(record); held && (d.older == nil || d.older(value)) {
@@ -76,18 +80,24 @@ func (d *durable) list(ctx context.Context, of share, each func(int, state.Entry
 			}
 		})
 	}
+
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	silent := time.AfterFunc(listSilence, func() { cancel(errSilent) })
 	defer silent.Stop()
+
 	for e, err := range d.at.(state.Lister).List(ctx, d.kind) {
 		if err != nil {
 			return cmp.Or(context.Cause(ctx), err)
 		}
-		if silent.Reset(listSilence); e.Grain.Kind() == d.kind && d.has(e.Field) {
+
+		silent.Reset(listSilence)
+		if e.Grain.Kind() == d.kind && d.has(e.Field) {
 			found(e)
 		}
 	}
+
 	return context.Cause(ctx)
 }
 
@@ -97,6 +107,7 @@ func (d *durable) scan(ctx context.Context, of share, each func(state.Entry, []b
 	if !d.Ledgers.Whole {
 		return scan(ctx, d.States.Ledger, d.kind, d.has, each)
 	}
+
 	return d.States.Blocks.ScanSaved(ctx, d.kind, d.field, of.slots, func(key commit.StateKey, record []byte) {
 		if d.has(key.State) {
 			each(state.Entry{Grain: key.Grain, Field: key.State}, record)
@@ -124,6 +135,7 @@ func (d *durable) batch() int {
 func (d *durable) do(ctx context.Context, _ share, records []state.Entry) []outcome {
 	ctx, cancel := context.WithTimeout(ctx, 2*stepTime)
 	defer cancel()
+
 	outcomes := make([]outcome, len(records))
 	var running sync.WaitGroup
 	for from := 0; from < len(records); {
@@ -131,14 +143,17 @@ func (d *durable) do(ctx context.Context, _ share, records []state.Entry) []outc
 		for to < len(records) && records[to].Grain == records[from].Grain {
 			to++
 		}
+
 		first := from
 		running.Go(func() { // one at a time, so that a call of the grain waits for one at most
 			for i := first; i < to; i++ {
 				outcomes[i] = d.rewrite(ctx, records[i])
 			}
 		})
+
 		from = to
 	}
+
 	running.Wait()
 	return outcomes
 }
@@ -150,10 +165,14 @@ func (d *durable) rewrite(ctx context.Context, e state.Entry) (o outcome) {
 		if d.visit != nil {
 			return nil, d.visit(ctx, e.Grain, record)
 		}
-		if o.changed = d.older == nil || d.older(record); d.convert == nil || !o.changed {
+
+		o.changed = d.older == nil || d.older(record)
+		if d.convert == nil || !o.changed {
 			return nil, nil
 		}
+
 		return d.migrate(ctx, commit.StateKey{Grain: e.Grain, State: e.Field}, func() ([]byte, error) { return d.convert(record) })
 	})
+
 	return o
 }

@@ -25,16 +25,21 @@ type events struct {
 // watch looks for old events now and then, on one silo, and notes when there is none.
 func (j *job) watch(ctx context.Context, p plan) {
 	if j.goal != p.goal {
-		j.goal, j.check, j.since = p.goal, time.Time{}, 0
+		j.goal = p.goal
+		j.check = time.Time{}
+		j.since = 0
 	}
+
 	// The one silo that looks is the holder of the kind's empty key.
 	if _, holds := j.States.Host.Standing().Holds(wire.NewID(j.title.Kind, "")); !holds || j.progress().Reached == p.goal {
 		j.passing.Note(nil)
 		return
 	}
+
 	if time.Now().Before(j.check) {
 		return
 	}
+
 	found, err := p.events.hasOld(ctx)
 	if err == nil && !found {
 		all := view.SlotsWhere(func(int) bool { return true })
@@ -43,6 +48,7 @@ func (j *job) watch(ctx context.Context, p plan) {
 			return was
 		})
 	}
+
 	j.passing.Note(err)
 	j.since = max(firstCheck, backoff.Next(j.since, lastCheck))
 	j.check = time.Now().Add(j.since)
@@ -53,19 +59,27 @@ func (j *job) watch(ctx context.Context, p plan) {
 // start. A mark is no event: it only tells how far the read has come.
 func (s *events) hasOld(ctx context.Context) (found bool, err error) {
 	var last uint64
+
 	// A read after NoEvent begins with a mark of the last position.
-	err = s.read(ctx, wire.EventQuery{After: wire.NoEvent, Part: 1}, func(e wire.Event) bool { last = e.Position; return false })
+	err = s.read(ctx, wire.EventQuery{After: wire.NoEvent, Part: 1}, func(e wire.Event) bool {
+		last = e.Position
+		return false
+	})
+
 	for i := 0; i < len(s.newer) && err == nil && !found; i++ {
 		if s.newer[i] >= last {
 			continue
 		}
+
 		err = s.read(ctx, wire.EventQuery{After: s.newer[i], Part: i + 1}, func(e wire.Event) bool {
-			if found = e.Mark == 0 && wire.VersionOf(e.Data) < s.version; !found {
+			found = e.Mark == 0 && wire.VersionOf(e.Data) < s.version
+			if !found {
 				s.newer[i] = e.Position
 			}
 			return !found && e.Position < last
 		})
 	}
+
 	return found, err
 }
 
@@ -73,13 +87,19 @@ func (s *events) hasOld(ctx context.Context) (found bool, err error) {
 func (s *events) read(ctx context.Context, q wire.EventQuery, each func(wire.Event) bool) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	silent := time.AfterFunc(listSilence, func() { cancel(errSilent) })
 	defer silent.Stop()
-	q.Stream, q.Marks = s.stream, true
+
+	q.Stream = s.stream
+	q.Marks = true
+
 	for e, err := range s.log.Read(ctx, q) {
-		if silent.Reset(listSilence); err != nil || !each(e) {
+		silent.Reset(listSilence)
+		if err != nil || !each(e) {
 			return err
 		}
 	}
+
 	return cmp.Or(context.Cause(ctx), errSilent)
 }

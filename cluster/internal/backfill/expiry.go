@@ -18,6 +18,7 @@ func (s *Service) newExpiring(kind string, store wire.Store) *job {
 		Service: s, now: waitFor("the silo to start"), title: link.Migration{Kind: kind, Part: "expiry of " + store.Name}, unlisted: true,
 		key: commit.StateKey{Grain: wire.NewID(RecordsKind, fmt.Sprint(kind, " expiry ", store.Number)), State: commit.SlotState},
 	}
+
 	j.plan = func(ctx context.Context) (plan, error) {
 		at, err := s.States.Of(ctx, kind)
 		if m, moves := at.(*blocks.Move); moves {
@@ -26,9 +27,11 @@ func (s *Service) newExpiring(kind string, store wire.Store) *job {
 			}
 			at = m.To()
 		}
+
 		if err != nil || !canList(at) {
 			return plan{phase: link.MigrationOnUse}, err
 		}
+
 		return plan{goal: Goal{1, 1}, source: expiring{&durable{
 			Service: s, kind: kind, at: at, name: store.Name, field: store.Number, has: store.Has,
 			visit: func(ctx context.Context, grain wire.ID, record []byte) error {
@@ -39,6 +42,7 @@ func (s *Service) newExpiring(kind string, store wire.Store) *job {
 			},
 		}}}, nil
 	}
+
 	return j
 }
 
@@ -53,6 +57,7 @@ func (s *Service) CheckExpiries(ctx context.Context) error {
 		if !j.unlisted {
 			continue
 		}
+
 		err := s.States.Change(ctx, []commit.StateKey{j.key}, func(records [][]byte) error {
 			records[0] = progress{}.encode()
 			return nil
@@ -61,5 +66,6 @@ func (s *Service) CheckExpiries(ctx context.Context) error {
 			return err
 		}
 	}
+
 	return nil
 }

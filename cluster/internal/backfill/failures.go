@@ -23,7 +23,12 @@ const mostFailures = 10
 func (j *job) keepFailures(n unrecorded) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	all := append(slices.DeleteFunc(j.failures, func(f failure) bool { _, seen := n.slots[f.slot]; return seen }), n.failures...)
+
+	all := append(slices.DeleteFunc(j.failures, func(f failure) bool {
+		_, seen := n.slots[f.slot]
+		return seen
+	}), n.failures...)
+
 	j.failures = all[:min(len(all), mostFailures)]
 }
 
@@ -55,6 +60,7 @@ func (s *Service) DropStoredFailures(ctx context.Context) error {
 			keys = append(keys, w.Key)
 		}
 	})
+
 	for _, key := range keys {
 		err := s.States.Change(ctx, []commit.StateKey{key}, func(records [][]byte) error {
 			records[0] = decodeProgress(records[0]).encode()
@@ -64,5 +70,6 @@ func (s *Service) DropStoredFailures(ctx context.Context) error {
 			return err
 		}
 	}
+
 	return nil
 }

@@ -82,53 +82,68 @@ func waitFor(format string, args ...any) plan {
 }
 
 func (s *Service) newMigration(kind wire.Kind, part wire.PartSchema) *job {
-	name, version := kind.Name(), part.Version()
+	name := kind.Name()
+	version := part.Version()
 	j := &job{
 		Service: s, key: Key(name, part), now: waitFor("the silo to start"),
 		title:  link.Migration{Kind: name, Part: cmp.Or(part.Name, string(part.Is)), Version: version},
 		advice: fmt.Sprintf("No value is older than version %d: the migration may be removed", version),
 	}
+
 	store, ok := storeOf(kind, part)
 	var stream *events
 	if kind.Events() != nil && s.Events != nil {
 		stream = &events{log: s.Events, stream: name, version: version}
 	}
+
 	j.plan = func(ctx context.Context) (plan, error) {
 		if !ok && stream == nil {
 			return plan{phase: link.MigrationOnUse, detail: "Old values are converted when they are read. Keep the migration for as long as any is kept"}, nil
 		}
+
 		round, older, err := s.Builds(name, part)
 		if err != nil || len(older) > 0 {
 			return waitFor("the silos with an older build: %s. Upgrade or remove them", strings.Join(older, ", ")), err
 		}
+
 		if stream != nil {
 			const detail = "Old events are converted when they are read. It is done when the last has expired, or is deleted"
 			return plan{phase: link.MigrationOnUse, detail: detail, goal: Goal{version, round}, events: stream}, nil
 		}
+
 		p := plan{goal: Goal{version, round}, source: &transactional{s, name, store, version}}
 		if !store.Durable() {
 			return p, nil
 		}
+
 		at, err := s.States.Of(ctx, name)
 		if err != nil {
 			return plan{}, err
 		}
+
 		if m, ok := at.(*blocks.Move); ok {
 			if !m.Done() {
 				return waitFor("the move of the states to the new provider"), nil
 			}
 			at = m.To()
 		}
+
 		if !canList(at) {
-			return plan{phase: link.MigrationOnUse, detail: "The provider is no state.Lister, so old values are converted only when they are saved. Keep the migration"}, nil
+			return plan{
+				phase:  link.MigrationOnUse,
+				detail: "The provider is no state.Lister, so old values are converted only when they are saved. Keep the migration",
+			}, nil
 		}
+
 		p.source = &durable{
 			Service: s, kind: name, at: at, name: part.Name, field: store.Number, has: store.Has,
 			older:   func(record []byte) bool { return store.Older(record, version) },
 			convert: func(record []byte) ([]byte, error) { return store.Convert(record, version) },
 		}
+
 		return p, nil
 	}
+
 	return j
 }
 
@@ -140,6 +155,7 @@ func storeOf(kind wire.Kind, part wire.PartSchema) (_ wire.Store, ok bool) {
 			}
 		}
 	}
+
 	return wire.Store{}, false
 }
 
@@ -150,6 +166,7 @@ func (s *Service) newMove(kind string) *job {
 		key:    commit.StateKey{Grain: wire.NewID(RecordsKind, kind), State: commit.SlotState},
 		advice: "The old provider is no longer needed for this kind",
 	}
+
 	stores := s.States.Host.Kinds[kind].Grain().Stores()
 	declared := func(record uint32) bool {
 		return slices.ContainsFunc(stores, func(s wire.Store) bool { return s.Durable() && (s.Number == record || s.Has(record)) })
@@ -160,6 +177,7 @@ func (s *Service) newMove(kind string) *job {
 		if err != nil || !moves {
 			return plan{phase: link.MigrationDone}, err
 		}
+
 		stage, err := m.Advance(ctx)
 		switch {
 		case err != nil || stage.Done:
@@ -167,14 +185,20 @@ func (s *Service) newMove(kind string) *job {
 		case stage.Round == 0:
 			return waitFor("the silos with another Config.States: %s. Give all the same state.Move", strings.Join(stage.Others, ", ")), nil
 		case !canList(m.From()):
-			return plan{phase: link.MigrationOnUse, detail: "The old provider is no state.Lister, so values move only when their grains are loaded. Keep the state.Move"}, nil
+			return plan{
+				phase:  link.MigrationOnUse,
+				detail: "The old provider is no state.Lister, so values move only when their grains are loaded. Keep the state.Move",
+			}, nil
 		}
+
 		from := &durable{Service: s, kind: kind, at: m.From(), name: "of the move", has: func(uint32) bool { return true }}
 		if inLedger(m.From()) {
 			from.has = declared
 		}
+
 		return plan{goal: Goal{1, stage.Round}, source: from, finish: func(ctx context.Context) error { return m.Finish(ctx, stage.Round) }}, nil
 	}
+
 	return j
 }
 
@@ -192,23 +216,30 @@ func canList(p state.Provider) bool {
 func (j *job) replan(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, stepTime)
 	defer cancel()
+
 	select {
 	case j.replanning <- struct{}{}:
 		defer func() { <-j.replanning }()
 	case <-ctx.Done():
 		return
 	}
+
 	p, err := j.plan(ctx)
 	if err == nil && p.finish != nil && j.progress().Reached == p.goal {
-		if err = p.finish(ctx); err == nil {
+		err = p.finish(ctx)
+		if err == nil {
 			p, err = j.plan(ctx)
 		}
 	}
-	if j.planning.Note(err); err != nil {
+
+	j.planning.Note(err)
+	if err != nil {
 		p = plan{phase: link.MigrationFailing, detail: err.Error()}
 	}
+
 	j.mu.Lock()
 	defer j.mu.Unlock()
+
 	j.now = p
 }
 
@@ -230,14 +261,17 @@ var errOtherGoal = errors.New("the backfill has begun again")
 func (j *job) record(ctx context.Context, g Goal, change func(progress) progress) error {
 	ctx, cancel := context.WithTimeout(ctx, stepTime)
 	defer cancel()
+
 	return j.States.Change(ctx, []commit.StateKey{j.key}, func(records [][]byte) error {
 		p := decodeProgress(records[0])
 		if now, _ := j.current(); now.goal != g || p.Goal.Round > g.Round {
 			return errOtherGoal
 		}
+
 		p = change(p.towards(g))
 		p.Changed = time.Now().Unix()
 		records[0] = p.encode()
+
 		return nil
 	})
 }
@@ -249,25 +283,37 @@ func (j *job) work(ctx context.Context) {
 		j.watch(ctx, p)
 		return
 	}
+
 	if p.source == nil || j.goal != p.goal {
 		j.passing.Note(nil)
 	}
+
 	if p.source == nil {
 		return
 	}
+
 	if j.goal != p.goal {
-		j.goal, j.tried, j.pause, j.check, j.since = p.goal, view.SlotSet{}, 0, time.Time{}, 0
+		j.goal = p.goal
+		j.tried = view.SlotSet{}
+		j.pause = 0
+		j.check = time.Time{}
+		j.since = 0
 	}
+
 	if !time.Now().Before(j.again) {
 		j.tried = view.SlotSet{}
 	}
+
 	progress := j.progress().towards(p.goal)
 	if progress.Reached == p.goal {
 		j.recheck(ctx, p, time.Unix(progress.Changed, 0))
 		return
 	}
+
 	// worked says that a pass has run. left says that this silo has unfinished slots, even if they wait for their next try.
-	finished, worked, left := progress.finished(), false, false
+	finished := progress.finished()
+	worked := false
+	left := false
 	var problem error
 	for _, share := range p.source.shares() {
 		share.slots = view.SlotsWhere(func(slot int) bool {
@@ -278,25 +324,32 @@ func (j *job) work(ctx context.Context) {
 		if count(share.slots) == 0 {
 			continue
 		}
-		j.tried, worked = view.SlotsWhere(func(slot int) bool { return j.tried.Has(slot) || share.slots.Has(slot) }), true
+
+		j.tried = view.SlotsWhere(func(slot int) bool { return j.tried.Has(slot) || share.slots.Has(slot) })
+		worked = true
 		if err := (&pass{job: j, plan: p, share: share, keep: j.record}).run(ctx); err != nil && !errors.Is(err, errOtherGoal) {
 			problem = errors.Join(problem, err)
 		}
 	}
+
 	if !left { // other silos have the slots that failed here
 		j.passing.Note(nil)
 	}
+
 	if !worked || ctx.Err() != nil {
 		return
 	}
+
 	if count(j.progress().finished()) > count(finished) {
 		j.pause = 0
 	}
+
 	j.pause = max(firstPause, backoff.Next(j.pause, lastPause))
 	j.again = time.Now().Add(j.pause)
 	if problem != nil {
 		j.Logger.Warn("a backfill was interrupted, and goes on after a pause", "kind", j.title.Kind, "part", j.title.Part, "error", problem, "pause", j.pause)
 	}
+
 	j.passing.Note(problem)
 }
 
@@ -308,29 +361,36 @@ func (j *job) recheck(ctx context.Context, p plan, finished time.Time) {
 		j.passing.Note(nil)
 		return
 	}
+
 	if age := time.Since(finished); j.check.IsZero() && age > firstCheck { // a start goes on with the pauses of before
 		j.since = min(age, lastCheck)
 		j.check = time.Now().Add(j.since - age%j.since) // counted from the record, or restarts would put it off for ever
 	}
+
 	if time.Now().Before(j.check) {
 		return
 	}
+
 	var problem error
 	defer func() { j.passing.Note(problem) }()
+
 	j.since = min(max(firstCheck, 4*j.since), lastCheck)
 	began := time.Now()
 	defer func() { // a look at a large kind reads the disk for long
 		j.check = time.Now().Add(max(firstCheck, j.since, checkRest*time.Since(began)))
 	}()
+
 	for _, share := range p.source.shares() {
 		var found [view.Slots]bool
 		err := p.source.list(ctx, share, func(slot int, _ state.Entry) { found[slot] = true })
 		if err == nil && slices.Contains(found[:], true) {
-			j.tried, j.pause = view.SlotSet{}, 0
+			j.tried = view.SlotSet{}
+			j.pause = 0
 			err = j.record(ctx, p.goal, func(was progress) progress {
 				return was.without(view.SlotsWhere(func(slot int) bool { return found[slot] }))
 			})
 		}
+
 		if err != nil {
 			j.since, began, problem = 0, time.Now(), errors.Join(problem, err)
 		}
@@ -343,27 +403,38 @@ func (j *job) report() link.Migration {
 	record := j.progress()
 	if p.source != nil {
 		record = record.towards(p.goal)
-		m.Percent, m.Failed = 100*count(record.finished())/view.Slots, record.failed()
+		m.Percent = 100 * count(record.finished()) / view.Slots
+		m.Failed = record.failed()
+
 		for _, f := range j.failuresIn(record) {
 			m.Failures = append(m.Failures, link.MigrationFailure{Key: f.key, Error: f.error})
 		}
 	}
-	m.Phase, m.Detail, m.Converted = p.phase, p.detail, record.Converted
+
+	m.Phase = p.phase
+	m.Detail = p.detail
+	m.Converted = record.Converted
+
 	endsAtGoal := p.source != nil && p.finish == nil || p.events != nil
 	switch {
 	case p.phase == link.MigrationDone, endsAtGoal && record.Reached == p.goal:
-		m.Phase, m.Detail, m.Percent = link.MigrationDone, j.advice, 100
+		m.Phase = link.MigrationDone
+		m.Detail = j.advice
+		m.Percent = 100
 	case p.source == nil: // the plan says what the job waits for
 	case m.Failed > 0:
-		m.Phase, m.Detail = link.MigrationFailing, "The values that have failed are tried again. Fix the migration, or what their errors name"
+		m.Phase = link.MigrationFailing
+		m.Detail = "The values that have failed are tried again. Fix the migration, or what their errors name"
 		if problem != nil {
 			m.Detail += ". The last pass has failed too: " + problem.Error()
 		}
 	case problem != nil:
-		m.Phase, m.Detail = link.MigrationFailing, problem.Error()
+		m.Phase = link.MigrationFailing
+		m.Detail = problem.Error()
 	default:
 		m.Phase = link.MigrationRunning
 	}
+
 	return m
 }
 
@@ -373,28 +444,36 @@ func (j *job) examine(f *wire.Findings) {
 		Area: wire.AreaMigration, Name: strings.TrimSuffix(j.title.Kind+"."+j.title.Part, "."),
 		What: "the backfill fails, and is tried again", Next: "See siloctl migrations, and fix what the cause names",
 	}
+
 	j.planning.Report(f, t)
 	j.passing.Report(f, t)
 	p, _ := j.current()
 	if p.source == nil {
 		return
 	}
-	record, standing := j.progress().towards(p.goal), j.States.Host.Standing()
+
+	record := j.progress().towards(p.goal)
+	standing := j.States.Host.Standing()
 	holds := func(slot int) bool {
 		_, holds := standing.HoldsSlot(j.title.Kind, slot)
 		return holds
 	}
+
 	for slot, failed := range record.Failed {
 		if holds(slot) {
 			t.Count += failed
 		}
 	}
+
 	if t.Count == 0 {
 		return
 	}
-	t.What, t.Next = "stored values cannot be converted or moved", "List them with siloctl migrations. Fix the migration, or what their errors name"
+
+	t.What = "stored values cannot be converted or moved"
+	t.Next = "List them with siloctl migrations. Fix the migration, or what their errors name"
 	if all := j.failuresIn(record); len(all) > 0 {
 		t.Cause = all[0].key + ": " + all[0].error
 	}
+
 	f.Trouble(t)
 }

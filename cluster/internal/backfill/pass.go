@@ -76,17 +76,22 @@ type portion map[int][]state.Entry
 // run lists the share once, to count the records of each slot. If their keys fit into one portion, it keeps them from that
 // list. Otherwise it lists again for each portion.
 func (p *pass) run(ctx context.Context) error {
-	p.unrecorded, p.recorded = unrecorded{slots: map[int]int{}}, time.Now()
+	p.unrecorded = unrecorded{slots: map[int]int{}}
+	p.recorded = time.Now()
 	bounded, cancel := context.WithTimeout(ctx, stepTime)
 	defer cancel()
+
 	if err := p.plan.source.prepare(bounded, p.share); err != nil {
 		return err
 	}
+
 	var counts [view.Slots]int
-	all, total := portion{}, 0
+	all := portion{}
+	total := 0
 	err := p.plan.source.list(ctx, p.share, func(slot int, e state.Entry) {
 		counts[slot]++
-		if total++; total > portionSize {
+		total++
+		if total > portionSize {
 			all = nil
 		} else {
 			all[slot] = append(all[slot], e)
@@ -95,18 +100,22 @@ func (p *pass) run(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("listing the stored values: %w", err)
 	}
+
 	for _, slots := range divide(p.share.slots, &counts, max(portionSize, total/mostPortions)) {
 		if total > portionSize {
 			part := p.share
-			part.slots, all = slots, portion{}
+			part.slots = slots
+			all = portion{}
 			if err := p.plan.source.list(ctx, part, func(slot int, e state.Entry) { all[slot] = append(all[slot], e) }); err != nil {
 				return fmt.Errorf("listing the stored values: %w", err)
 			}
 		}
+
 		if err := p.doPortion(ctx, slots, all); err != nil {
 			return err
 		}
 	}
+
 	return p.recordProgress(ctx)
 }
 
@@ -117,9 +126,11 @@ func divide(slots view.SlotSet, counts *[view.Slots]int, most int) (sets []view.
 		for ; to < view.Slots && (records == 0 || records+counts[to] <= most); to++ {
 			records += counts[to]
 		}
+
 		sets = append(sets, view.SlotsWhere(func(slot int) bool { return slot >= from && slot < to && slots.Has(slot) }))
 		from = to
 	}
+
 	return sets
 }
 
@@ -138,25 +149,34 @@ func (p *pass) doPortion(ctx context.Context, slots view.SlotSet, all portion) e
 		if !slots.Has(slot) {
 			continue
 		}
+
 		records := all[slot]
 		slices.SortFunc(records, func(a, b state.Entry) int {
 			return cmp.Or(strings.Compare(a.Grain.Key(), b.Grain.Key()), cmp.Compare(a.Field, b.Field))
 		})
-		if records = slices.Compact(records); len(records) == 0 {
+		records = slices.Compact(records)
+		if len(records) == 0 {
 			p.unrecorded.slots[slot] = 0
 		}
+
 		t := &tally{slot: slot, left: len(records)}
 		for _, e := range records {
-			if batch, of = append(batch, e), append(of, t); len(batch) < p.plan.source.batch() {
+			batch = append(batch, e)
+			of = append(of, t)
+			if len(batch) < p.plan.source.batch() {
 				continue
 			}
 			if err := p.do(ctx, batch, of); err != nil {
 				return err
 			}
-			batch, of = batch[:0], of[:0]
+
+			batch = batch[:0]
+			of = of[:0]
 		}
+
 		delete(all, slot)
 	}
+
 	return p.do(ctx, batch, of)
 }
 
@@ -165,20 +185,24 @@ func (p *pass) do(ctx context.Context, batch []state.Entry, of []*tally) error {
 	if len(batch) == 0 {
 		return nil
 	}
+
 	began := time.Now()
 	outcomes := p.plan.source.do(ctx, p.share, batch)
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
+
 	for i, o := range outcomes {
 		p.note(of[i], batch[i], o)
 	}
+
 	if !backoff.Sleep(ctx, min(time.Since(began), longestRest)) {
 		return ctx.Err()
 	}
 	if time.Since(p.recorded) < recordEvery {
 		return nil
 	}
+
 	return p.recordProgress(ctx)
 }
 
@@ -191,13 +215,16 @@ func (p *pass) note(t *tally, e state.Entry, o outcome) {
 	case errors.As(o.err, new(*view.Refusal)), errors.Is(o.err, state.ErrFenced) && !p.holds(t.slot), errors.Is(o.err, wire.ErrFenced):
 		t.lost = true
 	case o.err != nil:
-		if t.failed++; len(t.failures) < mostFailures {
+		t.failed++
+		if len(t.failures) < mostFailures {
 			t.failures = append(t.failures, failure{t.slot, shortened(e.Grain.Key()), shortened(o.err.Error())})
 		}
 	case o.changed:
 		p.unrecorded.converted++
 	}
-	if t.left--; t.left == 0 && !t.lost {
+
+	t.left--
+	if t.left == 0 && !t.lost {
 		p.unrecorded.slots[t.slot] = t.failed
 		p.unrecorded.failures = append(p.unrecorded.failures, t.failures[:min(len(t.failures), mostFailures-len(p.unrecorded.failures))]...)
 	}
@@ -222,8 +249,11 @@ func (p *pass) recordProgress(ctx context.Context) error {
 		p.Logger.Warn("a backfill has failed for a grain, and tries again later. siloctl migrations shows all",
 			"grain", wire.NewID(p.title.Kind, f.key).String(), "part", p.title.Part, "error", f.error)
 	}
+
 	p.keepFailures(p.unrecorded)
 	err := p.keep(ctx, p.plan.goal, func(was progress) progress { return was.with(p.unrecorded) })
-	p.unrecorded, p.recorded = unrecorded{slots: map[int]int{}}, time.Now()
+	p.unrecorded = unrecorded{slots: map[int]int{}}
+	p.recorded = time.Now()
+
 	return err
 }

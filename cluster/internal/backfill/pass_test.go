@@ -35,9 +35,12 @@ func (s *numbered) list(_ context.Context, of share, each func(int, state.Entry)
 			listed++
 		}
 	}
-	if s.lists++; s.lists > 1 {
+
+	s.lists++
+	if s.lists > 1 {
 		s.most = max(s.most, listed)
 	}
+
 	return nil
 }
 
@@ -47,6 +50,7 @@ func (s *numbered) do(_ context.Context, _ share, records []state.Entry) (all []
 		s.done[n]++
 		all = append(all, outcome{changed: true, err: s.errs[n]})
 	}
+
 	return all
 }
 
@@ -76,6 +80,7 @@ func TestAPassDoesEachRecordOnceInGroups(t *testing.T) {
 				t.Fatalf("record %d was done %d times", n, times)
 			}
 		}
+
 		require.Equal(t, 1+3, s.lists)
 		require.LessOrEqual(t, s.most, portionSize)
 		require.EqualValues(t, records-2, record.Converted)
@@ -101,7 +106,9 @@ func (*numbered) shares() []share { return []share{{}} }
 func TestAStartDoesNotReadAKindThatIsMigrated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for age, pause := range map[time.Duration]time.Duration{time.Minute: time.Minute, 48 * time.Hour: lastCheck} {
-			s, started, finished := &numbered{done: make([]int, 1)}, &job{}, time.Now().Add(-age)
+			s := &numbered{done: make([]int, 1)}
+			started := &job{}
+			finished := time.Now().Add(-age)
 			for lists := range 2 {
 				started.recheck(t.Context(), plan{source: s}, finished)
 				require.Equal(t, lists, s.lists)
@@ -121,6 +128,7 @@ func TestRestartsDoNotPutOffTheLookAtAMigratedKind(t *testing.T) {
 				time.Sleep(lastCheck / 4)
 				started.recheck(t.Context(), plan{source: s}, finished)
 			}
+
 			require.Equal(t, 1, s.lists)
 		}
 	})

@@ -97,15 +97,19 @@ func (p progress) with(n unrecorded) progress {
 		failed, seen := n.slots[slot]
 		return before.Has(slot) || seen && failed == 0
 	})
+
 	failed := map[int]int{}
 	maps.Copy(failed, p.Failed)
 	maps.Copy(failed, n.slots)
 	maps.DeleteFunc(failed, func(slot, _ int) bool { return after.Has(slot) })
-	p.Slots, p.Failed = after[:], failed
+	p.Slots = after[:]
+	p.Failed = failed
 	p.Converted += n.converted
+
 	if count(after) == view.Slots {
 		p.Reached = p.Goal
 	}
+
 	return p
 }
 
@@ -113,7 +117,8 @@ func (p progress) with(n unrecorded) progress {
 func (p progress) without(slots view.SlotSet) progress {
 	before := p.finished()
 	after := view.SlotsWhere(func(slot int) bool { return before.Has(slot) && !slots.Has(slot) })
-	p.Slots, p.Reached = after[:], Goal{}
+	p.Slots = after[:]
+	p.Reached = Goal{}
 	return p
 }
 
@@ -123,5 +128,6 @@ func count(slots view.SlotSet) (n int) {
 			n++
 		}
 	}
+
 	return n
 }

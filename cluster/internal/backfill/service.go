@@ -68,11 +68,13 @@ func New(c Config) *Service {
 	for _, field := range c.Copies {
 		s.jobs = append(s.jobs, s.newCopying(field))
 	}
+
 	kinds := c.States.Host.Kinds
 	for _, name := range slices.Sorted(maps.Keys(kinds)) {
 		if c.States.Moves(name) && len(c.States.DurableFields(name)) > 0 {
 			s.jobs = append(s.jobs, s.newMove(name))
 		}
+
 		if g := kinds[name].Grain(); g != nil && c.IsOutside(name) { // Stores calls the constructor
 			for _, store := range g.Stores() {
 				if store.Durable() && store.Expires > 0 {
@@ -80,19 +82,23 @@ func New(c Config) *Service {
 				}
 			}
 		}
+
 		schema, _ := kinds[name].Schema()
 		if schema == nil {
 			continue
 		}
+
 		for _, part := range schema.Parts {
 			if part.OldestRead() < part.Version() {
 				s.jobs = append(s.jobs, s.newMigration(kinds[name], part))
 			}
 		}
 	}
+
 	for _, j := range s.jobs {
 		j.replanning = make(chan struct{}, 1)
 	}
+
 	return s
 }
 
@@ -102,22 +108,27 @@ func (s *Service) Run(ctx context.Context) {
 	if len(s.jobs) == 0 {
 		return
 	}
+
 	var beside sync.WaitGroup
 	defer beside.Wait()
+
 	beside.Go(func() { s.everyJob(ctx, s.jobs, (*job).replan) }) // a long pass must not keep a move from beginning or ending
 	for i := range s.Copies {
 		beside.Go(func() { s.everyJob(ctx, s.jobs[i:i+1], (*job).work) }) // an index waits for it
 	}
+
 	s.everyJob(ctx, s.jobs[len(s.Copies):], (*job).work)
 }
 
 func (s *Service) everyJob(ctx context.Context, jobs []*job, do func(*job, context.Context)) {
 	tick := time.NewTicker(lookEvery)
 	defer tick.Stop()
+
 	for {
 		for _, j := range jobs {
 			do(j, ctx)
 		}
+
 		s.States.Host.Views.Lull.Await(ctx.Done())
 		select {
 		case <-tick.C:
@@ -133,20 +144,25 @@ func (s *Service) findStranded(ctx context.Context) {
 	if !s.States.MovesAny() {
 		return
 	}
+
 	var kinds []string
 	s.States.Ledger.Records(func(w commit.Write) {
 		if kind, ok := blocks.HomeOf(w); ok && s.States.Moves(kind) && len(s.States.DurableFields(kind)) == 0 {
 			kinds = append(kinds, kind)
 		}
 	})
+
 	for _, kind := range kinds {
 		bounded, cancel := context.WithTimeout(ctx, stepTime)
 		stranded, err := s.States.Stranded(bounded, kind)
-		if cancel(); stranded || err != nil {
+		cancel()
+
+		if stranded || err != nil {
 			detail := "This build has no durable state of the kind, so it stays at the old provider. Keep that provider, or run a build that has it"
 			if err != nil {
 				detail += ". It may have moved before, which could not be found out: " + err.Error()
 			}
+
 			s.mu.Lock()
 			s.stranded = append(s.stranded, link.Migration{Kind: kind, Phase: link.MigrationOnUse, Detail: detail})
 			s.mu.Unlock()
@@ -172,8 +188,10 @@ func (s *Service) Report() []link.Migration {
 			all = append(all, j.report())
 		}
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	table := s.States.Host.Standing().Table()
 	for _, m := range s.stranded {
 		// A kind that only other silos host is left to their reports.
@@ -181,6 +199,7 @@ func (s *Service) Report() []link.Migration {
 			all = append(all, m)
 		}
 	}
+
 	return all
 }
 
@@ -208,27 +227,33 @@ func (s *Service) migrate(ctx context.Context, key any, f func() ([]byte, error)
 	if _, runs := s.hung.LoadOrStore(key, true); runs {
 		return nil, errHangs
 	}
+
 	s.running.Add(1)
 	ctx, cancel := context.WithTimeout(ctx, stepTime)
 	defer cancel()
+
 	var value []byte
 	err := errExited
 	returned := wire.RunOrAbandon(ctx, func() {
 		defer s.running.Add(-1)
 		defer s.hung.Delete(key)
+
 		defer func() {
 			if p := recover(); p != nil {
 				err = fmt.Errorf("the migration panicked: %v", p)
 			}
 		}()
+
 		value, err = f()
 	})
+
 	switch {
 	case !returned:
 		return nil, errHangs
 	case err == nil && len(value) > s.Limit:
 		return nil, fmt.Errorf("the converted value has %d bytes, and the limit is %d (Config.MaxMessage): %w", len(value), s.Limit, wire.ErrTooLarge)
 	}
+
 	return value, err
 }
 

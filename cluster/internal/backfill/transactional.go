@@ -41,6 +41,7 @@ func (t *transactional) shares() (all []share) {
 	if t.Ledgers.Count == 0 {
 		return []share{t.held(t.kind)}
 	}
+
 	table := t.States.Host.Standing().Table()
 	for number := 1; number <= t.Ledgers.Count; number++ {
 		r, ok := t.Replica(number)
@@ -48,6 +49,7 @@ func (t *transactional) shares() (all []share) {
 			all = append(all, share{ledger: number, slots: view.SlotsWhere(func(slot int) bool { return t.Ledgers.OfSlot(slot) == number })})
 		}
 	}
+
 	return all
 }
 
@@ -56,10 +58,12 @@ func (t *transactional) replica(of share) (Replica, error) {
 	if of.ledger == 0 {
 		return Replica{Ledger: t.States.Ledger, Applied: t.States.Applied}, nil
 	}
+
 	r, ok := t.Replica(of.ledger)
 	if !ok {
 		return r, fmt.Errorf("the replica of ledger %d has left this silo: %w", of.ledger, wire.ErrFenced)
 	}
+
 	return r, nil
 }
 
@@ -69,10 +73,12 @@ func (t *transactional) prepare(ctx context.Context, of share) error {
 	if err != nil {
 		return err
 	}
+
 	pos, err := t.States.Blocks.Position(ctx, of.ledger)
 	if err != nil {
 		return err
 	}
+
 	return r.Applied(ctx, pos)
 }
 
@@ -81,6 +87,7 @@ func (t *transactional) list(ctx context.Context, of share, each func(int, state
 	if err != nil {
 		return err
 	}
+
 	grouping := t.States.Host.Kinds[t.kind].Grouping()
 	return scan(ctx, r.Ledger, t.kind, t.store.Has, func(e state.Entry, record []byte) {
 		if slot := view.SlotIn(e.Grain, grouping); of.slots.Has(slot) && t.store.Older(record, t.version) {
@@ -92,17 +99,22 @@ func (t *transactional) list(ctx context.Context, of share, each func(int, state
 // scan calls each with some records of a kind, as of one moment. It holds no lock, and takes half of a processor.
 func scan(ctx context.Context, ledger *commit.Ledger, kind string, has func(record uint32) bool, each func(state.Entry, []byte)) error {
 	const chunk = 4096
-	looked, since := 0, time.Now()
+	looked := 0
+	since := time.Now()
 	err := ledger.Scan(commit.OfKind(kind), func(w commit.Write) bool {
 		if has(w.Key.State) {
 			each(state.Entry{Grain: w.Key.Grain, Field: w.Key.State}, w.Value)
 		}
-		if looked++; looked%chunk == 0 {
+
+		looked++
+		if looked%chunk == 0 {
 			time.Sleep(min(time.Since(since), time.Millisecond))
 			since = time.Now()
 		}
+
 		return ctx.Err() == nil
 	})
+
 	return errors.Join(err, ctx.Err())
 }
 
@@ -123,20 +135,27 @@ func (t *transactional) do(ctx context.Context, of share, records []state.Entry)
 	var entry []converted
 	bytes := 0
 	for i, e := range records {
-		if outcomes[i].err = err; err != nil {
+		outcomes[i].err = err
+		if err != nil {
 			continue
 		}
+
 		c := converted{read: commit.Read{Key: commit.StateKey{Grain: e.Grain, State: e.Field}}, outcome: &outcomes[i]}
 		if !t.convert(ctx, r, &c) {
 			continue
 		}
+
 		size := recordOverhead + 2*len(t.kind) + 2*len(e.Grain.Key()) + len(c.value)
-		if bytes += size; bytes > entryBytes {
+		bytes += size
+		if bytes > entryBytes {
 			t.write(ctx, of, r, entry, aloneTries)
-			entry, bytes = nil, size
+			entry = nil
+			bytes = size
 		}
+
 		entry = append(entry, c)
 	}
+
 	t.write(ctx, of, r, entry, aloneTries)
 	return outcomes
 }
@@ -148,6 +167,7 @@ func (t *transactional) convert(ctx context.Context, r Replica, c *converted) bo
 		c.outcome.err = err
 		return false
 	}
+
 	// After a conflict of another record, the converted value of this one is still good.
 	if c.value != nil && version == c.read.Version {
 		return true
@@ -155,6 +175,7 @@ func (t *transactional) convert(ctx context.Context, r Replica, c *converted) bo
 	if version.IsZero() || !t.store.Older(record, t.version) { // it may have been deleted since it was listed
 		return false
 	}
+
 	c.read.Version = version
 	c.value, c.outcome.err = t.migrate(ctx, c.read.Key, func() ([]byte, error) { return t.store.Convert(record, t.version) })
 	return c.outcome.err == nil
@@ -167,29 +188,38 @@ func (t *transactional) write(ctx context.Context, of share, r Replica, entry []
 	if len(entry) == 0 {
 		return
 	}
-	reads, writes := make([]commit.Read, len(entry)), make([]commit.Write, len(entry))
+
+	reads := make([]commit.Read, len(entry))
+	writes := make([]commit.Write, len(entry))
 	for i, c := range entry {
-		reads[i], writes[i] = c.read, commit.Write{Key: c.read.Key, Value: c.value}
+		reads[i] = c.read
+		writes[i] = commit.Write{Key: c.read.Key, Value: c.value}
 	}
+
 	bounded, cancel := context.WithTimeout(ctx, stepTime)
 	defer cancel()
+
 	_, err := t.States.Blocks.Write(bounded, reads, writes)
 	if len(entry) == 1 {
 		tries--
 	}
+
 	if errors.Is(err, blocks.ErrStale) && tries > 0 {
-		if err = t.prepare(bounded, of); err == nil {
+		err = t.prepare(bounded, of)
+		if err == nil {
 			var left []converted
 			for _, c := range entry {
 				if t.convert(ctx, r, &c) {
 					left = append(left, c)
 				}
 			}
+
 			t.write(ctx, of, r, left[:len(left)/2], tries)
 			t.write(ctx, of, r, left[len(left)/2:], tries)
 			return
 		}
 	}
+
 	for _, c := range entry {
 		*c.outcome = outcome{changed: err == nil, err: err}
 	}

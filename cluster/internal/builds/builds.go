@@ -86,6 +86,7 @@ func PartName(p wire.PartSchema) string {
 	case p.Number != 0:
 		return fmt.Sprint("method ", p.Number)
 	}
+
 	return fmt.Sprint(p.Is, " ", p.Name)
 }
 
@@ -101,6 +102,7 @@ func Read(get Get) (k Known, err error) {
 	if err := json.Unmarshal(value, &k.Record); err != nil {
 		return Known{}, fmt.Errorf("the cluster's record of its builds: %w", err)
 	}
+
 	k.Schemas = map[string]schema.Kind{}
 	for _, id := range k.named() {
 		_, value, _ := get(SchemaKey(id))
@@ -109,6 +111,7 @@ func Read(get Get) (k Known, err error) {
 			return Known{}, fmt.Errorf("the cluster's record %s: %w", id, err)
 		}
 	}
+
 	return k, nil
 }
 
@@ -117,6 +120,7 @@ func (r Record) named() (ids []string) {
 	for _, h := range r.Kinds {
 		ids = append(ids, h.Schemas...)
 	}
+
 	for _, b := range r.Builds {
 		for _, id := range b {
 			if id != "" {
@@ -124,6 +128,7 @@ func (r Record) named() (ids []string) {
 			}
 		}
 	}
+
 	slices.Sort(ids)
 	return slices.Compact(ids)
 }
@@ -156,10 +161,12 @@ func (k Known) Of(store view.SiloID, kind schema.Kind, t *view.Table) (s *schema
 		hasSlots := kind.Is == wire.IsGrain || kind.Is == wire.IsSaga
 		return nil, !member || !hasSlots || m.Hosts(kind.Name)
 	}
+
 	id, has := k.Builds[run.Build][kind.Name]
 	if found, ok := k.Schemas[id]; ok {
 		return &found, true
 	}
+
 	return nil, has
 }
 
@@ -172,12 +179,14 @@ func (k Known) Lowest(kind schema.Kind, part wire.PartSchema, stores []string, t
 		if s == nil && has {
 			return 1
 		}
+
 		if s != nil {
 			if theirs, has := s.Part(part); has {
 				lowest = min(lowest, theirs.Version())
 			}
 		}
 	}
+
 	return lowest
 }
 
@@ -198,11 +207,13 @@ func New(kinds []wire.Kind) Build {
 		if s, ok := schema.Of(k); ok {
 			b.Schemas[k.Name()], b.ids[k.Name()] = s, s.ID()
 		} else if k.Grain() != nil || k.Variable() != nil {
-			if b.ids[k.Name()] = ""; !k.Described() {
+			b.ids[k.Name()] = ""
+			if !k.Described() {
 				b.Undescribed = append(b.Undescribed, k.Name())
 			}
 		}
 	}
+
 	slices.Sort(b.Undescribed)
 	return b
 }

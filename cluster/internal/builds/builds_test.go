@@ -68,24 +68,29 @@ func TestABuildIsJudgedByAllThatHaveRun(t *testing.T) {
 		require.Equal(t, c.refused, classes(v.Refused), name)
 		require.Equal(t, c.warned, classes(v.Warned), name)
 		require.Empty(t, v.Lacks, name)
+
 		v = c.ran.Judge(c.now, []string{till})
 		require.Empty(t, v.Refused, name)
 		require.Equal(t, c.refused, classes(v.Accepted), name)
 	}
+
 	require.Equal(t, []string{till}, after(wide).Judge(Build{}, nil).Lacks)
 
 	k := after(wide, oneWay)
 	k.Converted = map[string]map[string]uint32{till: {"state 1": 2}}
 	require.Empty(t, k.Judge(converted, nil).Refused)
+
 	k = k.Enter(view.Run{ID: "a", Incarnation: 3}, converted, stores2)
 	k.Converted = nil // as after a setback of another part
 	require.Empty(t, k.Judge(converted, nil).Refused)
+
 	k = k.Enter(view.Run{ID: "b", Incarnation: 1}, Build{ids: map[string]string{till: ""}}, stores2)
 	require.NotEmpty(t, k.Judge(converted, nil).Refused, "a build without a schema may have written version 1")
 }
 
 func TestTheRecordGrowsWithChangesAlone(t *testing.T) {
-	once, often := after(narrow, wide), after(narrow, wide, narrow, wide, wide, narrow, wide)
+	once := after(narrow, wide)
+	often := after(narrow, wide, narrow, wide, wide, narrow, wide)
 	require.Len(t, often.Record.Encode(), len(once.Record.Encode()))
 
 	ledger := map[commit.StateKey][]byte{Key: often.Record.Encode()}
@@ -104,7 +109,8 @@ func TestOlderVersionsAreSetbacks(t *testing.T) {
 	require.EqualValues(t, 1, after(wide, bothWays, wide).Kinds[till].Setbacks)
 	require.EqualValues(t, 1, after(bothWays, Build{ids: map[string]string{till: ""}}).Kinds[till].Setbacks)
 
-	k, own := after(bothWays), bothWays.Schemas[till]
+	k := after(bothWays)
+	own := bothWays.Schemas[till]
 	table := view.Frozen(1, nil, view.Member{Run: view.Run{ID: "a", Incarnation: 1}, Versions: []view.Pair{Shown}},
 		view.Member{Run: view.Run{ID: "b", Incarnation: 7}, Kinds: []string{till}})
 	require.EqualValues(t, 2, k.Lowest(own, own.Parts[0], []string{"a"}, table))
@@ -123,7 +129,9 @@ func TestOlderVersionsAreSetbacks(t *testing.T) {
 // A silo of an earlier release is in no record, and shows no grouping.
 func TestAGroupingMustBeThatWhichMembersShow(t *testing.T) {
 	t.Parallel()
-	grouped, s := buildOf(0, "int64"), wide.Schemas[till]
+
+	grouped := buildOf(0, "int64")
+	s := wide.Schemas[till]
 	s.Group = wire.ByWholeKey
 	grouped.Schemas[till] = s
 	table := &view.Table{Members: []view.Member{{Kinds: []string{till}}}}

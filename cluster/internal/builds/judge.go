@@ -43,16 +43,19 @@ func (k Known) Judge(b Build, accepted []string) (v Verdict) {
 		if _, declared := b.ids[kind]; !declared && slices.ContainsFunc(k.Ran(kind), stores) {
 			v.Lacks = append(v.Lacks, kind)
 		}
+
 		v.Refused = appendNew(v.Refused, k.regroups(b, kind)) // nobody can accept two activations of one grain
 		to := &v.Refused
 		if slices.Contains(accepted, kind) {
 			to = &v.Accepted
 		}
+
 		for _, id := range k.Kinds[kind].Schemas {
 			refused, warned := k.compare(id, b, kind)
 			*to, v.Warned = appendNew(*to, refused), appendNew(v.Warned, warned)
 		}
 	}
+
 	return v
 }
 
@@ -61,13 +64,16 @@ func (k Known) regroups(b Build, kind string) (all []schema.Difference) {
 	if _, declared := b.ids[kind]; !declared {
 		return nil
 	}
+
 	ran := k.Ran(kind)
 	if len(ran) == 0 {
 		ran = []schema.Kind{{}}
 	}
+
 	for _, s := range ran {
 		all = append(all, schema.Regrouped(kind, s.Group, b.Schemas[kind].Group)...)
 	}
+
 	return all
 }
 
@@ -86,6 +92,7 @@ func (b Build) Regroups(t *view.Table) (all []schema.Difference) {
 			}
 		}
 	}
+
 	return all
 }
 
@@ -99,6 +106,7 @@ func appendNew(all, more []schema.Difference) []schema.Difference {
 			all = append(all, d)
 		}
 	}
+
 	return all
 }
 
@@ -110,6 +118,7 @@ func (k Known) compare(id string, b Build, kind string) (refused, warned []schem
 	if !described || id == b.ids[kind] {
 		return nil, nil
 	}
+
 	returns := slices.Contains(k.Kinds[kind].Schemas, b.ids[kind])
 	for _, d := range schema.Compare(k.Schemas[id], now) {
 		switch {
@@ -122,6 +131,7 @@ func (k Known) compare(id string, b Build, kind string) (refused, warned []schem
 			refused = append(refused, d)
 		}
 	}
+
 	return refused, warned
 }
 
@@ -143,6 +153,7 @@ func (k Known) Beside(store view.SiloID, t *view.Table, b Build, accepted []stri
 			}
 		}
 	}
+
 	return all
 }
 
@@ -155,26 +166,33 @@ func (k Known) Enter(run view.Run, b Build, stores []string) Known {
 		if k.setsBack(b, kind) {
 			h.Setbacks++
 		}
+
 		h.Schemas = slices.DeleteFunc(slices.Clone(h.Schemas), func(ran string) bool {
 			refused, _ := k.compare(ran, b, kind)
 			return len(refused) > 0
 		})
 		if id != "" && !slices.Contains(h.Schemas, id) {
-			h.Schemas, next.Schemas[id] = append(h.Schemas, id), b.Schemas[kind]
+			h.Schemas = append(h.Schemas, id)
+			next.Schemas[id] = b.Schemas[kind]
 		}
+
 		h.Since = since(h.Since, b, kind)
 		next.Kinds[kind] = h
 	}
+
 	maps.DeleteFunc(next.Stores, func(id view.SiloID, _ Run) bool { return !slices.Contains(stores, string(id)) })
 	next.Stores[run.ID], next.Builds[b.id()] = Run{run.Incarnation, b.id()}, b.ids
+
 	for kind := range b.ids {
 		h := next.Kinds[kind]
 		h.Everywhere = h.Everywhere || !slices.ContainsFunc(stores, func(store string) bool {
 			_, has := next.Builds[next.Stores[view.SiloID(store)].Build][kind]
 			return !has
 		})
+
 		next.Kinds[kind] = h
 	}
+
 	next.prune()
 	return next
 }
@@ -185,12 +203,14 @@ func since(before map[string]uint32, b Build, kind string) map[string]uint32 {
 	if !described {
 		return nil
 	}
+
 	for _, p := range now.Parts {
 		if p.OldestRead() != max(1, before[PartName(p)]) {
 			before = clone(before)
 			before[PartName(p)] = p.OldestRead()
 		}
 	}
+
 	return before
 }
 
@@ -214,19 +234,24 @@ func (k Known) Notice(t *view.Table, stores []string) (Known, bool) {
 			runs = append(runs, m.Run)
 		}
 	}
+
 	if len(runs) == 0 {
 		return k, false
 	}
+
 	next := k.successor()
 	for _, run := range runs {
 		next.Stores[run.ID] = Run{Incarnation: run.Incarnation}
 	}
+
 	for kind, h := range k.Kinds {
 		if slices.ContainsFunc(k.Ran(kind), versioned) {
-			h.Setbacks, h.Since = h.Setbacks+1, nil
+			h.Setbacks = h.Setbacks + 1
+			h.Since = nil
 			next.Kinds[kind] = h
 		}
 	}
+
 	next.prune()
 	return next, true
 }

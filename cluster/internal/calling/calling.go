@@ -75,11 +75,13 @@ func (e Earlier) Judge(err error, to wire.ID, inv wire.Invocation, id wire.Block
 	if e == None || err == nil {
 		return err
 	}
+
 	// Two sorts of errors suggest that nothing has run: ErrNotExecuted, and a refusal of this very call, as opposed to one
 	// that its method has passed on. A refusal is replaced only if the application does not know of the earlier try.
 	if !errors.Is(err, wire.ErrNotExecuted) && !(e == Hidden && isRefusalOf(to, err)) {
 		return err
 	}
+
 	return wire.StillUnknown(err, to, inv, id)
 }
 
@@ -110,6 +112,7 @@ func (e Earlier) Settle(ids IDs, id wire.BlockID, err error) {
 	default:
 		ids.Answer(id)
 	}
+
 	if errors.Is(err, wire.ErrClientGone) { // The node was quiet for long, and many others came.
 		ids.Gone(id.Client)
 	}

@@ -11,8 +11,10 @@ import (
 
 func TestALaterTryHidesNoEarlierOne(t *testing.T) {
 	t.Parallel()
+
 	const never = Hidden + 1
-	to, id := wire.NewID("bank.Account", "ann"), wire.BlockID{Client: 3, Seq: 7}
+	to := wire.NewID("bank.Account", "ann")
+	id := wire.BlockID{Client: 3, Seq: 7}
 	notRun := func(err error) error { return fmt.Errorf("%w: %w", err, wire.ErrNotExecuted) }
 	for cause, unknownFrom := range map[error]Earlier{
 		wire.ErrOverloaded: Known, notRun(wire.ErrTooLarge): Known, notRun(wire.ErrAborted): Known,
@@ -26,11 +28,13 @@ func TestALaterTryHidesNoEarlierOne(t *testing.T) {
 				require.Same(t, last, err)
 				continue
 			}
+
 			require.ErrorIs(t, err, wire.ErrUnknown)
 			require.NotErrorIs(t, err, cause)
 			require.True(t, wire.AsksAbout(err, id))
 		}
 	}
+
 	passedOn := &wire.CallError{To: to, Cause: wire.ErrDenied, PassedOn: true}
 	require.Same(t, passedOn, Hidden.Judge(passedOn, to, nil, id), "the method has run, and returned it")
 }

@@ -38,10 +38,13 @@ func (q *Backlog) Take(bytes int) (all []wire.Told) {
 		q.bytes -= q.waiting[n].Size()
 		n++
 	}
-	all, q.waiting = q.waiting[:n:n], q.waiting[n:]
+
+	all = q.waiting[:n:n]
+	q.waiting = q.waiting[n:]
 	if len(q.waiting) == 0 {
 		q.waiting = nil
 	}
+
 	return all
 }
 
@@ -69,10 +72,12 @@ func NewObserver(life context.Context, hear wire.Hear, log Logger) *Observer {
 func (o *Observer) Tell(t wire.Told) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	if !o.busy {
 		o.busy = true
 		go o.work()
 	}
+
 	return o.backlog.Put(t)
 }
 
@@ -85,6 +90,7 @@ func (o *Observer) work() {
 			go o.work()
 		}
 	}()
+
 	for next = o.next(); len(next) > 0; next = o.next() {
 		if err := o.hear(wire.WithValues(o.ctx, next[0].Values), next[0]); err != nil && o.ctx.Err() == nil {
 			o.failed(next[0], err)
@@ -97,9 +103,11 @@ func (o *Observer) work() {
 func (o *Observer) next() []wire.Told {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	if o.ctx.Err() != nil {
 		o.backlog = Backlog{}
 	}
+
 	o.busy = o.backlog.Len() > 0
 	return o.backlog.Take(0)
 }

@@ -48,6 +48,7 @@ func (o *Outbox) Begin(ctx context.Context, size, maxCalls, maxBytes int) (conte
 	if err != nil {
 		return nil, nil, err
 	}
+
 	own, cancel := context.WithDeadline(o.life, deadline)
 	return own, cancel, nil
 }
@@ -79,7 +80,8 @@ func (o *Outbox) Reserve(size, maxCalls, maxBytes int) error {
 	}
 	if isFull() {
 		o.counts.Refused++
-		return fmt.Errorf("%d one-way calls with %d bytes are on their way from this node, of %d with %d at most", o.counts.Pending, o.bytes, maxCalls, maxBytes)
+		return fmt.Errorf("%d one-way calls with %d bytes are on their way from this node, of %d with %d at most",
+			o.counts.Pending, o.bytes, maxCalls, maxBytes)
 	}
 
 	if o.life == nil {
@@ -153,18 +155,22 @@ func (o *Outbox) Counts() wire.OneWayCounts {
 func (o *Outbox) Wait(ctx context.Context) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	for o.counts.Pending > 0 && ctx.Err() == nil {
 		if o.idle == nil {
 			o.idle = make(chan struct{})
 			o.isAwaited.Store(true)
 		}
+
 		idle := o.idle
 		o.collect()
 		o.mu.Unlock()
+
 		select {
 		case <-idle:
 		case <-ctx.Done():
 		}
+
 		o.mu.Lock()
 	}
 }
@@ -187,8 +193,11 @@ func (o *Outbox) Close(ctx context.Context) {
 func (o *Outbox) shut() (giveUp func()) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.over = true; o.end == nil {
+
+	o.over = true
+	if o.end == nil {
 		return func() {}
 	}
+
 	return o.end
 }

@@ -57,9 +57,11 @@ func NewSeries() *Series { return &Series{getting: make(chan struct{}, 1)} }
 func (s *Series) take(n Registrar) wire.BlockID {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.number == 0 || s.of != n.Identity() || s.last >= s.upTo+window {
 		return wire.BlockID{}
 	}
+
 	s.last++
 	return wire.BlockID{Client: s.number, Seq: s.last}
 }
@@ -76,27 +78,37 @@ func (s *Series) Next(ctx context.Context, n Registrar) (wire.BlockID, error) {
 	if id := s.take(n); !id.IsZero() {
 		return id, nil
 	}
+
 	select {
 	case s.getting <- struct{}{}:
 		defer func() { <-s.getting }()
 	case <-ctx.Done():
 		return wire.BlockID{}, fmt.Errorf("getting a number from the ledger: %w", ctx.Err())
 	}
+
 	if id := s.take(n); !id.IsZero() {
 		return id, nil
 	}
+
 	began := time.Now()
 	before, err := n.Register(ctx)
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if err != nil {
 		if ctx.Err() != nil {
 			s.waited += time.Since(began)
 		}
 		return wire.BlockID{}, fmt.Errorf("getting a number from the ledger: %w", err)
 	}
+
 	s.waited = 0
-	s.of, s.number, s.last, s.upTo, s.beyond = n.Identity(), before.Client, before.Seq+1, before.Seq, map[uint64]struct{}{}
+	s.of = n.Identity()
+	s.number = before.Client
+	s.last = before.Seq + 1
+	s.upTo = before.Seq
+	s.beyond = map[uint64]struct{}{}
+
 	return wire.BlockID{Client: s.number, Seq: s.last}, nil
 }
 
@@ -106,24 +118,31 @@ func (s *Series) OfCall(ctx context.Context, n Registrar) wire.BlockID {
 	if !id.IsZero() {
 		return id
 	}
+
 	s.mu.Lock()
 	without := time.Now().Before(s.without)
 	s.mu.Unlock()
+
 	if without {
 		return id
 	}
+
 	short, cancel := context.WithTimeout(ctx, registerTime)
 	defer cancel()
+
 	id, err := s.Next(short, n)
 	// An ended session and an overloaded silo do not show that the ledger is down, so the next call asks again.
 	if err == nil || n.Context().Err() != nil || errors.Is(err, wire.ErrOverloaded) {
 		return id
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if ctx.Err() == nil || s.waited >= registerTime { // calls with short deadlines would otherwise all fail
 		s.without = time.Now().Add(registerTime)
 	}
+
 	return id
 }
 
@@ -132,9 +151,11 @@ func (s *Series) OfCall(ctx context.Context, n Registrar) wire.BlockID {
 func (s *Series) Answered(id wire.BlockID) uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if id.Client != s.number {
 		return 0
 	}
+
 	return s.upTo
 }
 
@@ -142,9 +163,11 @@ func (s *Series) Answered(id wire.BlockID) uint64 {
 func (s *Series) Answer(id wire.BlockID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if id.IsZero() || id.Client != s.number || id.Seq <= s.upTo || id.Seq > s.last {
 		return
 	}
+
 	s.beyond[id.Seq] = struct{}{}
 	for {
 		if _, ok := s.beyond[s.upTo+1]; !ok {
@@ -168,8 +191,11 @@ func (s *Series) Gone(number uint64) {
 func (s *Series) End(of Identity) (number uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.upTo == s.last && s.of == of {
-		number, s.number = s.number, 0
+		number = s.number
+		s.number = 0
 	}
+
 	return number
 }

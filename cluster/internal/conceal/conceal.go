@@ -74,6 +74,7 @@ func (h *redaction) placeholder() string {
 			h.Activity.Add(activity.Request{At: time.Now(), Op: "error", Key: fmt.Sprintf("%016x", id), Result: "Details", Error: h.whole})
 		}
 	}
+
 	return h.mark
 }
 
@@ -85,6 +86,7 @@ func (h *redaction) text(text string) string {
 	if h.panic != "" && strings.Contains(text, h.panic+method) {
 		text = strings.ReplaceAll(text, h.panic+method, h.placeholder()+method)
 	}
+
 	switch {
 	case text == h.panic && text != "":
 		return h.placeholder()
@@ -93,6 +95,7 @@ func (h *redaction) text(text string) string {
 	case panics.MatchString(text):
 		return "code of the application has panicked " + h.placeholder()
 	}
+
 	if table := h.views.Current(); table != nil {
 		for _, m := range table.Members {
 			if m.Addr != "" && strings.Contains(text, m.Addr) {
@@ -100,10 +103,12 @@ func (h *redaction) text(text string) string {
 			}
 		}
 	}
+
 	text = addresses.ReplaceAllStringFunc(text, func(string) string { return h.placeholder() })
 	if !h.mayReadCounter && !h.Counters && amounts.MatchString(text) {
 		text = amounts.ReplaceAllString(text, "$1$2 "+h.placeholder()+"$3")
 	}
+
 	return text
 }
 

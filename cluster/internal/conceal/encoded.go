@@ -25,18 +25,23 @@ func (change fields) in(message []byte) []byte {
 		if size < 0 {
 			break // its reader says so
 		}
+
 		if f := change[number]; f != nil && sort == protowire.BytesType {
 			_, _, tag := protowire.ConsumeTag(message[at:])
 			value, _ := protowire.ConsumeBytes(message[at+tag:])
 			if shown := f(value); string(shown) != string(value) {
-				out, copied = protowire.AppendBytes(append(out, message[copied:at+tag]...), shown), at+size
+				out = protowire.AppendBytes(append(out, message[copied:at+tag]...), shown)
+				copied = at + size
 			}
 		}
+
 		at += size
 	}
+
 	if out == nil {
 		return message
 	}
+
 	return append(out, message[copied:]...)
 }
 
@@ -56,23 +61,29 @@ func (f *Filter) error(encoded []byte, mayReadCounter bool) []byte {
 	if f == nil || len(encoded) == 0 {
 		return encoded
 	}
+
 	err := wire.DecodeError(encoded, nil)
 	h := &redaction{Filter: f, whole: err.Error(), mayReadCounter: mayReadCounter}
 	if call, ok := errors.AsType[*wire.CallError](err); ok && errors.Is(call.Cause, wire.ErrPanic) {
 		h.panic = call.Detail
 	}
+
 	const errorText, errorEntry, errorCall, errorReason, callDetail, callCause = 1, 3, 6, 8, 4, 5
 	var ofError, ofCall fields
 	depth := 0
 	ofError = fields{errorText: asBytes(h.text), errorReason: asBytes(h.text), errorCall: func(b []byte) []byte { return ofCall.in(b) }}
 	ofError[errorEntry] = func(b []byte) []byte { return statusEntry(b, h.text) }
+
 	ofCall = fields{callDetail: asBytes(h.text), callCause: func(b []byte) []byte {
 		const deepest = 8 // more than any reader decodes
-		if depth++; depth > deepest {
+		depth++
+		if depth > deepest {
 			return nil
 		}
+
 		return ofError.in(b)
 	}}
+
 	return ofError.in(encoded)
 }
 

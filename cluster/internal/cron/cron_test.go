@@ -17,15 +17,19 @@ const layout = "2006-01-02 15:04"
 // ticks returns the first n after a time, in UTC.
 func ticks(t *testing.T, text, after string, n int) (all []string) {
 	t.Helper()
+
 	s, err := cron.Parse(text)
 	require.NoError(t, err, text)
 	require.Empty(t, s.Doubt, text)
+
 	at, err := time.Parse(layout, after)
 	require.NoError(t, err)
+
 	for range n {
 		at = s.Next(at)
 		all = append(all, at.Format(layout))
 	}
+
 	return all
 }
 
@@ -119,6 +123,7 @@ func TestDoubts(t *testing.T) {
 // changes. What it refused is refused, or is known to be recent.
 func TestStoredSchedulesKeepTheirMeaning(t *testing.T) {
 	t.Parallel()
+
 	parser := released.NewParser(released.SecondOptional | released.Minute | released.Hour | released.Dom | released.Month | released.Dow | released.Descriptor)
 	r := rand.New(rand.NewPCG(1, 2))
 	pick := func(from ...string) string { return from[r.IntN(len(from))] }
@@ -128,31 +133,39 @@ func TestStoredSchedulesKeepTheirMeaning(t *testing.T) {
 	for range 20_000 {
 		var parts []string
 		for range 5 + r.IntN(2) {
-			if parts = append(parts, pick(common...)); r.IntN(10) == 0 {
+			parts = append(parts, pick(common...))
+			if r.IntN(10) == 0 {
 				parts[len(parts)-1] = pick(rare...)
 			}
 		}
+
 		text := strings.Join(parts, pick(" ", "  ", "\t"))
 		if r.IntN(10) == 0 {
 			text = pick("@yearly", "@annually", "@monthly", "@weekly", "@daily", "@midnight", "@hourly", "@every 90s", "@every 2500ms", "@every  1h")
 		}
-		text = pick("", "", "", " ", "TZ=Asia/Tokyo ", "CRON_TZ=Asia/Kolkata  ", "CRON_TZ=Local ", "TZ= ", " TZ=UTC ", "TZ=UTC\t ", "TZ='UTC' ") + text + pick("", "", " ")
+
+		text = pick("", "", "", " ", "TZ=Asia/Tokyo ", "CRON_TZ=Asia/Kolkata  ", "CRON_TZ=Local ",
+			"TZ= ", " TZ=UTC ", "TZ=UTC\t ", "TZ='UTC' ") + text + pick("", "", " ")
 		old, refused := parser.Parse(text)
 		s, err := cron.Parse(text)
 		at := time.Unix(1_800_000_000+r.Int64N(1e8), r.Int64N(1e9)).UTC()
+
 		if refused != nil {
 			require.True(t, err != nil || s.Recent != "" || s.Doubt != "", "%q: %v", text, refused)
 			continue
 		}
+
 		if err != nil {
 			require.Zero(t, old.Next(at), "%q: %v", text, err) // and so it was never stored
 			continue
 		}
+
 		require.Empty(t, s.Recent, "%q", text)
 		if every, ok := old.(released.ConstantDelaySchedule); ok {
 			require.Equal(t, every.Delay, s.Every, "%q", text)
 			continue
 		}
+
 		for range 3 {
 			want := old.Next(at)
 			require.Equal(t, want, s.Next(at), "%q after %v", text, at)
@@ -161,8 +174,10 @@ func TestStoredSchedulesKeepTheirMeaning(t *testing.T) {
 				break
 			}
 		}
+
 		compared++
 	}
+
 	require.Greater(t, compared, 5000)
 }
 

@@ -40,6 +40,7 @@ func (s *Schedule) Next(t time.Time) time.Time {
 			if s.fixed && (now == begin || unseen > from) {
 				from = unseen
 			}
+
 			reading, ok := s.firstReading(from)
 			if !ok {
 				break
@@ -48,8 +49,11 @@ func (s *Schedule) Next(t time.Time) time.Time {
 				return time.Unix(due, 0).UTC()
 			}
 		}
-		begin, unseen = end, max(unseen, end+offset)
+
+		begin = end
+		unseen = max(unseen, end+offset)
 	}
+
 	return time.Time{}
 }
 
@@ -57,6 +61,7 @@ func (s *Schedule) Next(t time.Time) time.Time {
 func (s *Schedule) offsetAt(at int64) (offset, end int64) {
 	t := time.Unix(at, 0).In(s.zone)
 	_, ahead := t.Zone()
+
 	switch _, until := t.ZoneBounds(); {
 	case until.IsZero():
 		end = at + 2*horizon
@@ -65,6 +70,7 @@ func (s *Schedule) offsetAt(at int64) (offset, end int64) {
 	default: // where a rule gives the changes, package time ends a leap year a day early
 		end = at - at%oneDay + oneDay
 	}
+
 	return int64(ahead), end
 }
 
@@ -73,7 +79,8 @@ func (s *Schedule) firstReading(from int64) (reading int64, ok bool) {
 	start := time.Unix(from, 0).UTC()
 	year, month, day := start.Date()
 	h, m, sec := start.Clock()
-	weekday, midnight := int(start.Weekday()), from-int64(h*3600+m*60+sec)
+	weekday := int(start.Weekday())
+	midnight := from - int64(h*3600+m*60+sec)
 	for ; midnight < from+horizon; month, day = month+1, 1 {
 		length := time.Date(year, month+1, 0, 0, 0, 0, 0, time.UTC).Day()
 		wanted := s.months.has(int(month-1)%12 + 1)
@@ -83,9 +90,15 @@ func (s *Schedule) firstReading(from int64) (reading int64, ok bool) {
 					return midnight + int64(clock), true
 				}
 			}
-			h, m, sec, weekday, midnight = 0, 0, 0, (weekday+1)%7, midnight+oneDay
+
+			h = 0
+			m = 0
+			sec = 0
+			weekday = (weekday + 1) % 7
+			midnight = midnight + oneDay
 		}
 	}
+
 	return 0, false
 }
 
@@ -108,6 +121,7 @@ func (s *Schedule) firstClock(h, m, sec int) (clock int, ok bool) {
 			return h*3600 + next*60 + s.seconds.from(0), true
 		}
 	}
+
 	next := s.hours.from(h + 1)
 	return next*3600 + s.minutes.from(0)*60 + s.seconds.from(0), next != none
 }

@@ -54,21 +54,27 @@ func Parse(text string) (*Schedule, error) {
 		if err := s.readZone(parts[0]); err != nil {
 			return nil, err
 		}
-		if parts, text = parts[1:], strings.TrimPrefix(text, parts[0]+" "); strings.Contains(text, "TZ=") {
+
+		parts, text = parts[1:], strings.TrimPrefix(text, parts[0]+" ")
+		if strings.Contains(text, "TZ=") {
 			s.Recent = "the white space around the zone"
 		} else {
 			text = strings.TrimSpace(text)
 		}
 	}
+
 	read := s.readFields
 	if len(parts) > 0 && parts[0][0] == '@' {
-		if read = s.readWord; text != strings.Join(parts, " ") {
+		read = s.readWord
+		if text != strings.Join(parts, " ") {
 			s.Recent = "the white space around " + parts[0]
 		}
 	}
+
 	if err := read(parts); err != nil {
 		return nil, err
 	}
+
 	return s, nil
 }
 
@@ -78,13 +84,17 @@ func (s *Schedule) readZone(setting string) (err error) {
 	if name != written {
 		s.Recent = "the quotes around the zone"
 	}
+
 	if name == "" || name == "Local" {
 		s.Doubt = setting + " would mean UTC, because silos may be in several zones: name one, such as Europe/Rome"
 		return nil
 	}
-	if s.zone, err = time.LoadLocation(name); err != nil {
+
+	s.zone, err = time.LoadLocation(name)
+	if err != nil {
 		return fmt.Errorf("%w: name one of the time zone database, such as Europe/Rome, or a file in the folder ZONEINFO of each silo", err)
 	}
+
 	return nil
 }
 
@@ -99,8 +109,10 @@ func (s *Schedule) readWord(parts []string) error {
 	case parts[0] != "@every":
 		return fmt.Errorf("%s is none of @yearly, @annually, @monthly, @weekly, @daily, @midnight, @hourly and @every", parts[0])
 	}
+
 	period, err := time.ParseDuration(strings.Join(parts[1:], " "))
-	switch s.Every = period.Truncate(time.Second); {
+	s.Every = period.Truncate(time.Second)
+	switch {
 	case err != nil:
 		return errors.New("a period such as 90s or 1h30m must follow @every")
 	case period < time.Second:
@@ -108,6 +120,7 @@ func (s *Schedule) readWord(parts []string) error {
 	case period != s.Every:
 		s.Doubt = fmt.Sprintf("@every counts whole seconds, so it would tick every %v: use grains.Each", s.Every)
 	}
+
 	return nil
 }
 
@@ -119,6 +132,7 @@ func (s *Schedule) readFields(parts []string) error {
 	default:
 		return fmt.Errorf("it has %d fields, and needs minute, hour, day of the month, month and day of the week; seconds may stand in front", len(parts))
 	}
+
 	var all [6]list
 	for i, f := range []*field{&second, &minute, &hour, &day, &month, &weekday} {
 		for item := range strings.FieldsFuncSeq(parts[i], func(r rune) bool { return r == ',' }) {
@@ -126,6 +140,7 @@ func (s *Schedule) readFields(parts []string) error {
 				return fmt.Errorf("the %s %s %w", f.name, item, err)
 			}
 		}
+
 		if all[i].set == 0 {
 			s.Doubt = fmt.Sprintf("the %s has no value", f.name)
 			if f != &day && f != &weekday { // for those the other may have one
@@ -133,6 +148,7 @@ func (s *Schedule) readFields(parts []string) error {
 			}
 		}
 	}
+
 	s.seconds, s.minutes, s.hours, s.days, s.months, s.weekdays = all[0].set, all[1].set, all[2].set, all[3].set, all[4].set, all[5].set
 	s.fixed = !all[1].open && !all[2].open
 	s.either = !all[3].star && !all[5].star
@@ -141,8 +157,10 @@ func (s *Schedule) readFields(parts []string) error {
 	const allDays, allWeek = 1<<32 - 2, 1<<7 - 1
 	vixieEither := !strings.ContainsAny(parts[3][:1]+parts[5][:1], "*?")
 	if s.either != vixieEither && (s.days&allDays != allDays || s.weekdays != allWeek) {
-		s.Doubt = fmt.Sprintf("crons disagree whether a day must match both %s and %s, or one of them: write * alone, or ranges such as 1-31/2, of which one must match", parts[3], parts[5])
+		s.Doubt = fmt.Sprintf("crons disagree whether a day must match both %s and %s, or one of them: write * alone, "+
+			"or ranges such as 1-31/2, of which one must match", parts[3], parts[5])
 	}
+
 	return nil
 }
 
@@ -179,45 +197,60 @@ func (s *Schedule) readItem(f *field, item string, to *list) (err error) {
 		s.Recent = item
 		return nil
 	}
+
 	span, by, stepped := strings.Cut(item, "/")
 	from, until, ranged := strings.Cut(span, "-")
-	low, high, step := f.first, f.last, 1
+	low := f.first
+	high := f.last
+	step := 1
 	if stepped {
-		if step, err = strconv.Atoi(by); err != nil || step < 1 {
+		step, err = strconv.Atoi(by)
+		if err != nil || step < 1 {
 			return errors.New("needs a positive number as its step")
 		}
+
 		if size := f.last - f.first + 1; step > size {
 			s.Doubt = fmt.Sprintf("the %s has %d values and then starts again, so %s would not tick at steps of %d: use grains.Each", f.name, size, item, step)
 			step = size
 		}
 	}
+
 	switch {
 	case from == "*" || from == "?":
-		if to.open, to.star = true, to.star || step == 1; ranged {
+		to.open = true
+		to.star = to.star || step == 1
+		if ranged {
 			s.Doubt = fmt.Sprintf("the %s %s would mean %s: begin the range with a number", f.name, span, from)
 		}
 	case ranged:
 		low, high, err = s.readRange(f, from, until)
 	case stepped:
 		low, err = s.readValue(f, from)
-		low, to.open = low%(f.last+1), true
+		low = low % (f.last + 1)
+		to.open = true
 	default:
 		low, err = s.readValue(f, from)
 		high = low
 	}
+
 	for n := low; err == nil && n <= high; n += step {
 		to.set |= 1 << (n % (f.last + 1)) // lateSunday is 0
 	}
+
 	return err
 }
 
 func (s *Schedule) readRange(f *field, from, until string) (low, high int, err error) {
-	if low, err = s.readValue(f, from); err != nil {
+	low, err = s.readValue(f, from)
+	if err != nil {
 		return 0, 0, err
 	}
-	if high, err = s.readValue(f, until); err != nil || low <= high {
+
+	high, err = s.readValue(f, until)
+	if err != nil || low <= high {
 		return low, high, err
 	}
+
 	switch {
 	case f == &weekday && low == lateSunday:
 		return 0, high, nil
@@ -225,6 +258,7 @@ func (s *Schedule) readRange(f *field, from, until string) (low, high int, err e
 		s.Recent = "Sunday at the end of a range"
 		return low, lateSunday, nil
 	}
+
 	return 0, 0, fmt.Errorf("runs backwards: write %d-%d,%d-%d", low, f.last, f.first, high)
 }
 
@@ -236,10 +270,12 @@ func (s *Schedule) readValue(f *field, text string) (int, error) {
 		}
 		return f.first + i, nil
 	}
+
 	last := f.last
 	if f == &weekday {
 		last = lateSunday
 	}
+
 	n, err := strconv.Atoi(text)
 	switch {
 	case err != nil && f.names != nil:
@@ -251,5 +287,6 @@ func (s *Schedule) readValue(f *field, text string) (int, error) {
 	case n > f.last:
 		s.Recent = "Sunday as 7"
 	}
+
 	return n, nil
 }

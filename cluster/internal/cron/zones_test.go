@@ -23,14 +23,17 @@ func zones(t *testing.T) (names []string) {
 		return strings.Fields(`UTC Europe/Rome Europe/Dublin America/New_York America/Santiago America/Havana America/Nuuk
 			Australia/Lord_Howe Pacific/Chatham Antarctica/Troll Africa/Casablanca Africa/Cairo Asia/Gaza Asia/Kathmandu`)
 	}
+
 	root, err := exec.Command("go", "env", "GOROOT").Output()
 	require.NoError(t, err)
 	database, err := zip.OpenReader(filepath.Join(strings.TrimSpace(string(root)), "lib", "time", "zoneinfo.zip"))
 	require.NoError(t, err)
 	defer database.Close()
+
 	for _, f := range database.File {
 		names = append(names, f.Name)
 	}
+
 	require.Greater(t, len(names), 500)
 	return names
 }
@@ -50,6 +53,7 @@ func watchClock(zone *time.Location, year, years int) (calendar []date) {
 		c := now.In(zone)
 		return time.Date(c.Year(), c.Month(), c.Day(), c.Hour(), c.Minute(), 0, 0, time.UTC)
 	}
+
 	for day := first; day.Year() < year+years; day = day.AddDate(0, 0, 1) {
 		d := date{day: day.Day(), weekday: int(day.Weekday())}
 		for half := range d.came {
@@ -58,15 +62,19 @@ func watchClock(zone *time.Location, year, years int) (calendar []date) {
 			}
 			d.came[half] = now
 		}
+
 		calendar = append(calendar, d)
 	}
+
 	return calendar
 }
 
 // Jobs at each half hour, daily, on each day of the week and on each day of the month, tick once for each due date.
 func TestAJobTicksOnceForEachDate(t *testing.T) {
 	t.Parallel()
-	names, ticks := zones(t), 0
+
+	names := zones(t)
+	ticks := 0
 	for _, name := range names {
 		zone, err := time.LoadLocation(name)
 		require.NoError(t, err)
@@ -78,22 +86,27 @@ func TestAJobTicksOnceForEachDate(t *testing.T) {
 				jobs[days] = append(jobs[days], d)
 			}
 		}
+
 		for days, due := range jobs {
 			for half := range 48 {
 				text := fmt.Sprintf("CRON_TZ=%s %d %d %s", name, half%2*30, half/2, days)
 				s, err := cron.Parse(text)
 				require.NoError(t, err)
+
 				at := calendar[0].came[0].Add(-time.Second)
 				for _, d := range due {
-					if at = s.Next(at); !at.Equal(d.came[half]) {
+					at = s.Next(at)
+					if !at.Equal(d.came[half]) {
 						t.Fatalf("%s ticks at %v, and is due at %v", text, at.In(zone), d.came[half].In(zone))
 					}
 				}
+
 				require.Equal(t, 2031, s.Next(at).In(zone).Year(), text)
 				ticks += len(due)
 			}
 		}
 	}
+
 	require.Equal(t, len(names)*48*3*1826, ticks)
 	t.Logf("%d ticks in %d zones", ticks, len(names))
 }
@@ -108,6 +121,7 @@ func TestTheNextTickIsTheSameFromEachMoment(t *testing.T) {
 		for _, half := range []int{0, 2, 3, 4, 5, 47} {
 			s, err := cron.Parse(fmt.Sprintf("CRON_TZ=%s %d %d * * *", name, half%2*30, half/2))
 			require.NoError(t, err)
+
 			for i, d := range calendar[1:] {
 				for at := calendar[i].came[half]; at.Before(d.came[half]); at = at.Add(30 * time.Minute) {
 					if got := s.Next(at); !got.Equal(d.came[half]) {

@@ -15,17 +15,21 @@ func (s *Store) DropEvents(ctx context.Context, topic wire.ID, upTo uint64) erro
 	if err := s.catchUp(ctx); err != nil {
 		return err
 	}
+
 	var ids []string
 	s.lock()
+
 	for id, l := range s.byID {
 		if l.Position <= upTo && l.isOf(topic) {
 			ids = append(ids, id)
 		}
 	}
 	s.mu.Unlock()
+
 	if len(ids) == 0 {
 		return nil
 	}
+
 	_, err := s.Drop(ctx, ids)
 	return err
 }
@@ -38,6 +42,7 @@ func (l *letter) isOf(topic wire.ID) (is bool) {
 	case l.Number == wire.DeliverNumber || l.Grain.Kind() == l.Stream:
 		return l.Grain.Key() == topic.Key()
 	}
+
 	const topicField = 1                                  // of a wire.Redelivery: a grain may subscribe to any key
 	_ = wire.EachField(l.Args, func(f wire.Field) error { // what cannot be read is of no topic
 		if f.Number == topicField {
@@ -46,5 +51,6 @@ func (l *letter) isOf(topic wire.ID) (is bool) {
 		}
 		return nil
 	})
+
 	return is
 }

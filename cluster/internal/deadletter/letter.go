@@ -120,6 +120,7 @@ func Wants(b wire.Background) (commit.StateKey, func(value []byte) bool) {
 	if b.Keeper.Kind() != recordsKind {
 		return commit.StateKey{}, nil
 	}
+
 	return commit.StateKey{Grain: b.Keeper, State: wire.PlaceState}, func(value []byte) bool {
 		l, _ := decode(value)
 		return l != nil && l.retry == b.ID

@@ -39,19 +39,23 @@ func (s *Store) run() {
 func (s *Store) begin() {
 	s.lock()
 	defer s.mu.Unlock()
+
 	first := map[wire.ID]*letter{}
 	for l := range s.toRetry {
 		if s.retrying[l.Grain] {
 			continue
 		}
+
 		if other := first[l.Grain]; other == nil || l.compare(other) < 0 {
 			first[l.Grain] = l
 		}
 	}
+
 	for grain, l := range first {
 		if len(s.retrying) >= atOnce || !s.Holds(grain) {
 			continue
 		}
+
 		s.retrying[grain] = true
 		s.running.Go(func() {
 			s.retry(l)
@@ -72,9 +76,12 @@ func (s *Store) retry(l *letter) {
 		backoff.Sleep(s.life, pause)
 		return
 	}
+
 	if failure != nil {
-		s.Logger.Warn("the retry of a dead letter has failed", slog.String("id", l.id), slog.String("grain", l.Grain.String()), slog.String("method", l.Method), slog.Any("error", failure))
+		s.Logger.Warn("the retry of a dead letter has failed", slog.String("id", l.id),
+			slog.String("grain", l.Grain.String()), slog.String("method", l.Method), slog.Any("error", failure))
 	}
+
 	for {
 		err := s.change(s.life, l.id, func(now letter) []byte {
 			switch {
@@ -83,10 +90,13 @@ func (s *Store) retry(l *letter) {
 			case failure == nil:
 				return []byte(vacant)
 			}
+
 			now.retry, now.Tries, now.Error = 0, now.Tries+1, failure.Error()
 			return now.encode()
 		})
-		if s.noting.Note(err); err == nil || !backoff.Sleep(s.life, pause) {
+
+		s.noting.Note(err)
+		if err == nil || !backoff.Sleep(s.life, pause) {
 			return
 		}
 	}
@@ -99,9 +109,11 @@ func (s *Store) deliver(l *letter) error {
 	if k := s.Kinds[l.Grain.Kind()].Grain(); k != nil {
 		h = k.Method(l.Number)
 	}
+
 	if h == nil {
 		return fmt.Errorf("the build of the grain's silo lacks the method %s: restore it, or finish the upgrade", l.Method)
 	}
+
 	try := wire.Background{Timeout: cmp.Or(wire.LimitsOf(h).Timeout, l.Timeout), Keeper: keyOf(l.record).Grain, ID: l.retry}
 	return l.Deliver(s.life, wire.InBackground(s.Engine, try, func() error {
 		if !s.Holds(l.Grain) {

@@ -54,7 +54,10 @@ type Writer interface {
 // Amount measures letters.
 type Amount struct{ Letters, Bytes int }
 
-func (a *Amount) add(l *letter, sign int) { a.Letters, a.Bytes = a.Letters+sign, a.Bytes+sign*l.size }
+func (a *Amount) add(l *letter, sign int) {
+	a.Letters = a.Letters + sign
+	a.Bytes = a.Bytes + sign*l.size
+}
 
 const (
 	// ticksPerGrain bounds the letters of one reminder. One that fails each second would else take the room of all others.
@@ -110,13 +113,16 @@ func Open(c Config) *Store {
 	if c.Room == (Amount{}) {
 		c.Room = Amount{16 << 10, 64 << 20}
 	}
+
 	s := &Store{
 		Config: c, changed: make(chan struct{}, 1), writing: make(chan struct{}, 1), news: map[int]struct{}{}, doubted: map[int]struct{}{}, restored: true,
 		byID: map[string]*letter{}, methods: map[method]*Amount{}, ticks: map[reminder]int{}, toRetry: map[*letter]struct{}{}, retrying: map[wire.ID]bool{},
 	}
+
 	s.life, s.end = context.WithCancel(context.Background())
 	s.unwatch = []func(){c.Ledger.WatchWrites(s.written), c.Views.Subscribe(func(*view.Table) { s.wake() })}
 	s.running.Go(s.run)
+
 	return s
 }
 
@@ -125,6 +131,7 @@ func (s *Store) Stop(context.Context) error {
 	for _, unwatch := range s.unwatch {
 		unwatch()
 	}
+
 	s.end()
 	s.running.Wait()
 	return nil
@@ -146,6 +153,7 @@ func (s *Store) written(writes []commit.Write) {
 		s.newsMu.Unlock()
 		s.wake()
 	}
+
 	for i := range writes {
 		if key := &writes[i].Key; key.State == wire.PlaceState && key.Grain.Kind() == recordsKind {
 			n, _ := strconv.Atoi(key.Grain.Key())
@@ -161,9 +169,12 @@ func (s *Store) written(writes []commit.Write) {
 func (s *Store) lock() {
 	s.mu.Lock()
 	s.newsMu.Lock()
-	news, restored := s.news, s.restored
-	s.news, s.restored = map[int]struct{}{}, false
+	news := s.news
+	restored := s.restored
+	s.news = map[int]struct{}{}
+	s.restored = false
 	s.newsMu.Unlock()
+
 	for n := 0; restored; n++ {
 		version, value, there := s.Ledger.Get(keyOf(n))
 		if !there && n >= len(s.records) {
@@ -171,6 +182,7 @@ func (s *Store) lock() {
 		}
 		s.set(n, version, value)
 	}
+
 	for n := range news {
 		version, value, _ := s.Ledger.Get(keyOf(n))
 		s.set(n, version, value)
@@ -182,6 +194,7 @@ func (s *Store) set(n int, version commit.Attempt, value []byte) {
 	for len(s.records) <= n {
 		s.records = append(s.records, record{})
 	}
+
 	if old := s.records[n].letter; old != nil {
 		s.count(old, -1)
 		delete(s.toRetry, old)
@@ -189,13 +202,18 @@ func (s *Store) set(n int, version commit.Attempt, value []byte) {
 			delete(s.byID, old.id)
 		}
 	}
+
 	l, err := decode(value)
-	if s.records[n] = (record{version, l}); l == nil {
+	s.records[n] = (record{version, l})
+	if l == nil {
 		return
 	}
-	if l.record = n; err != nil { // it stays, and can be dropped
+
+	l.record = n
+	if err != nil { // it stays, and can be dropped
 		l.id, l.retry, l.Error = "record-"+strconv.Itoa(n), 0, "this build cannot read the letter: "+err.Error()
 	}
+
 	s.byID[l.id] = l
 	s.count(l, 1)
 	if l.retry != 0 {
@@ -204,14 +222,17 @@ func (s *Store) set(n int, version commit.Attempt, value []byte) {
 }
 
 func (s *Store) count(l *letter, sign int) {
-	m, r := l.method(), reminder{l.Grain, l.Method}
+	m := l.method()
+	r := reminder{l.Grain, l.Method}
 	if s.methods[m] == nil {
 		s.methods[m] = &Amount{}
 	}
+
 	s.total.add(l, sign)
 	s.methods[m].add(l, sign)
 	if l.Source == wire.FromTick {
-		if s.ticks[r] += sign; s.ticks[r] == 0 {
+		s.ticks[r] += sign
+		if s.ticks[r] == 0 {
 			delete(s.ticks, r)
 		}
 	}
@@ -232,10 +253,12 @@ func (s *Store) hasRoom(m method) bool {
 func (s *Store) swap(ctx context.Context, choose func() (n int, value []byte, err error)) error {
 	ctx, cancel := link.Bounded(ctx)
 	defer cancel()
+
 	if err := s.beginWriting(ctx); err != nil {
 		return err
 	}
 	defer s.endWriting()
+
 	for {
 		s.lock()
 		n, value, err := choose()
@@ -245,9 +268,11 @@ func (s *Store) swap(ctx context.Context, choose func() (n int, value []byte, er
 			reads = append(reads, s.read(0)) // for Fence
 		}
 		s.mu.Unlock()
+
 		if value == nil {
 			return err
 		}
+
 		version, err := s.Blocks.Write(ctx, reads, []commit.Write{{Key: read.Key, Value: value}})
 		if err == nil {
 			delete(s.doubted, n)
@@ -256,13 +281,16 @@ func (s *Store) swap(ctx context.Context, choose func() (n int, value []byte, er
 				s.set(n, version, value)
 			}
 			s.mu.Unlock()
+
 			s.wake()
 			return nil
 		}
+
 		if !errors.Is(err, host.ErrStale) {
 			s.doubted[n] = struct{}{}
 			return fmt.Errorf("writing a dead letter: %w", err)
 		}
+
 		if err := s.catchUp(ctx); err != nil {
 			return err
 		}
@@ -296,12 +324,14 @@ func (s *Store) Settle(ctx context.Context) error {
 		return err
 	}
 	defer s.endWriting()
+
 	for n := range s.doubted {
 		if err := s.Blocks.Swap(ctx, keyOf(n), unchanged); err != nil {
 			return fmt.Errorf("settling a dead letter: %w", err)
 		}
 		delete(s.doubted, n)
 	}
+
 	return nil
 }
 
@@ -328,9 +358,11 @@ func unchanged(stored []byte) ([]byte, error) {
 func (s *Store) catchUp(ctx context.Context) error {
 	ctx, cancel := link.Bounded(ctx)
 	defer cancel()
+
 	if err := s.CatchUp(ctx); err != nil {
 		return fmt.Errorf("dead letters require a majority of the silos: %w", err)
 	}
+
 	return nil
 }
 
@@ -347,10 +379,12 @@ func (s *Store) Keep(ctx context.Context, given wire.Letter) error {
 		case !s.hasRoom(l.method()), l.Source == wire.FromTick && s.ticks[reminder{l.Grain, l.Method}] >= ticksPerGrain:
 			return 0, nil, wire.ErrNoRoom
 		}
+
 		n := slices.IndexFunc(s.records, func(r record) bool { return r.letter == nil })
 		if n < 0 {
 			n = len(s.records)
 		}
+
 		return n, l.encode(), nil
 	})
 }
@@ -367,11 +401,13 @@ func (s *Store) Of(grains []wire.ID) (calls, others []string) {
 	s.lock()
 	all := maps.Clone(s.byID)
 	s.mu.Unlock()
+
 	keepers := map[string][]wire.ID{}
 	for _, id := range grains {
 		hash, _ := callKey(wire.WithPost(context.Background(), id, wire.Reminder{}))
 		keepers[hash] = append(keepers[hash], id)
 	}
+
 	for id, l := range all {
 		switch to := slices.Contains(grains, l.Grain); {
 		case to && l.Source == wire.FromCall, l.wasKeptBy(keepers):
@@ -380,6 +416,7 @@ func (s *Store) Of(grains []wire.ID) (calls, others []string) {
 			others = append(others, id)
 		}
 	}
+
 	return calls, others
 }
 
@@ -394,25 +431,32 @@ func (s *Store) List(ctx context.Context, q cluster.DeadLetterQuery) (cluster.De
 	if err := s.catchUp(ctx); err != nil {
 		return page, err
 	}
+
 	selected := map[string]*letter{}
 	s.lock()
+
 	for _, r := range s.records {
 		if r.letter == nil || !r.letter.matches(&q) {
 			continue
 		}
+
 		if at := r.letter.cursor(); at > q.After {
 			selected[at] = r.letter
 		}
+
 		page.Total++
 	}
 	s.mu.Unlock()
+
 	if q.Limit <= 0 {
 		q.Limit = usualPage
 	}
+
 	order := slices.Sorted(maps.Keys(selected))
 	if limit := min(q.Limit, largestPage); len(order) > limit {
 		order, page.Next = order[:limit], order[limit-1]
 	}
+
 	for _, at := range order {
 		shown := selected[at].shown()
 		if q.ID != "" {
@@ -420,6 +464,7 @@ func (s *Store) List(ctx context.Context, q cluster.DeadLetterQuery) (cluster.De
 		}
 		page.Letters = append(page.Letters, shown)
 	}
+
 	return page, nil
 }
 
@@ -444,8 +489,10 @@ func (s *Store) each(ctx context.Context, ids []string, change func(letter) []by
 	if err := s.catchUp(ctx); err != nil {
 		return nil, err
 	}
+
 	found := map[string]string{}
 	s.lock()
+
 	for _, id := range ids {
 		if l := s.byID[id]; l != nil {
 			found[l.cursor()] = id
@@ -454,11 +501,13 @@ func (s *Store) each(ctx context.Context, ids []string, change func(letter) []by
 		}
 	}
 	s.mu.Unlock()
+
 	for _, at := range slices.Sorted(maps.Keys(found)) {
 		if err := s.change(ctx, found[at], change); err != nil {
 			return missing, err
 		}
 	}
+
 	return missing, nil
 }
 
@@ -473,18 +522,27 @@ func (s *Store) change(ctx context.Context, id string, change func(letter) []byt
 
 // Examine reports the letters.
 func (s *Store) Examine(f *wire.Findings) {
-	s.noting.Report(f, wire.Trouble{Area: wire.AreaDeadLetter, Name: "retries", What: "the result of a retry cannot be stored", Next: "Check that a majority of the silos is up"})
+	s.noting.Report(f, wire.Trouble{
+		Area: wire.AreaDeadLetter,
+		Name: "retries",
+		What: "the result of a retry cannot be stored",
+		Next: "Check that a majority of the silos is up",
+	})
+
 	if !s.Reports() {
 		return
 	}
+
 	s.lock()
 	defer s.mu.Unlock()
+
 	oldest := map[method]*letter{}
 	for _, r := range s.records {
 		if l := r.letter; l != nil && (oldest[l.method()] == nil || l.givenUp.Before(oldest[l.method()].givenUp)) {
 			oldest[l.method()] = l
 		}
 	}
+
 	for m, amount := range s.methods {
 		name := m.kind + "." + m.name
 		f.Figure("martinelli_dead_letters", "Events, durable calls and ticks that were given up. One silo reports those of the whole cluster.",
@@ -493,14 +551,17 @@ func (s *Store) Examine(f *wire.Findings) {
 		if l == nil {
 			continue
 		}
+
 		t := wire.Trouble{
 			Area: wire.AreaDeadLetter, Name: name, What: m.source + "s were given up", Count: amount.Letters, Since: l.givenUp,
 			Next:  "List them with siloctl dead-letters, fix the cause, and run siloctl dead-letters retry",
 			Cause: l.Grain.String() + ": " + l.Error,
 		}
+
 		if !s.hasRoom(m) {
 			t.What += ", and there is no room for more"
 		}
+
 		f.Trouble(t)
 	}
 }

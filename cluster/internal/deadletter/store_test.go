@@ -28,6 +28,7 @@ func (d *delaying) Write(_ context.Context, reads []commit.Read, writes []commit
 		d.first = decision
 		return decision.Attempt, &wire.InDoubt{}
 	}
+
 	return decision.Attempt, d.decide(decision)
 }
 
@@ -37,6 +38,7 @@ func (d *delaying) Swap(ctx context.Context, key commit.StateKey, change func([]
 	if err == nil {
 		_, err = d.Write(ctx, []commit.Read{{Key: key, Version: version}}, []commit.Write{{Key: key, Value: value}})
 	}
+
 	return err
 }
 
@@ -55,13 +57,16 @@ func TestALetterInDoubtIsSettled(t *testing.T) {
 		s := Open(Config{Ledger: ledger.Ledger, Blocks: ledger, Views: &view.Holder{}, Leased: func() bool { return true }})
 		letter := wire.Letter{Source: wire.FromStream, Grain: wire.NewID("kind", "key"), Method: "Take"}
 		require.Error(t, s.Keep(t.Context(), letter))
+
 		if arrivesBefore {
 			require.NoError(t, ledger.decide(ledger.first))
 		}
+
 		require.NoError(t, s.Settle(t.Context()))
 		if !arrivesBefore {
 			require.ErrorIs(t, ledger.decide(ledger.first), host.ErrStale)
 		}
+
 		require.Equal(t, arrivesBefore, s.Has(letter))
 		require.NoError(t, s.Stop(t.Context()))
 	}
@@ -71,17 +76,26 @@ func TestALetterInDoubtIsSettled(t *testing.T) {
 func TestARemovedSiloKeepsNoLetterAfterADeletion(t *testing.T) {
 	t.Parallel()
 	for earlier := range 3 {
-		ledger, leased := &delaying{Ledger: commit.NewLedger(commit.Config{})}, true
+		ledger := &delaying{Ledger: commit.NewLedger(commit.Config{})}
+		leased := true
+
 		for n := range earlier {
-			attempt, key := commit.Attempt{ID: commit.ID{Client: 1, Seq: uint64(10 + n)}, N: 1}, keyOf(n)
+			attempt := commit.Attempt{ID: commit.ID{Client: 1, Seq: uint64(10 + n)}, N: 1}
+			key := keyOf(n)
 			value := (&letter{id: strconv.Itoa(n)}).encode()
-			require.NoError(t, ledger.decide(commit.Decision{Attempt: attempt, Reads: []commit.Read{{Key: key}}, Writes: []commit.Write{{Key: key, Value: value}}}))
+			require.NoError(t, ledger.decide(commit.Decision{
+				Attempt: attempt,
+				Reads:   []commit.Read{{Key: key}},
+				Writes:  []commit.Write{{Key: key, Value: value}},
+			}))
 		}
+
 		config := Config{Ledger: ledger.Ledger, Blocks: ledger, Views: &view.Holder{}, Leased: func() bool { return leased }}
 		config.CatchUp = func(context.Context) error { return nil }
 		removed, other := Open(config), Open(config)
 		late := wire.Letter{Source: wire.FromStream, Grain: wire.NewID("kind", "key"), Method: "Take"}
 		require.Error(t, removed.Keep(t.Context(), late))
+
 		leased = false
 		require.NoError(t, other.DropEvents(t.Context(), late.Grain, 1))
 		require.ErrorIs(t, ledger.decide(ledger.first), host.ErrStale)

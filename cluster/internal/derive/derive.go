@@ -91,15 +91,19 @@ func New(c Config) (*Host, error) {
 	if c.Node == nil || c.Follow == nil || c.NotHeld == nil {
 		return nil, errors.New("derive: set Config.Node, Config.Follow and Config.NotHeld")
 	}
+
 	if c.Failed == nil {
 		c.Failed = func(string, string, error) {}
 	}
+
 	h := &Host{config: c, sources: c.Node, views: map[string]*view{}, bySource: map[wire.ID][]*view{}}
-	h.locals, h.listeners = map[string]*localView{}, map[string][]func(wire.ID){}
+	h.locals = map[string]*localView{}
+	h.listeners = map[string][]func(wire.ID){}
 	h.scheduler = newScheduler(h)
 	if len(h.scheduler.processes) > 0 && c.Kinds[record.Name].Variable() == nil {
 		return nil, fmt.Errorf("derive: processes need %s: %w: add record.Kind() to Config.Kinds", record.Name, wire.ErrNoSuchKind)
 	}
+
 	h.life, h.end = context.WithCancel(context.Background())
 	h.scheduler.start()
 	return h, nil
@@ -122,6 +126,7 @@ func (h *Host) Follow(ctx context.Context, node string) (wire.Followed, error) {
 	if _, group := wire.SplitGroup(wire.Following(ctx, node)); group != nil && h.families == nil { // the device may lack the others
 		return h.config.Follow(ctx, node)
 	}
+
 	v, err := h.viewOf(node)
 	if err != nil {
 		return nil, err
@@ -129,15 +134,18 @@ func (h *Host) Follow(ctx context.Context, node string) (wire.Followed, error) {
 	if v == nil {
 		return h.config.Follow(ctx, node)
 	}
+
 	if q := wire.QueryOf(ctx); q != nil {
 		if answered, err := v.page(q); answered {
 			return nil, err
 		}
 		return h.config.Follow(ctx, node)
 	}
+
 	if err := v.refresh(ctx); err != nil {
 		return nil, err
 	}
+
 	return v, nil
 }
 
@@ -145,13 +153,16 @@ func (h *Host) Follow(ctx context.Context, node string) (wire.Followed, error) {
 func (h *Host) viewOf(node string) (*view, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	if v, known := h.views[node]; known {
 		return v, nil
 	}
+
 	kind, err := follow.KindOf(h.config.Kinds, node)
 	if err != nil {
 		return nil, err
 	}
+
 	var v *view
 	if p := planOf(h.config.Kinds, node, h.families != nil); p != nil {
 		v = newView(h, kind, p)
@@ -159,6 +170,7 @@ func (h *Host) viewOf(node string) (*view, error) {
 			h.bySource[source] = append(h.bySource[source], v)
 		}
 	}
+
 	h.views[node] = v
 	return v, nil
 }
@@ -178,6 +190,7 @@ func (h *Host) VariableChanged(id wire.ID) {
 	for _, changed := range h.listeners[id.Kind()] {
 		changed(id)
 	}
+
 	// A source is listed under its kind alone, also if it is a family.
 	views := h.bySource[wire.NewID(id.Kind(), "")]
 	for _, v := range views {
@@ -186,11 +199,13 @@ func (h *Host) VariableChanged(id wire.ID) {
 		}
 	}
 	h.mu.Unlock()
+
 	var names []string
 	for _, v := range views {
 		v.watchers.Wake()
 		names = append(names, v.plan.node.Name)
 	}
+
 	h.scheduler.variableChanged(id, names)
 }
 
@@ -198,6 +213,7 @@ func (h *Host) VariableChanged(id wire.ID) {
 func (h *Host) HoldingChanged() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	for _, v := range h.views {
 		if v != nil {
 			v.watchers.Wake()
@@ -211,9 +227,11 @@ func (h *Host) ViewChanged(node string) {
 		h.scheduler.viewChanged(view)
 		return
 	}
+
 	h.mu.Lock()
 	v := h.views[node]
 	h.mu.Unlock()
+
 	if v != nil {
 		// A view that is computed here does not use the followed copy.
 		if v.computed.Load() {
@@ -221,6 +239,7 @@ func (h *Host) ViewChanged(node string) {
 		}
 		v.watchers.Wake()
 	}
+
 	h.scheduler.viewChanged(node)
 }
 

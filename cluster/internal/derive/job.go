@@ -109,21 +109,25 @@ func (s *scheduler) depend(j *job, d dependency, always bool) {
 
 func (s *scheduler) forgetReads(j *job) {
 	for d := range j.reads {
-		if delete(s.readers[d], j); len(s.readers[d]) == 0 {
+		delete(s.readers[d], j)
+		if len(s.readers[d]) == 0 {
 			delete(s.readers, d)
 		}
 	}
+
 	clear(j.reads)
 }
 
 func (s *scheduler) needs(id wire.ID) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	for j := range s.readers[dependency{id, onVariable}] {
 		if j.p.kind.Of != id.Kind() || j.key != id.Key() {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -132,6 +136,7 @@ func (s *scheduler) needs(id wire.ID) bool {
 func (s *scheduler) variableChanged(id wire.ID, views []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	t := s.running
 	// t.writes is the variable that the present run is writing, and t.heard says that the node has reported that write.
 	if t == nil || t.writes != id {
@@ -140,7 +145,8 @@ func (s *scheduler) variableChanged(id wire.ID, views []string) {
 		// Only one of the changes is the run's own, and nobody knows which.
 		s.changed(id, views, t.depth+1)
 	} else {
-		t.heard, t.echoes[id] = true, views
+		t.heard = true
+		t.echoes[id] = views
 		s.outdate(views)
 	}
 }
@@ -151,6 +157,7 @@ func (s *scheduler) changed(id wire.ID, views []string, depth int) {
 		s.unsure[id] = struct{}{}
 		s.wake()
 	}
+
 	for _, d := range []dependency{{id, onVariable}, {wire.NewID(id.Kind(), ""), onKeys}} {
 		for j := range s.readers[d] {
 			// The job runs again even while the node is settled if the variable is a real input, if the job may have waited
@@ -163,6 +170,7 @@ func (s *scheduler) changed(id wire.ID, views []string, depth int) {
 			}
 		}
 	}
+
 	for _, node := range views {
 		s.viewChangedAt(node, depth)
 	}
@@ -183,9 +191,11 @@ func (s *scheduler) viewChangedAt(node string, depth int) {
 			s.enqueue(j, depth)
 			continue
 		}
+
 		if len(j.p.dirty) == 0 {
 			s.wake()
 		}
+
 		j.add(j.p.dirty, depth)
 	}
 }

@@ -26,20 +26,24 @@ func (h *Host) FollowLocal(ctx context.Context, node string) (wire.Followed, err
 	if err != nil {
 		return nil, err
 	}
+
 	v.mu.Lock()
 	defer v.mu.Unlock()
+
 	if err := v.compute(); err != nil {
 		return nil, err
 	}
 	if q := wire.QueryOf(ctx); q != nil {
 		return nil, v.plan.named(v.network.page(q))
 	}
+
 	if key != nil && v.byKey == nil {
 		v.byKey = map[string]wire.Materialized{}
 		if err := v.index(v.all.All(), nil); err != nil {
 			return nil, err
 		}
 	}
+
 	return localRows{v, key}, nil
 }
 
@@ -50,28 +54,35 @@ func (h *Host) LocalInputs(node string) (kinds []string) {
 			kinds = append(kinds, source.Kind())
 		}
 	}
+
 	return kinds
 }
 
 func (h *Host) localViewOf(node string) (*localView, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	if v := h.locals[node]; v != nil {
 		return v, nil
 	}
+
 	kind, err := follow.KindOf(h.config.Kinds, node)
 	if err != nil {
 		return nil, err
 	}
+
 	p := planOf(h.config.Kinds, node, true)
 	if p == nil {
 		return nil, whyNotLocal(h.config.Kinds, node)
 	}
+
 	v := &localView{host: h, kind: kind, plan: p, all: kind.Materialize(), changed: map[wire.ID]struct{}{}, watchers: follow.Watchers{Of: kind}}
 	h.locals[node] = v
+
 	for _, source := range p.sources {
 		h.listeners[source.Kind()] = append(h.listeners[source.Kind()], v.variableChanged)
 	}
+
 	return v, nil
 }
 
@@ -81,12 +92,14 @@ func whyNotLocal(kinds map[string]wire.Kind, node string) error {
 	if graph == nil {
 		return fmt.Errorf("view %s: %w: add the Shared() of all packages that it is computed from to Config.Grains", node, wire.ErrNoSuchKind)
 	}
+
 	what := "a source that is no variable"
 	for _, n := range graph.Nodes() {
 		if k := kinds[n.Name].Node(); k != nil && k.Index != nil {
 			what = n.Name + ", an index of grains"
 		}
 	}
+
 	return fmt.Errorf("view %s reads %s, so a device cannot compute it. Read it from the silos: %w", node, what, wire.ErrUnsupported)
 }
 
@@ -140,15 +153,18 @@ func (v *localView) compute() error {
 	if v.host.life.Err() != nil {
 		return ErrClosed
 	}
+
 	batches, err := v.pull()
 	if err != nil {
 		v.network = nil
 		return v.plan.named(err)
 	}
+
 	change, whole, err := v.network.run(batches)
 	if err != nil || len(change) == 0 && !whole {
 		return v.plan.named(err)
 	}
+
 	var born, died any
 	if whole {
 		born, died, err = v.all.Replace([][]byte{change})
@@ -156,10 +172,12 @@ func (v *localView) compute() error {
 	} else {
 		born, died, err = v.all.Apply(change)
 	}
+
 	if err != nil {
 		v.network = nil
 		return v.plan.named(err)
 	}
+
 	v.frontier.Number++
 	v.watchers.Tell(born, died, false)
 	return v.index(born, died)
@@ -169,18 +187,22 @@ func (v *localView) compute() error {
 func (v *localView) pull() (batches [][]byte, err error) {
 	node := v.host.config.Node
 	var ids []wire.ID
+
 	// A new network pulls all that is held. So does one whose variables may have expired, which the node does not report. It
 	// also pulls those that it has had before (s.at), to find which are gone.
 	if ages := node.Ages(); v.network == nil || ages != v.ages {
-		if v.ages = ages; v.network == nil {
+		v.ages = ages
+		if v.network == nil {
 			v.network = newNetwork(v.plan, v.host.config.Kinds)
 		}
+
 		for _, s := range v.network.sources {
 			for _, key := range slices.AppendSeq(node.Held(s.id.Kind()), maps.Keys(s.at)) {
 				ids = append(ids, wire.NewID(s.id.Kind(), key))
 			}
 		}
 	}
+
 	node.Still(func(from Puller) {
 		// The node reports changes under its lock, so none is missing here.
 		v.host.mu.Lock()
@@ -189,13 +211,16 @@ func (v *localView) pull() (batches [][]byte, err error) {
 			v.changed = map[wire.ID]struct{}{}
 		}
 		v.host.mu.Unlock()
+
 		batches = make([][]byte, len(v.network.sources))
 		for i, s := range v.network.sources {
-			if batches[i], err = s.pullHeld(from, ids); err != nil {
+			batches[i], err = s.pullHeld(from, ids)
+			if err != nil {
 				return
 			}
 		}
 	})
+
 	return batches, err
 }
 
@@ -206,19 +231,24 @@ func (s *source) pullHeld(from Puller, ids []wire.ID) ([]byte, error) {
 		if id.Kind() != s.id.Kind() {
 			continue
 		}
+
 		batches, held, err := s.pull(from, id, nil)
 		if held && err == nil {
 			all = append(all, batches...)
 			continue
 		}
+
 		delete(s.at, id.Key())
+
 		// If even an empty state is refused, the key is none of the family's type. Silos leave such a variable out too.
 		gone, refused := s.feed.Replace(id.Key(), s.lattice.New().State())
 		if err != nil && refused == nil {
 			return nil, fmt.Errorf("source %s: %w", id, err)
 		}
+
 		all = append(all, gone)
 	}
+
 	return follow.Sum(all)
 }
 
@@ -227,25 +257,30 @@ func (v *localView) index(born, died any) error {
 	if v.byKey == nil {
 		return nil
 	}
+
 	changes := map[string][]flow.Weighted[string]{}
 	for _, item := range follow.Weigh(follow.Weigh(nil, v.kind, died, -1), v.kind, born, +1) {
 		key := string(wire.KeyOfEntry([]byte(item.Elem)))
 		changes[key] = append(changes[key], item)
 	}
+
 	for key, items := range changes {
 		rows := v.byKey[key]
 		if rows == nil {
 			rows = v.kind.Materialize()
 			v.byKey[key] = rows
 		}
+
 		if _, _, err := rows.Apply(flow.AppendBatch(nil, items, follow.Opaque)); err != nil {
 			v.byKey = nil
 			return v.plan.named(err)
 		}
+
 		if rows.Typed().(*flow.Materialized[any]).Len() == 0 {
 			delete(v.byKey, key)
 		}
 	}
+
 	return nil
 }
 
@@ -263,6 +298,7 @@ func (r localRows) copy() wire.Materialized {
 	if rows := r.byKey[string(r.key)]; rows != nil {
 		return rows
 	}
+
 	return r.kind.Materialize()
 }
 
@@ -283,7 +319,8 @@ func (r localRows) Frontier() wire.Frontier {
 // Watch implements wire.Followed. After the first change it tells those of all keys.
 func (r localRows) Watch(ctx context.Context, changed func(born, died any, reset bool) bool) error {
 	r.mu.Lock()
-	first, w := r.copy().All(), r.watchers.Add()
+	first := r.copy().All()
+	w := r.watchers.Add()
 	r.mu.Unlock()
 	return w.Run(ctx, first, r.host.life.Done(), r.refresh, changed)
 }

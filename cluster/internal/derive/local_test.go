@@ -34,11 +34,16 @@ type favorite = flow.Entry[string, string]
 
 func TestLocalViewCostsWhatChanges(t *testing.T) {
 	var calls atomic.Int64
-	counted := flow.Map("counted", flow.Each(Favorites), func(e favorite) favorite { calls.Add(1); return e })
+	counted := flow.Map("counted", flow.Each(Favorites), func(e favorite) favorite {
+		calls.Add(1)
+		return e
+	})
+
 	inNode(t, viewKinds(wire.NewNode(counted, flow.EntryCodec(text, text), 1)), func(n *node) {
 		for i := range 500 {
 			n.like(fmt.Sprint(i), "a")
 		}
+
 		rows := dataflow.In(n.local(), counted, "7")
 		n.shows(rows, "a")
 		calls.Store(0)
@@ -61,21 +66,26 @@ func TestLocalViewShowsAGroupWhole(t *testing.T) {
 		n.like("done")
 		seen := n.watch(dataflow.On(n.local(), Liked))
 		require.Equal(n, "+[card]-[]", seen())
-		todoID, doneID := wire.NewID(Favorites.Name, "todo"), wire.NewID(Favorites.Name, "done")
+
+		todoID := wire.NewID(Favorites.Name, "todo")
+		doneID := wire.NewID(Favorites.Name, "done")
 		move := func() {
 			todo, done := n.kept(todoID), n.kept(doneID)
 			todo.shown, done.shown, todo.trail, done.trail = done.shown, todo.shown, 2, 2
 			n.host.VariableChanged(todoID)
 			n.host.VariableChanged(doneID)
 		}
+
 		n.do(func() {
 			n.beforePull = move
 			n.host.VariableChanged(todoID)
 		})
+
 		require.Empty(n, seen(), "the card was always in one of the two")
 		require.Nil(n, n.beforePull)
 		n.release(doneID)
 		require.Equal(n, "+[]-[card]", seen())
+
 		n.host.Close()
 		require.Equal(n, derive.ErrClosed.Error(), seen())
 	})
@@ -100,6 +110,7 @@ func TestLocalViewRecoversFromAPanic(t *testing.T) {
 		shown := dataflow.On(n.local(), Shown)
 		_, err := shown.Len(n.Context())
 		require.ErrorAs(n, err, new(*wire.OperatorError))
+
 		n.change(Ads.On(n.place()), nil, []string{"bad"})
 		n.shows(shown, "a")
 		n.release(paidID)

@@ -32,10 +32,13 @@ func planOf(kinds map[string]wire.Kind, node string, families bool) *plan {
 	if p.graph == nil {
 		return nil
 	}
+
 	for _, n := range p.graph.Nodes() {
-		if p.node = n; len(n.Inputs) > 0 { // p.node ends as the last node, which is the view. Only sources have no inputs.
+		p.node = n
+		if len(n.Inputs) > 0 { // p.node ends as the last node, which is the view. Only sources have no inputs.
 			continue
 		}
+
 		v := kinds[n.Source].Variable()
 		if v == nil || v.Family && !families || v.NewFeed == nil {
 			return nil
@@ -43,8 +46,10 @@ func planOf(kinds map[string]wire.Kind, node string, families bool) *plan {
 		if _, ok := v.NewFeed().(flow.ReplacingFeed); !ok {
 			return nil
 		}
+
 		p.sources = append(p.sources, wire.NewID(n.Source, ""))
 	}
+
 	return p
 }
 
@@ -78,8 +83,15 @@ func newNetwork(p *plan, kinds map[string]wire.Kind) *network {
 	n := &network{plan: p}
 	for _, id := range p.sources {
 		v := kinds[id.Kind()].Variable()
-		n.sources = append(n.sources, &source{id: id, family: v.Family, at: map[string]*wire.Tail{}, lattice: v.Lattice, feed: v.NewFeed().(flow.ReplacingFeed)})
+		n.sources = append(n.sources, &source{
+			id:      id,
+			family:  v.Family,
+			at:      map[string]*wire.Tail{},
+			lattice: v.Lattice,
+			feed:    v.NewFeed().(flow.ReplacingFeed),
+		})
 	}
+
 	return n
 }
 
@@ -93,13 +105,17 @@ func (n *network) begin(h *Host) (members []wire.ID, held bool) {
 			}
 			continue
 		}
-		if s.whole = h.families.Whole(kind); s.whole == 0 {
+
+		s.whole = h.families.Whole(kind)
+		if s.whole == 0 {
 			return nil, false
 		}
+
 		for _, key := range h.sources.Held(kind) {
 			members = append(members, wire.NewID(kind, key))
 		}
 	}
+
 	return members, true
 }
 
@@ -110,6 +126,7 @@ func (n *network) interrupted(f Families) bool {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -121,23 +138,29 @@ func (n *network) pull(from Puller, changed []wire.ID) (batches [][]byte, held b
 		if !s.family {
 			ids = []wire.ID{s.id}
 		}
+
 		var parts [][]byte
 		for _, id := range ids {
 			if id.Kind() != s.id.Kind() {
 				continue
 			}
-			if parts, held, err = s.pull(from, id, parts); err != nil {
+
+			parts, held, err = s.pull(from, id, parts)
+			if err != nil {
 				return nil, true, fmt.Errorf("source %s: %w", id, err)
 			} else if !held {
 				return nil, false, nil
 			}
 		}
+
 		batch, err := follow.Sum(parts)
 		if err != nil {
 			return nil, true, fmt.Errorf("source %s: %w", s.id, err)
 		}
+
 		batches = append(batches, batch)
 	}
+
 	return batches, true, nil
 }
 
@@ -148,11 +171,17 @@ func (s *source) pull(from Puller, id wire.ID, batches [][]byte) (_ [][]byte, he
 		at = &wire.Tail{}
 		s.at[id.Key()] = at
 	}
+
 	state, held := from.Pull(id, at)
-	novelties, reset := at.Novelties, at.Reset
-	if at.Novelties, at.Reset = nil, false; !held {
+	novelties := at.Novelties
+	reset := at.Reset
+	at.Novelties = nil
+	at.Reset = false
+
+	if !held {
 		return nil, false, nil
 	}
+
 	if reset {
 		if len(state) == 0 {
 			state = s.lattice.New().State()
@@ -160,6 +189,7 @@ func (s *source) pull(from Puller, id wire.ID, batches [][]byte) (_ [][]byte, he
 		batch, err := s.feed.Replace(id.Key(), state)
 		return append(batches, batch), true, err
 	}
+
 	for _, delta := range novelties {
 		batch, err := s.feed.Join(id.Key(), delta)
 		if err != nil {
@@ -167,6 +197,7 @@ func (s *source) pull(from Puller, id wire.ID, batches [][]byte) (_ [][]byte, he
 		}
 		batches = append(batches, batch)
 	}
+
 	return batches, true, nil
 }
 
@@ -176,26 +207,35 @@ func (n *network) run(batches [][]byte) (change []byte, whole bool, err error) {
 	if !slices.ContainsFunc(batches, func(b []byte) bool { return len(b) > 0 }) && (n.running != nil || n.failure != nil) {
 		return nil, false, n.failure
 	}
+
 	defer func() {
 		if p := recover(); p != nil {
 			err = follow.Panicked(n.plan.node, p)
 		}
-		if n.failure = err; err != nil {
+
+		n.failure = err
+		if err != nil {
 			n.running = nil
 		}
 	}()
-	if whole = n.running == nil; whole {
-		if n.running, err = n.plan.graph.NewNetwork(); err != nil {
+
+	whole = n.running == nil
+	if whole {
+		n.running, err = n.plan.graph.NewNetwork()
+		if err != nil {
 			return nil, false, err
 		}
+
 		for i, s := range n.sources {
 			// New operators need all elements. The first pull has them. After a failure the feed's snapshot has them, with
 			// the changes of this pull. Without a limit (0), a snapshot is one batch.
-			if s.number = 0; n.failure != nil {
+			s.number = 0
+			if n.failure != nil {
 				batches[i] = slices.Concat(slices.Collect(s.feed.Snapshot(0))...)
 			}
 		}
 	}
+
 	change, err = n.push(batches)
 	return change, whole, err
 }
@@ -205,21 +245,25 @@ func (n *network) push(batches [][]byte) ([]byte, error) {
 		if len(batches[i]) == 0 {
 			continue
 		}
+
 		s.number++
 		if err := n.running.Push(s.id.Kind(), s.number, batches[i]); err != nil {
 			return nil, err
 		}
 	}
+
 	fired, err := n.running.Run()
 	if err != nil {
 		return nil, err
 	}
+
 	var changes [][]byte
 	for _, f := range fired {
 		if f.Node == n.plan.node.Name {
 			changes = append(changes, f.Change.Batch)
 		}
 	}
+
 	return follow.Sum(changes)
 }
 
@@ -230,12 +274,16 @@ func (n *network) page(q *wire.Query) (err error) {
 			err = follow.Panicked(n.plan.node, p)
 		}
 	}()
-	q.Entries, q.More = nil, false
+
+	q.Entries = nil
+	q.More = false
 	q.Total, err = n.running.Node(n.plan.node.Name).Operator().Page(q.From, q.After, func(entry []byte) bool {
-		if q.More = len(q.Entries) >= max(1, q.Size); !q.More {
+		q.More = len(q.Entries) >= max(1, q.Size)
+		if !q.More {
 			q.Entries = append(q.Entries, entry)
 		}
 		return !q.More
 	})
+
 	return err
 }

@@ -64,17 +64,21 @@ func inNode(t *testing.T, kinds []wire.Kind, test func(n *node)) {
 			T: t, kinds: map[string]wire.Kind{record.Name: record.Kind()},
 			variables: map[wire.ID]*kept{}, denied: map[wire.ID]bool{}, followed: map[string]*followed{},
 		}
+
 		for _, k := range kinds {
 			n.kinds[k.Name()] = k
 		}
+
 		n.mu.Lock()
 		var err error
 		n.host, err = derive.New(derive.Config{Node: n, Kinds: n.kinds, Follow: n.mirror, NotHeld: errNotHeld, Failed: func(_, _ string, err error) {
 			n.locked(func() { n.failures = append(n.failures, err) })
 		}})
 		n.mu.Unlock()
+
 		require.NoError(t, err)
 		defer n.host.Close()
+
 		test(n)
 	})
 }
@@ -124,7 +128,8 @@ func (n *node) release(id wire.ID) { n.do(func() { n.setHeld(id, false) }) }
 
 func (n *node) set(online, waiting bool) {
 	n.do(func() {
-		n.online, n.waiting = online, waiting
+		n.online = online
+		n.waiting = waiting
 		n.host.SettledChanged()
 	})
 }
@@ -138,25 +143,31 @@ func (n *node) apply(id wire.ID, op []byte, overlay bool) error {
 	k := n.kept(id)
 	from := k.base
 	if overlay {
-		from, k.overlaid = k.shown, true
+		from = k.shown
+		k.overlaid = true
 	}
+
 	op, err := from.Prepare(time.Now().UnixNano(), op)
 	if err != nil {
 		return err
 	}
+
 	n.actors++
 	delta, _, err := n.kinds[id.Kind()].Variable().Lattice.Effect(n.actors, nil, op)
 	if err != nil || delta == nil {
 		return err
 	}
+
 	if !overlay {
 		_, _ = k.base.Join(delta)
 	}
+
 	novelty, err := k.shown.Join(delta)
 	if novelty != nil {
 		k.novelties = append(k.novelties, novelty)
 		n.host.VariableChanged(id)
 	}
+
 	return err
 }
 
@@ -174,8 +185,12 @@ func (n *node) Overlay(id wire.ID, op []byte) (err error) {
 func (n *node) DropOverlay(id wire.ID) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	k := n.kept(id)
-	k.shown, k.overlaid, k.trail, k.novelties = n.kinds[id.Kind()].Variable().Lattice.New(), false, k.trail+1, nil
+	k.shown = n.kinds[id.Kind()].Variable().Lattice.New()
+	k.overlaid = false
+	k.trail = k.trail + 1
+	k.novelties = nil
 	_, _ = k.shown.Join(k.base.State())
 	n.host.VariableChanged(id)
 }
@@ -183,6 +198,7 @@ func (n *node) DropOverlay(id wire.ID) {
 func (n *node) Read(_ context.Context, id wire.ID, use func(wire.Object)) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	switch k := n.kept(id); {
 	case n.denied[id]:
 		n.host.VariableChanged(id) // it is gone, once more
@@ -192,6 +208,7 @@ func (n *node) Read(_ context.Context, id wire.ID, use func(wire.Object)) error 
 	case !k.held:
 		n.setHeld(id, true)
 	}
+
 	use(n.kept(id).shown)
 	return nil
 }
@@ -206,11 +223,13 @@ func (n *node) Keys(_ context.Context, family string) ([]string, error) {
 func (n *node) Held(kind string) (keys []string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	for id, k := range n.variables {
 		if id.Kind() == kind && k.held {
 			keys = append(keys, id.Key())
 		}
 	}
+
 	return keys
 }
 
@@ -222,11 +241,14 @@ func (n *node) Pull(id wire.ID, at *wire.Tail) (state []byte, held bool) {
 func (n *node) Still(use func(derive.Puller)) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	if n.beforePull != nil {
 		n.beforePull()
 		n.beforePull = nil
 	}
-	if use(stillNode{n}); n.afterPull != nil {
+
+	use(stillNode{n})
+	if n.afterPull != nil {
 		n.afterPull()
 		n.afterPull = nil
 	}
@@ -240,13 +262,18 @@ func (n stillNode) Pull(id wire.ID, at *wire.Tail) (state []byte, held bool) {
 	if !k.held {
 		return nil, false
 	}
-	if at.Reset = at.Trail != k.trail; at.Reset && k.shown.Hash() != 0 {
+
+	at.Reset = at.Trail != k.trail
+	if at.Reset && k.shown.Hash() != 0 {
 		state = k.shown.State()
 	} else if !at.Reset {
 		at.Novelties = k.novelties[at.Number:]
 	}
-	at.Trail, at.Number = k.trail, uint64(len(k.novelties))
+
+	at.Trail = k.trail
+	at.Number = uint64(len(k.novelties))
 	n.pulled += len(state) + len(slices.Concat(at.Novelties...))
+
 	return state, true
 }
 
@@ -293,9 +320,11 @@ func (f *followed) Drain(w *follow.Watcher) ([]follow.Change, wire.Frontier, err
 func (n *node) mirror(_ context.Context, node string) (wire.Followed, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	if f := n.followed[node]; f != nil {
 		return f, nil
 	}
+
 	return nil, errNotHeld
 }
 
@@ -306,13 +335,16 @@ func (n *node) arrives(view flow.Node[string], elems ...string) {
 	for _, e := range elems {
 		items = append(items, flow.Weighted[string]{Elem: e, Weight: 1})
 	}
+
 	n.do(func() {
 		if n.followed[name] == nil {
 			n.followed[name] = &followed{copy: n.kinds[name].Node().Materialize()}
 		}
+
 		f := n.followed[name]
 		f.mu.Lock()
 		defer f.mu.Unlock()
+
 		born, died, err := f.copy.Replace([][]byte{flow.AppendBatch(nil, items, text)})
 		require.NoError(n, err)
 		f.watchers.Tell(born, died, false)

@@ -46,13 +46,16 @@ func inShop(t *testing.T, test func(s *shop)) {
 		if err != nil {
 			return err
 		}
+
 		all, err := Favorites.At(t, user).All(ctx)
 		if err != nil {
 			return err
 		}
+
 		own := slices.Collect(all)
 		return Recs.At(t, user).Assign(ctx, slices.Values(slices.DeleteFunc(slices.Clone(liked), func(w string) bool { return slices.Contains(own, w) })))
 	}, dataflow.Round(round))
+
 	inNode(t, viewKinds(recommend.Kind(), variable.SetKindBy(Recs, text)), func(n *node) {
 		s.node, s.favorites, s.recs = n, Favorites.At(n.place(), "alice"), Recs.At(n.place(), "alice")
 		test(s)
@@ -86,6 +89,7 @@ func TestSettledNodeHoldsWhatAProcessNeedsAndRests(t *testing.T) {
 		s.open()
 		require.Equal(s, []string{"alice"}, s.Held("recs"))
 		require.Equal(s, []string{recordID.Key()}, s.Held(record.Name))
+
 		runs := s.runs.Load()
 		for i := range 5 {
 			s.arrives(Liked, "a", fmt.Sprint(i))
@@ -95,6 +99,7 @@ func TestSettledNodeHoldsWhatAProcessNeedsAndRests(t *testing.T) {
 			pass(100 * time.Millisecond)
 			s.set(true, false)
 		}
+
 		require.Equal(s, runs, s.runs.Load())
 		s.add(s.favorites, "a")
 		require.Equal(s, runs+1, s.runs.Load(), "it may read other variables now")
@@ -116,6 +121,7 @@ func TestOfflineRunRemovesOnlyWhatTheProcessWrote(t *testing.T) {
 		runs := s.runs.Load()
 		pass(time.Hour)
 		require.Equal(s, runs, s.runs.Load())
+
 		s.shows(s.recs, "a", "b", "from a friend")
 	})
 }
@@ -136,6 +142,7 @@ func TestOverlayIsDroppedAfterAGrace(t *testing.T) {
 		s.shows(s.recs, "b")
 		pass(time.Millisecond)
 		require.False(s, s.overlaid())
+
 		s.shows(s.recs, "a", "b") // these silos never answer
 
 		s.set(false, false)
@@ -143,6 +150,7 @@ func TestOverlayIsDroppedAfterAGrace(t *testing.T) {
 		s.shows(s.recs, "b")
 		s.release(alice)
 		require.False(s, s.overlaid())
+
 		s.set(true, false)
 		require.Empty(s, s.Held("favorites"), "no run holds it again")
 	})
@@ -155,10 +163,12 @@ func TestViewsStartRunsInRounds(t *testing.T) {
 		s.set(true, true)
 		pass(time.Minute)
 		made := s.made.Load()
+
 		for i := range 20 {
 			s.arrives(Liked, fmt.Sprint(i))
 			pass(100 * time.Millisecond)
 		}
+
 		s.shows(s.recs, "0")
 		pass(round)
 		s.shows(s.recs, "19")
@@ -196,8 +206,10 @@ func TestFailuresAreReportedAndRetried(t *testing.T) {
 		case n < 9:
 			return errSour
 		}
+
 		return Ads.On(t).Add(ctx, "done")
 	})
+
 	never := func(context.Context, wire.Engine, string) error { panic("it has run") }
 	inNode(t, viewKinds(flaky.Kind(),
 		wire.NewProcess("acts", wire.ProcessKind{Acts: true, Run: never}), wire.NewProcess("stays", wire.ProcessKind{Stays: true, Run: never}),
@@ -205,6 +217,7 @@ func TestFailuresAreReportedAndRetried(t *testing.T) {
 		n.hold(adsID)
 		pass(time.Second)
 		require.EqualValues(n, 7, runs.Load())
+
 		pass(time.Minute)
 		n.shows(Ads.On(n.place()), "done")
 		require.Len(n, n.failed(), 8)
@@ -223,9 +236,11 @@ func TestProcessesThatFeedEachOtherComeToRest(t *testing.T) {
 			if err != nil {
 				return err
 			}
+
 			return to.On(t).Add(ctx, slices.Sorted(all)...)
 		}).Kind()
 	}
+
 	inNode(t, viewKinds(
 		copies("pay", func(t *dataflow.Turn) collection { return Ads.On(t) }, Paid),
 		copies("show", func(t *dataflow.Turn) collection { return dataflow.On(t, Shown) }, Ads),
@@ -248,6 +263,7 @@ func TestProcessThatNeverRestsIsStopped(t *testing.T) {
 		}
 		return Ads.On(t).Add(ctx, fmt.Sprint(size))
 	})
+
 	inNode(t, viewKinds(grow.Kind()), func(n *node) {
 		n.hold(adsID)
 		pass(time.Hour)
@@ -258,7 +274,11 @@ func TestProcessThatNeverRestsIsStopped(t *testing.T) {
 
 func TestTurnEndsWithItsRun(t *testing.T) {
 	turns := make(chan *dataflow.Turn, 1) // one: the only run
-	leak := dataflow.Process("leak", func(_ context.Context, t *dataflow.Turn) error { turns <- t; return nil })
+	leak := dataflow.Process("leak", func(_ context.Context, t *dataflow.Turn) error {
+		turns <- t
+		return nil
+	})
+
 	inNode(t, viewKinds(leak.Kind()), func(n *node) {
 		n.hold(adsID)
 		require.ErrorIs(n, Ads.On(<-turns).Add(n.Context(), "late"), wire.ErrUnsupported)

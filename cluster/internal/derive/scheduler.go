@@ -68,17 +68,21 @@ func newScheduler(h *Host) *scheduler {
 		unsure: map[wire.ID]struct{}{}, optional: map[*job]struct{}{}, paused: map[*job]struct{}{},
 		readers: map[dependency]map[*job]struct{}{}, overlays: map[wire.ID]*overlay{},
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(h.config.Kinds)) {
 		kind := h.config.Kinds[name].Process()
 		// Processes with effects outside of variables (Acts), and those whose run never ends (Stays), run only on silos.
 		if kind == nil || kind.Acts || kind.Stays {
 			continue
 		}
+
 		p := &process{name: name, kind: kind, jobs: map[string]*job{}, dirty: map[*job]struct{}{}, shared: map[string]*shared{}}
-		if s.processes = append(s.processes, p); kind.Of != "" {
+		s.processes = append(s.processes, p)
+		if kind.Of != "" {
 			s.of[kind.Of] = append(s.of[kind.Of], p)
 		}
 	}
+
 	return s
 }
 
@@ -96,6 +100,7 @@ func (s *scheduler) RunProcesses() {
 			s.runFor(p, "")
 		}
 	}
+
 	s.work.Go(s.serve)
 }
 
@@ -119,26 +124,32 @@ func (s *scheduler) serve() {
 			s.lookAt(wire.NewID(family, key))
 		}
 	}
+
 	for s.host.life.Err() == nil {
 		s.mu.Lock()
 		unsure := s.unsure
 		s.unsure = map[wire.ID]struct{}{}
 		s.mu.Unlock()
+
 		for id := range unsure {
 			s.lookAt(id)
 		}
+
 		t, expired, alarm := s.next()
 		for _, id := range expired {
 			s.node.DropOverlay(id)
 		}
+
 		if t != nil {
 			s.run(t)
 			continue
 		}
+
 		var rings <-chan time.Time
 		if !alarm.IsZero() {
 			rings = time.After(time.Until(alarm))
 		}
+
 		select {
 		case <-s.host.life.Done():
 		case <-s.woken:
@@ -153,11 +164,16 @@ func (s *scheduler) lookAt(id wire.ID) {
 	if !known {
 		at = &wire.Tail{}
 	}
+
 	_, held := s.node.Pull(id, at)
-	at.Novelties, at.Reset = nil, false
-	if s.keys[id] = at; !held {
+	at.Novelties = nil
+	at.Reset = false
+	s.keys[id] = at
+
+	if !held {
 		delete(s.keys, id)
 	}
+
 	var orphans []wire.ID
 	s.mu.Lock()
 	for _, p := range s.of[id.Kind()] {
@@ -170,6 +186,7 @@ func (s *scheduler) lookAt(id wire.ID) {
 		}
 	}
 	s.mu.Unlock()
+
 	for _, id := range orphans {
 		s.node.DropOverlay(id)
 	}
@@ -190,11 +207,13 @@ func (s *scheduler) remove(j *job) (drop []wire.ID) {
 		s.forgetOverlay(id)
 		drop = append(drop, id)
 	}
+
 	s.forgetReads(j)
 	delete(j.p.jobs, j.key)
 	delete(j.p.dirty, j)
 	delete(s.optional, j)
 	delete(s.paused, j)
+
 	return drop
 }
 
@@ -204,11 +223,13 @@ func (s *scheduler) forgetOverlay(id wire.ID) {
 		delete(j.wrote, id)
 		j.stale = true
 	}
+
 	delete(s.overlays, id)
 }
 
 func (s *scheduler) enqueue(j *job, depth int) {
-	if j.caused(depth); !j.queued {
+	j.caused(depth)
+	if !j.queued {
 		j.queued = true
 		s.queue = append(s.queue, j)
 		s.wake()
@@ -221,14 +242,18 @@ func (s *scheduler) next() (t *turn, expired []wire.ID, alarm time.Time) {
 	flipped := s.flipped
 	s.flipped = false
 	s.mu.Unlock()
-	settled, now := s.node.Settled(), time.Now()
+
+	settled := s.node.Settled()
+	now := time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if len(s.unsure) > 0 { // a run for a key that was released would hold it again
 		s.flipped = s.flipped || flipped
 		s.wake()
 		return nil, nil, alarm
 	}
+
 	// due says whether a time has come. If not, it sets the alarm to that time at the latest.
 	due := func(at time.Time) bool {
 		if at.After(now) && (alarm.IsZero() || at.Before(alarm)) {
@@ -236,20 +261,25 @@ func (s *scheduler) next() (t *turn, expired []wire.ID, alarm time.Time) {
 		}
 		return !at.After(now)
 	}
+
 	// With flipped, the node may have been unsettled since the last look, and have settled again.
 	if settled != s.settled || settled && flipped {
 		s.settle(settled, now)
 	}
+
 	if settled {
 		expired = s.expire(now, due)
 	} else if due(s.since.Add(roundsAfter)) {
 		s.startRounds(now, due)
 	}
+
 	for j := range s.optional {
-		if j.stale = true; !settled {
+		j.stale = true
+		if !settled {
 			s.enqueue(j, j.depth)
 		}
 	}
+
 	clear(s.optional)
 	for j := range s.paused {
 		if due(j.resting) {
@@ -257,36 +287,46 @@ func (s *scheduler) next() (t *turn, expired []wire.ID, alarm time.Time) {
 			s.enqueue(j, j.depth)
 		}
 	}
+
 	for t == nil && len(s.queue) > 0 {
 		j := s.queue[0]
 		s.queue[0], s.queue, j.queued = nil, s.queue[1:], false
+
 		// The job was removed while it was queued.
 		if j.p.jobs[j.key] != j {
 			continue
 		}
+
 		if j.lacking && !due(j.resting) {
 			s.paused[j] = struct{}{}
 			continue
 		}
+
 		t = s.begin(j, settled)
 	}
+
 	return t, expired, alarm
 }
 
 // settle takes a change of Node.Settled.
 func (s *scheduler) settle(settled bool, now time.Time) {
 	wasAway := !s.settled && now.Sub(s.since) >= roundsAfter
-	s.settled, s.since, s.caughtUp = settled, now, false
+	s.settled = settled
+	s.since = now
+	s.caughtUp = false
+
 	for _, p := range s.processes {
 		if !settled && now.Sub(p.renewed) >= p.kind.Round {
 			p.renew(now) // dry runs have used old values
 		}
+
 		for _, j := range p.jobs {
 			if settled && j.lacking {
 				s.enqueue(j, 0)
 			}
 		}
 	}
+
 	// After a long time unsettled, each overlay gets its whole grace again. The short times of online writes do not prolong
 	// it.
 	if wasAway {
@@ -302,11 +342,13 @@ func (s *scheduler) expire(now time.Time, due func(time.Time) bool) (expired []w
 		if o.until.IsZero() {
 			o.until = now.Add(grace)
 		}
+
 		if due(o.until) {
 			s.forgetOverlay(id)
 			expired = append(expired, id)
 		}
 	}
+
 	return expired
 }
 
@@ -320,17 +362,21 @@ func (s *scheduler) startRounds(now time.Time, due func(time.Time) bool) {
 				}
 			}
 		}
+
 		if len(p.dirty) == 0 || !due(p.lastRound.Add(p.kind.Round)) {
 			continue
 		}
+
 		p.renew(now)
 		for j := range p.dirty {
 			j.inRound = true
 			s.enqueue(j, j.depth)
 		}
+
 		p.lastRound = now
 		clear(p.dirty)
 	}
+
 	s.caughtUp = true
 }
 
@@ -341,14 +387,18 @@ func (s *scheduler) begin(j *job, dry bool) *turn {
 	delete(s.paused, j)
 	delete(j.p.dirty, j) // a shared value that is out of date puts it back
 	s.forgetReads(j)
+
 	if j.p.kind.Of != "" {
 		s.depend(j, dependency{wire.NewID(j.p.kind.Of, j.key), onVariable}, true)
 	}
-	if j.stale = dry; !dry {
+
+	j.stale = dry
+	if !dry {
 		for id := range j.output {
 			s.overlays[id].until = time.Time{}
 		}
 	}
+
 	s.running = t
 	return t
 }
@@ -358,7 +408,8 @@ func (s *scheduler) run(t *turn) {
 	ctx, cancel := context.WithTimeout(s.host.life, runTime)
 	err := guarded(func() error { return j.p.kind.Run(ctx, t, j.key) })
 	cancel()
-	if err = s.ended(t, err); err != nil && s.host.life.Err() == nil {
+	err = s.ended(t, err)
+	if err != nil && s.host.life.Err() == nil {
 		s.host.config.Failed(j.p.name, j.key, err)
 	}
 }
@@ -367,22 +418,31 @@ func (s *scheduler) run(t *turn) {
 func (s *scheduler) ended(t *turn, err error) error {
 	s.writing.Lock() // a goroutine of the run may still write
 	defer s.writing.Unlock()
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	j, now := t.job, time.Now()
+
+	j := t.job
+	now := time.Now()
 	s.running = nil
+
 	if j.inRound {
-		j.inRound, j.p.lastRound = false, now
+		j.inRound = false
+		j.p.lastRound = now
 	}
+
 	denied := errors.Is(err, wire.ErrDenied)
 	j.lacking = denied || errors.Is(err, s.host.config.NotHeld) || errors.Is(err, session.ErrOffline)
+
 	// A run that has lacked a variable may run again as soon as that arrives. One that was denied must rest first.
 	if err == nil || j.lacking && !denied {
-		j.failures, j.resting = 0, time.Time{}
+		j.failures = 0
+		j.resting = time.Time{}
 	} else {
 		j.resting = now.Add(backoff.Doubled(firstPause, j.failures, longestPause))
 		j.failures++
 	}
+
 	if j.lacking {
 		err = nil
 		if _, dirty := j.p.dirty[j]; dirty { // the view may have arrived during the run
@@ -391,9 +451,11 @@ func (s *scheduler) ended(t *turn, err error) error {
 	} else if err != nil {
 		s.paused[j] = struct{}{}
 	}
+
 	if !s.echo(t) && err == nil {
 		err = fmt.Errorf("process %s: %w", j.p.name, ErrRestless)
 	}
+
 	return err
 }
 
@@ -414,6 +476,7 @@ func (s *scheduler) echo(t *turn) (ok bool) {
 			s.changed(id, views, t.depth+1)
 		}
 	}
+
 	t.job.wrote = t.wrote
 	return ok
 }

@@ -78,6 +78,7 @@ func guarded(f func() error) (err error) {
 			err = fmt.Errorf("it panicked: %v\n%s", p, debug.Stack())
 		}
 	}()
+
 	return f()
 }
 
@@ -85,9 +86,11 @@ func guarded(f func() error) (err error) {
 func (t *turn) locked(do func()) error {
 	t.s.mu.Lock()
 	defer t.s.mu.Unlock()
+
 	if t.s.running != t {
 		return fmt.Errorf("%s uses its Turn after the run has ended: %w: finish all work before returning", t.who, wire.ErrUnsupported)
 	}
+
 	do()
 	return nil
 }
@@ -104,12 +107,14 @@ func (t *turn) Read(ctx context.Context, variable wire.ID, use func(wire.Object)
 	if wire.ConsistencyOf(ctx).Tail != nil {
 		return t.refuse("waits for variable " + variable.String())
 	}
+
 	// Assign of a set reads the record, and reads the set with a wire.Concern. The silos' own runs keep changing both. That
 	// is no reason for a dry run.
 	byAssign := variable.Kind() == record.Name || wire.ConcernOf(ctx) != nil
 	if err := t.depend(dependency{variable, onVariable}, !byAssign); err != nil {
 		return err
 	}
+
 	return t.s.node.Read(ctx, variable, use)
 }
 
@@ -129,6 +134,7 @@ func (t *turn) Follow(ctx context.Context, node string) (wire.Followed, error) {
 	if err := t.depend(viewDependency(node), false); err != nil {
 		return nil, err
 	}
+
 	return t.s.host.Follow(ctx, node)
 }
 
@@ -141,6 +147,7 @@ func (t *turn) hold(ctx context.Context, variable wire.ID) error {
 	if err := t.depend(dependency{variable, onVariable}, false); err != nil {
 		return err
 	}
+
 	return read() // it may have arrived in between
 }
 
@@ -152,8 +159,10 @@ func (t *turn) Mutate(ctx context.Context, variable wire.ID, op []byte) error {
 	if t.dry {
 		return t.locked(func() {}) // This only refuses a write after the run has ended.
 	}
+
 	t.s.writing.Lock()
 	defer t.s.writing.Unlock()
+
 	err := t.locked(func() {
 		t.overlaid(variable)
 		t.writes, t.heard, t.wrote[variable] = variable, false, xxh3.HashSeed(op, t.wrote[variable])
@@ -162,6 +171,7 @@ func (t *turn) Mutate(ctx context.Context, variable wire.ID, op []byte) error {
 		return err
 	}
 	defer func() { _ = t.locked(func() { t.writes = wire.ID{} }) }()
+
 	return t.s.node.Overlay(variable, op)
 }
 
@@ -172,10 +182,13 @@ func (t *turn) overlaid(variable wire.ID) map[string]bool {
 		o = &overlay{writers: map[*job]struct{}{}}
 		t.s.overlays[variable] = o
 	}
-	o.writers[t.job], o.until = struct{}{}, time.Time{}
+
+	o.writers[t.job] = struct{}{}
+	o.until = time.Time{}
 	if t.job.output[variable] == nil {
 		t.job.output[variable] = map[string]bool{}
 	}
+
 	return t.job.output[variable]
 }
 
@@ -186,10 +199,12 @@ func (t *turn) Outputs(ctx context.Context, variable wire.ID) (written, doubtful
 	if err := t.hold(ctx, variable); err != nil {
 		return nil, nil, err
 	}
+
 	entries, err := record.Read(ctx, t, t.job.p.name, t.job.key)
 	if err != nil {
 		return nil, nil, err
 	}
+
 	written, doubtful = record.Outputs(entries, variable)
 	return written, doubtful, t.locked(func() {
 		for elem, done := range t.job.output[variable] {
@@ -211,12 +226,14 @@ func (t *turn) RecordOutputs(_ context.Context, variable wire.ID, c wire.OutputC
 		if t.dry {
 			return
 		}
+
 		own := t.overlaid(variable)
 		for _, elems := range [][]string{c.Begun, c.Doubted} {
 			for _, elem := range elems {
 				own[elem] = false
 			}
 		}
+
 		for _, elem := range c.Written {
 			own[elem] = true
 		}
@@ -231,7 +248,8 @@ func (t *turn) Shared(ctx context.Context, name string, value func(context.Conte
 	var v *shared
 	first := false
 	err := t.locked(func() {
-		if first = p.shared[name] == nil; first {
+		first = p.shared[name] == nil
+		if first {
 			p.shared[name] = &shared{done: make(chan struct{}), views: map[string]struct{}{}}
 		}
 		v = p.shared[name]
@@ -239,6 +257,7 @@ func (t *turn) Shared(ctx context.Context, name string, value func(context.Conte
 	if err != nil {
 		return nil, err
 	}
+
 	if first {
 		v.err = guarded(func() (err error) {
 			v.value, err = value(ctx, &sharedTurn{refusing{t.kinds, who, "it may depend on views alone"}, t, v})
@@ -246,27 +265,33 @@ func (t *turn) Shared(ctx context.Context, name string, value func(context.Conte
 		})
 		close(v.done)
 	}
+
 	select {
 	case <-v.done:
 	case <-ctx.Done():
 		return nil, fmt.Errorf("waiting for the %s: %w", who, context.Cause(ctx))
 	}
+
 	t.s.mu.Lock()
 	defer t.s.mu.Unlock()
+
 	if v.err != nil {
 		if p.shared[name] == v {
 			delete(p.shared, name)
 		}
 		return nil, fmt.Errorf("%s: %w", who, v.err)
 	}
+
 	if t.s.running == t {
 		for node := range v.views {
 			t.s.depend(t.job, viewDependency(node), false)
 		}
+
 		if v.changed {
 			t.job.add(p.dirty, t.depth)
 		}
 	}
+
 	return v.value, nil
 }
 

@@ -59,15 +59,19 @@ func (v *view) Frontier() wire.Frontier {
 // Watch implements wire.Followed.
 func (v *view) Watch(ctx context.Context, changed func(born, died any, reset bool) bool) error {
 	v.mu.Lock()
-	all, w := v.copy.All(), v.watchers.Add()
+	all := v.copy.All()
+	w := v.watchers.Add()
 	v.mu.Unlock()
+
 	return w.Run(ctx, all, v.host.life.Done(), func() error {
 		v.mu.Lock()
 		mirror := v.mirror
 		v.mu.Unlock()
+
 		if mirror == nil || v.host.life.Err() != nil {
 			return v.refresh(ctx)
 		}
+
 		_, err := v.update(mirror) // refresh would hold a view again that was released
 		return err
 	}, changed)
@@ -81,15 +85,18 @@ func (v *view) refresh(ctx context.Context) error {
 	if computed, err := v.update(nil); computed {
 		return err
 	}
+
 	followed, err := v.host.config.Follow(ctx, v.plan.node.Name) // may wait, so not under the lock
 	mirror, ok := followed.(follow.Tapped)
 	if err == nil && !ok {
 		return fmt.Errorf("view %s: %w: Config.Follow returns a %T, and not a copy of package mirror", v.plan.node.Name, wire.ErrUnsupported, followed)
 	}
+
 	// The sources may have arrived while Follow waited. Its error does not matter then.
 	if computed, failure := v.update(mirror); computed || err == nil {
 		return failure
 	}
+
 	return err
 }
 
@@ -97,10 +104,14 @@ func (v *view) refresh(ctx context.Context) error {
 func (v *view) update(mirror follow.Tapped) (computed bool, err error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if computed, err = v.compute(); computed || mirror == nil {
+
+	computed, err = v.compute()
+	if computed || mirror == nil {
 		return computed, err
 	}
+
 	var items []flow.Weighted[string]
+
 	// A new mirror replaces the whole copy. Tap returns its elements, and a watcher from which Drain takes all later
 	// changes.
 	whole, reset := v.mirror != mirror, false
@@ -110,14 +121,18 @@ func (v *view) update(mirror follow.Tapped) (computed bool, err error) {
 		all, v.tap = mirror.Tap()
 		v.mirror, items = mirror, follow.Weigh(nil, v.kind, all, +1)
 	}
+
 	changes, at, failure := mirror.Drain(v.tap)
 	for _, c := range changes {
-		items, reset = follow.Weigh(follow.Weigh(items, v.kind, c.Died, -1), v.kind, c.Born, +1), reset || c.Reset
+		items = follow.Weigh(follow.Weigh(items, v.kind, c.Died, -1), v.kind, c.Born, +1)
+		reset = reset || c.Reset
 	}
+
 	if err := v.show(flow.AppendBatch(nil, items, follow.Opaque), whole, reset); err != nil {
 		v.untap()
 		return false, err
 	}
+
 	v.frontier = at
 	return false, failure
 }
@@ -126,7 +141,8 @@ func (v *view) untap() {
 	if v.tap != nil {
 		v.tap.Stop()
 	}
-	v.mirror, v.tap = nil, nil
+	v.mirror = nil
+	v.tap = nil
 }
 
 // compute brings the copy up to date from the node's variables, if all are held. The caller holds mu.
@@ -135,30 +151,38 @@ func (v *view) compute() (computed bool, err error) {
 	if v.network != nil && v.network.interrupted(v.host.families) {
 		v.setNetwork(nil)
 	}
+
 	if v.network == nil {
 		n := newNetwork(v.plan, v.host.config.Kinds)
-		if changed, computed = n.begin(v.host); !computed {
+		changed, computed = n.begin(v.host)
+		if !computed {
 			return false, nil
 		}
+
 		v.untap()
 		v.setNetwork(n)
 	}
+
 	batches, held, err := v.pull(changed)
 	if !held || err != nil {
 		v.setNetwork(nil)
 		return held, v.plan.named(err)
 	}
+
 	change, whole, err := v.network.run(batches)
 	if err != nil || len(change) == 0 && !whole {
 		return true, v.plan.named(err)
 	}
+
 	if err := v.show(change, whole, false); err != nil {
 		v.setNetwork(nil)
 		return true, err
 	}
+
 	if whole {
 		v.frontier = wire.Frontier{Ingress: rand.Uint64() | 1}
 	}
+
 	v.frontier.Number++
 	return true, nil
 }
@@ -178,11 +202,14 @@ func (v *view) takeChanged() (ids []wire.ID) {
 	if v.host.families == nil {
 		return nil
 	}
+
 	v.host.mu.Lock()
 	defer v.host.mu.Unlock()
+
 	for id := range v.changed {
 		ids = append(ids, id)
 	}
+
 	v.changed = map[wire.ID]struct{}{}
 	return ids
 }
@@ -200,6 +227,7 @@ func (v *view) show(batch []byte, whole, reset bool) (err error) {
 	} else {
 		born, died, err = v.copy.Apply(batch)
 	}
+
 	v.watchers.Tell(born, died, whole || reset)
 	return v.plan.named(err)
 }
@@ -208,8 +236,10 @@ func (v *view) show(batch []byte, whole, reset bool) (err error) {
 func (v *view) page(q *wire.Query) (answered bool, err error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
+
 	if computed, err := v.compute(); !computed || err != nil {
 		return computed, err
 	}
+
 	return true, v.plan.named(v.network.page(q))
 }

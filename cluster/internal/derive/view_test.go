@@ -65,6 +65,7 @@ func (n *node) watch(v *dataflow.View[string]) func() string {
 			}
 		}
 	}()
+
 	return func() (all string) {
 		for synctest.Wait(); len(seen) > 0; {
 			all += <-seen
@@ -114,7 +115,11 @@ func TestViewOfAFamilyIsFollowed(t *testing.T) {
 
 func TestComputedViewShowsWritesAndCostsWhatChanges(t *testing.T) {
 	var calls atomic.Int64
-	counted := flow.Map("counted", flow.From(Ads), func(ad string) string { calls.Add(1); return ad })
+	counted := flow.Map("counted", flow.From(Ads), func(ad string) string {
+		calls.Add(1)
+		return ad
+	})
+
 	inNode(t, viewKinds(wire.NewNode(counted, text, 1)), func(n *node) {
 		n.hold(adsID)
 		view := dataflow.On(n.place(), counted)
@@ -151,15 +156,18 @@ func TestPanicStopsAViewUntilTheElementIsGone(t *testing.T) {
 		shown := dataflow.On(n.place(), Shown)
 		seen := n.watch(shown)
 		require.Equal(n, "+[a]-[]", seen())
+
 		n.add(Paid.On(n.place()), "bad")
 		require.Contains(n, seen(), "a bad one")
 		n.add(Paid.On(n.place()), "b")
+
 		for range 2 {
 			_, err := dataflow.On(n.place(), Sorted).Len(n.Context())
 			var failure *wire.OperatorError
 			require.ErrorAs(n, err, &failure)
 			require.Equal(n, []string{"shown", "bad"}, []string{failure.Operator, failure.Element})
 		}
+
 		n.change(Ads.On(n.place()), nil, []string{"bad"})
 		n.shows(shown, "a", "b")
 	})
@@ -170,12 +178,14 @@ func TestPagesOfAComputedView(t *testing.T) {
 		group := dataflow.In(n.place(), Sorted, "")
 		_, err := group.Page(n.Context(), "", 2)
 		require.ErrorIs(n, err, errNotHeld)
+
 		n.hold(adsID, paidID)
 		n.add(Ads.On(n.place()), "c", "a", "b")
 		n.add(Paid.On(n.place()), "c", "a", "b")
 		page, err := group.Page(n.Context(), "", 2)
 		require.NoError(n, err)
 		require.Equal(n, []string{"a", "b"}, page.Items)
+
 		page, err = group.Page(n.Context(), page.Next, 2)
 		require.NoError(n, err)
 		require.Equal(n, dataflow.Page[string]{Items: []string{"c"}, Total: 3}, page)
@@ -189,15 +199,18 @@ func TestViewHasItsSourcesOfOneMoment(t *testing.T) {
 		n.hold(adsID, paidID)
 		seen := n.watch(dataflow.On(n.place(), Shown))
 		require.Equal(n, "+[]-[]", seen())
+
 		swap := func() {
 			ads, paid := n.kept(adsID), n.kept(paidID)
 			ads.shown, paid.shown, ads.trail, paid.trail = paid.shown, ads.shown, 2, 2
 			n.host.VariableChanged(adsID)
 		}
+
 		n.do(func() {
 			n.afterPull = swap
 			n.host.VariableChanged(adsID)
 		})
+
 		require.Empty(n, seen(), "the two sets never had an element in common")
 		require.Nil(n, n.afterPull)
 	})

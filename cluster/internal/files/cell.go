@@ -69,6 +69,7 @@ func textCell(text string) string {
 	case needsGuard(text):
 		return guard + text
 	}
+
 	return text
 }
 
@@ -94,6 +95,7 @@ func textOf(cell string) (string, error) {
 	if text, err := transcode.Text([]byte(rest)); err == nil && rest[0] == '"' {
 		return text, nil
 	}
+
 	return cell, fmt.Errorf("%.50q begins with an apostrophe: write two if it is a part of the text, or else none. "+
 		"If the file is not an export, give --keep-apostrophes", cell)
 }
@@ -109,6 +111,7 @@ func cellOf(typ string, value []byte) string {
 	case decimal.Match(value) && !safeNumber.Match(value):
 		return guard + string(value)
 	}
+
 	return defused(value)
 }
 
@@ -145,7 +148,8 @@ var (
 // ungrouped returns a number without its separators of thousands, and leaves any other cell to its caller. It refuses a number that could
 // mean two values.
 func (s Spelling) ungrouped(cell string) (string, error) {
-	if cell = strings.Replace(cell, "−", "-", 1); thousands.MatchString(cell) { // Nordic spreadsheets write U+2212
+	cell = strings.Replace(cell, "−", "-", 1)
+	if thousands.MatchString(cell) { // Nordic spreadsheets write U+2212
 		switch sign := cell[len(cell)-4 : len(cell)-3]; {
 		case sign == s.Decimal, s.Decimal == "" && sign == s.usual && !s.strict:
 			return cell, nil
@@ -153,19 +157,26 @@ func (s Spelling) ungrouped(cell string) (string, error) {
 			return "", fmt.Errorf("%q may have decimals or thousands: name the decimal sign with --decimal, or remove the separator", cell)
 		}
 	}
+
 	parts := grouped.FindStringSubmatch(cell)
 	if parts == nil {
 		return cell, nil
 	}
-	whole, separator, fraction := parts[1], parts[2], parts[3]
+
+	whole := parts[1]
+	separator := parts[2]
+	fraction := parts[3]
 	if len(fraction) == 4 && fraction[:1] == separator { // it is the last group
-		whole, fraction = cell, ""
+		whole = cell
+		fraction = ""
 	}
+
 	whole = strings.ReplaceAll(whole, separator, "")
 	isOtherSign := fraction != "" && (fraction[:1] == separator || s.Decimal != "" && fraction[:1] != s.Decimal)
 	if separator == s.Decimal || isOtherSign || strings.ContainsAny(whole, ".,") {
 		return cell, nil
 	}
+
 	return whole + fraction, nil
 }
 
@@ -175,13 +186,17 @@ func (s Spelling) valueOf(typ, cell string) ([]byte, error) {
 		text, err := textOf(cell)
 		return transcode.AppendText(nil, text), err
 	}
+
 	cell, guarded := strings.CutPrefix(strings.TrimSpace(cell), guard)
-	if cell = strings.TrimSpace(cell); cell == "" {
+	cell = strings.TrimSpace(cell)
+	if cell == "" {
 		return []byte(zeros[typ]), nil
 	}
+
 	if guarded && typ != records.Integer && strings.Contains(cell, ".") { // as export has written it, whatever separates the cells by now
 		s.Decimal = "."
 	}
+
 	switch typ {
 	case records.Integer:
 		s.strict = true // 1.000 is more likely a thousand than one, whatever is usual
@@ -189,6 +204,7 @@ func (s Spelling) valueOf(typ, cell string) ([]byte, error) {
 		if parts := integer.FindStringSubmatch(plain); parts != nil {
 			return []byte(parts[1] + parts[2]), nil
 		}
+
 		return nil, cmp.Or(err, fmt.Errorf("%.50q is no plain integer: format the column without decimals, units and exponents", cell))
 	case records.Number:
 		return s.number(cell)
@@ -200,6 +216,7 @@ func (s Spelling) valueOf(typ, cell string) ([]byte, error) {
 	case records.Time:
 		return s.time(cell)
 	}
+
 	if thousands.MatchString(cell) { // for a pointer or a register
 		return s.number(cell)
 	}
@@ -209,18 +226,26 @@ func (s Spelling) valueOf(typ, cell string) ([]byte, error) {
 	if value, ok := booleanOf(cell); ok { // for a pointer. The schema refuses it anywhere else
 		return strconv.AppendBool(nil, value), nil
 	}
+
 	return nil, fmt.Errorf(`%.50q is no JSON. A list is ["a","b"], a map {"a":1}, and a text has quotes`, cell)
 }
 
 func booleanOf(cell string) (value, ok bool) {
-	if value, ok = truths[strings.ToLower(cell)]; !ok {
+	value, ok = truths[strings.ToLower(cell)]
+	if !ok {
 		value, ok = booleans[strings.ToLower(cell)]
 	}
 	return value, ok
 }
 
 var (
-	zeros    = map[string]string{records.Integer: "0", records.Number: "0", records.Boolean: "false", records.Time: `"0001-01-01T00:00:00Z"`, records.JSON: "null"}
+	zeros = map[string]string{
+		records.Integer: "0",
+		records.Number:  "0",
+		records.Boolean: "false",
+		records.Time:    `"0001-01-01T00:00:00Z"`,
+		records.JSON:    "null",
+	}
 	booleans = map[string]bool{"t": true, "yes": true, "y": true, "on": true, "1": true, "f": false, "no": false, "n": false, "off": false, "0": false}
 )
 
@@ -228,6 +253,7 @@ func (s Spelling) number(cell string) ([]byte, error) {
 	if cell == "NaN" || strings.TrimPrefix(cell, "-") == "Infinity" {
 		return transcode.AppendText(nil, cell), nil
 	}
+
 	plain, err := s.ungrouped(cell)
 	if err != nil {
 		return nil, err
@@ -235,16 +261,20 @@ func (s Spelling) number(cell string) ([]byte, error) {
 	if !decimal.MatchString(plain) {
 		return nil, fmt.Errorf("%.50q is no plain number: format the column without units, and without separators of thousands", cell)
 	}
+
 	x, err := strconv.ParseFloat(strings.Replace(plain, ",", ".", 1), 64)
 	if err != nil {
 		return nil, fmt.Errorf("%.50q is too large for a number", cell)
 	}
+
 	return strconv.AppendFloat(nil, x, 'g', -1, 64), nil
 }
 
 var (
 	// The layouts of time.Parse. Seconds may have a fraction.
-	dates  = []string{"2006-1-2", "2006/1/2", "2006.1.2", "2 Jan 2006", "2 January 2006", "2-Jan-2006", "Jan 2, 2006", "January 2, 2006", "Jan 2 2006", "20060102"}
+	dates = []string{
+		"2006-1-2", "2006/1/2", "2006.1.2", "2 Jan 2006", "2 January 2006", "2-Jan-2006", "Jan 2, 2006", "January 2, 2006", "Jan 2 2006", "20060102",
+	}
 	clocks = []string{"", "T15:04:05", "T15:04", " 15:04:05", " 15:04", " 3:04:05 PM", " 3:04 PM"}
 	zones  = []string{"", "Z07:00", "Z0700", "Z07", " Z07:00", " Z0700"}
 	// eitherWay is a date that begins with the day in some countries, and with the month in others.
@@ -258,6 +288,7 @@ func (s Spelling) time(cell string) ([]byte, error) {
 	if farYear.MatchString(cell) { // as export writes it
 		return transcode.AppendText(nil, cell), nil
 	}
+
 	text := strings.Replace(strings.ToUpper(strings.Join(strings.Fields(cell), " ")), " UTC", "Z", 1)
 	if parts := eitherWay.FindStringSubmatch(text); parts != nil {
 		day, _ := strconv.Atoi(parts[1])
@@ -268,15 +299,19 @@ func (s Spelling) time(cell string) ([]byte, error) {
 		case s.Dates == "" && day <= 12 && day != month && (s.strict || !strings.Contains(parts[0], ".")):
 			return nil, fmt.Errorf("%.50q may begin with the day or with the month: give --dates dmy or --dates mdy", cell)
 		}
+
 		if month > 12 && day <= 12 {
 			return nil, fmt.Errorf("%.50q has the month %d with --dates %s: give the other order, or write 2026-12-31", cell, month, s.Dates)
 		}
+
 		text = fmt.Sprintf("%s-%d-%d%s", parts[3], month, day, text[len(parts[0]):])
 	}
+
 	t, err := time.Parse(time.RFC3339, text)
 	for i := 0; err != nil && i < len(dates)*len(clocks)*len(zones); i++ {
 		zone := zones[i/len(dates)/len(clocks)]
-		if t, err = time.Parse(dates[i%len(dates)]+clocks[i/len(dates)%len(clocks)]+zone, text); err == nil && zone == "" {
+		t, err = time.Parse(dates[i%len(dates)]+clocks[i/len(dates)%len(clocks)]+zone, text)
+		if err == nil && zone == "" {
 			moments := s.moments(t)
 			if len(moments) != 1 {
 				return nil, fmt.Errorf("%.50q is skipped or repeated in %v, because the clocks change: add its offset, such as +01:00", cell, s.Zone)
@@ -284,10 +319,12 @@ func (s Spelling) time(cell string) ([]byte, error) {
 			t = moments[0]
 		}
 	}
+
 	if err != nil {
 		return nil, fmt.Errorf("%.50q is not a valid date: check that the day and the time exist, and that the year has four digits. "+
 			"Write 2026-12-31 or 2026-12-31 23:59:59+01:00", cell)
 	}
+
 	return transcode.AppendText(nil, t.UTC().Format(time.RFC3339Nano)), nil
 }
 
@@ -298,10 +335,12 @@ func (s Spelling) moments(shown time.Time) (all []time.Time) {
 		_, seconds := t.In(s.Zone).Zone()
 		return time.Duration(seconds) * time.Second
 	}
+
 	for _, offset := range slices.Compact([]time.Duration{offsetAt(shown.AddDate(0, 0, -1)), offsetAt(shown.AddDate(0, 0, 1))}) {
 		if t := shown.Add(-offset); offsetAt(t) == offset {
 			all = append(all, t)
 		}
 	}
+
 	return all
 }

@@ -18,24 +18,42 @@ func entriesOf(family bool, columns ...string) Table {
 		typ, optional := strings.CutSuffix(c.Type, "?")
 		t.Entries = append(t.Entries, cluster.EntryColumn{Column: cluster.Column{Path: c.Path, Type: typ}, Optional: optional})
 	}
+
 	return t
 }
 
 func TestEntriesComeBackExactly(t *testing.T) {
 	t.Parallel()
-	table := entriesOf(true, "key.shop text", "key.n integer", "value.tag text", "value.key text", "value.to.town text", "value.note text?", "value.paid time?", "value.cents integer?", "value.lines json")
+
+	table := entriesOf(true, "key.shop text", "key.n integer", "value.tag text", "value.key text",
+		"value.to.town text", "value.note text?", "value.paid time?", "value.cents integer?", "value.lines json")
+
 	all := []cluster.Record{
-		{Key: "", Value: []byte(`{"key":{"shop":"","n":9223372036854775807},"value":{"tag":"@a","key":"null","to":{"town":" Köln"},"note":"","paid":"2026-03-29T01:00:00.5Z","cents":0,"lines":[]}}`)},
-		{Key: "ada", Value: []byte(`{"key":{"shop":"Total","n":-1},"value":{"tag":"","key":"","to":{"town":""},"note":null,"paid":null,"cents":null,"lines":[{"a":1}]}}`)},
+		{
+			Key: "",
+			Value: []byte(
+				`{"key":{"shop":"","n":9223372036854775807},"value":{"tag":"@a","key":"null","to":{"town":" Köln"},"note":"","paid":"2026-03-29T01:00:00.5Z","cents":0,"lines":[]}}`),
+		},
+		{
+			Key: "ada",
+			Value: []byte(
+				`{"key":{"shop":"Total","n":-1},"value":{"tag":"","key":"","to":{"town":""},"note":null,"paid":null,"cents":null,"lines":[{"a":1}]}}`),
+		},
 	}
+
 	for i := range all {
-		all[i].Kind, all[i].Is, all[i].Version, all[i].Tag = "sales", "entry", 1, "r1"
+		all[i].Kind = "sales"
+		all[i].Is = "entry"
+		all[i].Version = 1
+		all[i].Tag = "r1"
 	}
+
 	file := written(t, table, all...)
 	require.Equal(t, byteOrderMark+`variable,key.shop,key.n,value.tag,value.key,to.town,note,paid,cents,lines,tag
 "'""""",,'9223372036854775807,'@a,null,' Köln,"'""""",2026-03-29T01:00:00.5Z,0,[],r1
 ada,Total,-1,,,,,,,"[{""a"":1}]",r1
 `, file)
+
 	got, err := read(file, table, Spelling{}, "")
 	require.NoError(t, err)
 	require.Equal(t, all, got)
@@ -106,7 +124,9 @@ func TestNoNumberOrDateOfAnEntryIsGuessed(t *testing.T) {
 
 func TestTheHeaderAndTheRowsOfEntries(t *testing.T) {
 	t.Parallel()
-	sales, pairs := entriesOf(true, "key integer", "value.name text", "value.cents integer"), entriesOf(false, "value.name text", "value.n integer")
+
+	sales := entriesOf(true, "key integer", "value.name text", "value.cents integer")
+	pairs := entriesOf(false, "value.name text", "value.n integer")
 	for _, c := range []struct {
 		table      Table
 		file, want string

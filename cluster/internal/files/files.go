@@ -80,25 +80,33 @@ func isComment(line []byte) bool {
 // ReadLines yields the records of JSON Lines. In place of a wrong line it yields a [LineError].
 func ReadLines(text *bufio.Reader) iter.Seq2[Row, error] {
 	return func(yield func(Row, error) bool) {
-		lines, row := bufio.NewScanner(text), Row{Line: 1}
+		lines := bufio.NewScanner(text)
+		row := Row{Line: 1}
 		lines.Split(scanLongLines())
+
 		for lines.Buffer(nil, longestLine); lines.Scan(); row.Line++ {
 			line := bytes.TrimSpace(bytes.TrimPrefix(lines.Bytes(), []byte(byteOrderMark)))
 			if len(line) == 0 {
 				continue
 			}
+
 			if err := decodeLine(line, &row.Record); err != nil {
 				if !yield(Row{}, &LineError{row.Line, err}) || errors.Is(err, errNotUTF8) || errors.Is(err, errNotOneObject) && row.Line == 1 {
 					return // The whole file has another encoding or format.
 				}
 				continue
 			}
+
 			if !yield(row, nil) {
 				return
 			}
 		}
+
 		if err := lines.Err(); errors.Is(err, bufio.ErrTooLong) {
-			yield(Row{}, &LineError{row.Line, fmt.Errorf("its value has more than %d bytes of JSON. Export and import a large map or set with --entries", records.MostJSON)})
+			yield(Row{}, &LineError{
+				row.Line,
+				fmt.Errorf("its value has more than %d bytes of JSON. Export and import a large map or set with --entries", records.MostJSON),
+			})
 		} else if err != nil {
 			yield(Row{}, &LineError{row.Line, err})
 		}
@@ -114,6 +122,7 @@ func scanLongLines() bufio.SplitFunc {
 			searched = len(data)
 			return 0, nil, nil
 		}
+
 		searched = 0
 		return bufio.ScanLines(data, atEOF)
 	}
@@ -129,5 +138,6 @@ func decodeLine(line []byte, r *cluster.Record) error {
 	if line[0] != '{' || line[len(line)-1] != '}' {
 		return errNotOneObject
 	}
+
 	return json.Unmarshal(line, r)
 }

@@ -23,6 +23,7 @@ func tableOf(columns ...string) Table {
 		path, typ, _ := strings.Cut(c, " ")
 		t.State.Columns = append(t.State.Columns, cluster.Column{Path: strings.FieldsFunc(path, func(r rune) bool { return r == '.' }), Type: typ})
 	}
+
 	return t
 }
 
@@ -34,6 +35,7 @@ func read(file string, t Table, s Spelling, encoding string) (all []cluster.Reco
 	if err != nil {
 		return nil, err
 	}
+
 	rows := ReadLines(text)
 	if s.Zone == nil {
 		s.Zone = time.UTC
@@ -41,12 +43,14 @@ func read(file string, t Table, s Spelling, encoding string) (all []cluster.Reco
 	if !IsLines(text) {
 		rows = ReadTable(text, t, Options{Spelling: s})
 	}
+
 	for row, err := range rows {
 		if err != nil {
 			return all, err
 		}
 		all = append(all, row.Record)
 	}
+
 	return all, nil
 }
 
@@ -54,9 +58,11 @@ func written(t require.TestingT, table Table, all ...cluster.Record) string {
 	var file bytes.Buffer
 	w, err := NewTableWriter(&file, table)
 	require.NoError(t, err)
+
 	for _, r := range all {
 		require.NoError(t, w.Write(r))
 	}
+
 	require.NoError(t, w.Flush())
 	return file.String()
 }
@@ -71,6 +77,7 @@ const (
 
 func TestATableAsPeopleSaveIt(t *testing.T) {
 	t.Parallel()
+
 	clean := written(t, members, zoe)
 	require.Equal(t, byteOrderMark+header+row, clean)
 	with := func(pairs ...string) string { return strings.NewReplacer(pairs...).Replace(header + row) }
@@ -96,6 +103,7 @@ func TestATableAsPeopleSaveIt(t *testing.T) {
 		require.NoError(t, err, name)
 		require.Equal(t, []cluster.Record{zoe}, got, name)
 	}
+
 	got, err := read(with("ë", "\xeb", "ö", "\xf6", date, "13/02/2026 01:00"), members, Spelling{Dates: "dmy", Zone: time.FixedZone("", 3600)}, "windows-1252")
 	require.NoError(t, err)
 	require.Equal(t, []cluster.Record{zoe}, got)
@@ -135,17 +143,23 @@ func TestAnErrorNamesItsLineAndCause(t *testing.T) {
 
 func TestAnyTextComesBackAndIsNoFormula(t *testing.T) {
 	t.Parallel()
+
 	texts := tableOf(" text")
-	pieces := rapid.SliceOfN(rapid.SampledFrom([]string{"'", `"`, "=", "+", "-", "@", "\t", "|", "Total", "\r", "\n", " ", ",", ";", "1", "a", "true", "s-", "t ", "Mar", "€", "\xff", "\x00", `\`}), 0, 5)
+	pieces := rapid.SliceOfN(rapid.SampledFrom([]string{
+		"'", `"`, "=", "+", "-", "@", "\t", "|", "Total", "\r", "\n", " ", ",", ";", "1", "a", "true", "s-", "t ", "Mar", "€", "\xff", "\x00", `\`,
+	}), 0, 5)
 	rapid.Check(t, func(t *rapid.T) {
-		key, text := strings.Join(pieces.Draw(t, "key"), ""), strings.Join(pieces.Draw(t, "text"), "")
+		key := strings.Join(pieces.Draw(t, "key"), "")
+		text := strings.Join(pieces.Draw(t, "text"), "")
 		require.NotRegexp(t, `^(\s|[-+=@€\d]|Mar ?1|true$)`, textCell(text))
 		require.NotRegexp(t, `[;\t\n]"*[-+=@]`, textCell(text))
+
 		want := cluster.Record{Kind: texts.Kind, Key: key, State: "profile", Version: 1, Tag: "t1", Value: transcode.AppendText(nil, text)}
 		var lines bytes.Buffer
 		w := NewLinesWriter(&lines)
 		require.NoError(t, w.Write(want))
 		require.NoError(t, w.Flush())
+
 		for _, file := range []string{written(t, texts, want), lines.String()} {
 			got, err := read(file, texts, Spelling{}, "")
 			require.NoError(t, err)
@@ -185,10 +199,12 @@ func values(file string, t Table, s Spelling) string {
 	if err != nil {
 		return err.Error()
 	}
+
 	var found []string
 	for _, r := range all {
 		found = append(found, r.Key+"="+string(r.Value))
 	}
+
 	return strings.Join(found, " ")
 }
 
@@ -253,8 +269,10 @@ func TestTotalsAndNotesAreNoRecords(t *testing.T) {
 
 func TestATimeThatTheClocksSkipOrRepeatIsRefused(t *testing.T) {
 	t.Parallel()
+
 	berlin, err := time.LoadLocation("Europe/Berlin")
 	require.NoError(t, err)
+
 	for cell, want := range map[string]string{
 		"2026-03-29 02:30": "", "2026-10-25 02:30": "",
 		"2026-03-29 03:00": `"2026-03-29T01:00:00Z"`, "2026-10-25 01:59": `"2026-10-24T23:59:00Z"`, "2026-10-25 02:30+01:00": `"2026-10-25T01:30:00Z"`,

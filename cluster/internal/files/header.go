@@ -70,6 +70,7 @@ func (r *tableReader) chooseHeader(lines []string) (best candidate) {
 			if c.hasKey && c.known > 1 {
 				return c
 			}
+
 			if c.hasKey && !firstWithKey.hasKey {
 				firstWithKey = c
 			}
@@ -82,6 +83,7 @@ func (r *tableReader) chooseHeader(lines []string) (best candidate) {
 	if r.hasOneColumn() && firstWithKey.hasKey {
 		return firstWithKey
 	}
+
 	return best
 }
 
@@ -176,7 +178,8 @@ func (r *tableReader) assignColumns() (errs []error) {
 		case r.isIgnored(name):
 			r.ignored = append(r.ignored, at)
 		case len(cells) == 0 && r.hasWholeValues():
-			errs = append(errs, fmt.Errorf("the column %.50q is unknown, because the column value has each whole value of %s: skip it with --ignore", name, r.Kind))
+			errs = append(errs,
+				fmt.Errorf("the column %.50q is unknown, because the column value has each whole value of %s: skip it with --ignore", name, r.Kind))
 		case len(cells) == 0:
 			owner := strings.TrimPrefix(r.State.Name+" of "+r.Kind, " of ")
 			errs = append(errs, fmt.Errorf("%s has no field %.50q: rename that column, or skip it with --ignore. The fields are %s", owner, name, r.names()))
@@ -232,6 +235,7 @@ func (r *tableReader) keyCell() *int {
 	case r.all[0].name == keyColumn:
 		return &r.cells[0]
 	}
+
 	return nil
 }
 

@@ -58,30 +58,39 @@ func layoutOf(t Table) layout {
 	l := layout{Table: t}
 	for _, c := range t.Entries {
 		whole := strings.Join(c.Path, ".")
-		name, isKey := whole, c.Path[0] == keyColumn
+		name := whole
+		isKey := c.Path[0] == keyColumn
 		if !isKey && len(c.Path) > 1 && !slices.Contains([]string{keyColumn, tagColumn, valueColumn, variableColumn}, normalName(c.Path[1])) {
 			name = strings.Join(c.Path[1:], ".")
 		}
-		if l.all = append(l.all, column{c, name, whole}); isKey || t.isSet() {
+
+		l.all = append(l.all, column{c, name, whole})
+		if isKey || t.isSet() {
 			l.keyWidth++
 		}
 	}
+
 	if t.Entries != nil {
 		return l
 	}
+
 	plain := t.State.Columns
 	if t.hasWholeValues() {
 		plain = []cluster.Column{{Type: records.JSON}}
 	} else if t.Fields != nil {
 		plain = t.Fields
 	}
+
 	for _, c := range plain {
-		name, whole := strings.Join(c.Path, "."), strings.Join(append([]string{valueColumn}, c.Path...), ".")
+		name := strings.Join(c.Path, ".")
+		whole := strings.Join(append([]string{valueColumn}, c.Path...), ".")
 		if slices.Contains([]string{"", keyColumn, eventColumn, tagColumn}, normalName(name)) {
 			name = whole
 		}
+
 		l.all = append(l.all, column{cluster.EntryColumn{Column: c}, name, whole})
 	}
+
 	return l
 }
 
@@ -102,6 +111,7 @@ func (t Table) recordKeyColumn() string {
 	case t.Family:
 		return variableColumn
 	}
+
 	return ""
 }
 
@@ -125,6 +135,7 @@ func (w tableWriter) writeRow(cells []string) error {
 			cells[i] = `"` + strings.ReplaceAll(cell, `"`, `""`) + `"`
 		}
 	}
+
 	_, err := w.out.WriteString(strings.Join(cells, ",") + "\n")
 	return err
 }
@@ -134,6 +145,7 @@ func NewTableWriter(to io.Writer, t Table) (Writer, error) {
 	if _, err := io.WriteString(to, byteOrderMark); err != nil { // without it, Excel takes UTF-8 for another encoding
 		return nil, err
 	}
+
 	w := tableWriter{layoutOf(t), bufio.NewWriter(to)}
 	var header []string
 	if name := t.recordKeyColumn(); name != "" {
@@ -142,12 +154,15 @@ func NewTableWriter(to io.Writer, t Table) (Writer, error) {
 	if t.isJournal() {
 		header = append(header, eventColumn)
 	}
+
 	for _, c := range w.all {
 		header = append(header, textCell(c.name))
 	}
+
 	if t.State.Is != "" && !t.isJournal() {
 		header = append(header, tagColumn)
 	}
+
 	return w, w.writeRow(header)
 }
 
@@ -163,8 +178,10 @@ func (w tableWriter) Write(r cluster.Record) error {
 	case w.State.Name == "" && r.Problem != "":
 		return fmt.Errorf("%s/%.100s: %s. JSON Lines can say so", r.Kind, r.Key, r.Problem)
 	case w.State.Name != "" && r.Version != w.State.Version:
-		return fmt.Errorf("%s/%.100s is stored in version %d, and the columns are those of version %d: export JSON Lines, or wait for siloctl migrations", r.Kind, r.Key, r.Version, w.State.Version)
+		return fmt.Errorf("%s/%.100s is stored in version %d, and the columns are those of version %d: export JSON Lines, or wait for siloctl migrations",
+			r.Kind, r.Key, r.Version, w.State.Version)
 	}
+
 	var row []string
 	if w.recordKeyColumn() != "" {
 		row = append(row, cmp.Or(textCell(r.Key), emptyText)) // an empty cell is a key that somebody has forgotten
@@ -172,17 +189,20 @@ func (w tableWriter) Write(r cluster.Record) error {
 	if w.isJournal() {
 		row = append(row, strconv.FormatUint(r.Event, 10))
 	}
+
 	first := len(row)
 	row, err := appendCells(row, w.all, 0, r.Value)
 	if err != nil {
 		return err
 	}
+
 	if key := row[first:][:w.keyWidth]; len(key) > 0 && !slices.ContainsFunc(key, isFilled) {
 		key[0] = emptyText
 	}
 	if r.Tag != "" {
 		row = append(row, r.Tag)
 	}
+
 	return w.writeRow(row)
 }
 
@@ -191,18 +211,22 @@ func appendCells(row []string, columns []column, depth int, value []byte) ([]str
 	if len(columns[0].Path) == depth {
 		return append(row, columns[0].cell(value)), nil
 	}
+
 	err := transcode.Members(value, func(name string, member []byte) (err error) { // JSON has all fields, in their order
 		n := 0
 		for n < len(columns) && columns[n].Path[depth] == name {
 			n++
 		}
+
 		if n == 0 {
 			return fmt.Errorf("the field %s has no column", name)
 		}
+
 		row, err = appendCells(row, columns[:n], depth+1, member)
 		columns = columns[n:]
 		return err
 	})
+
 	return row, err
 }
 
@@ -214,6 +238,7 @@ func (c column) cell(value []byte) string {
 	case string(value) == "null":
 		return ""
 	}
+
 	return cmp.Or(cellOf(c.Type, value), emptyText)
 }
 
@@ -323,10 +348,13 @@ func (r *tableReader) read() (cells []string, line int, err error) {
 			return nil, 0, err
 		}
 	}
+
 	line, _ = r.csv.FieldPos(0)
-	if line += r.above; slices.ContainsFunc(cells, func(cell string) bool { return !utf8.ValidString(cell) }) {
+	line += r.above
+	if slices.ContainsFunc(cells, func(cell string) bool { return !utf8.ValidString(cell) }) {
 		return nil, 0, &LineError{line, errNotUTF8}
 	}
+
 	return cells, line, nil
 }
 
@@ -354,14 +382,17 @@ func (r *tableReader) checkShape(cells []string) error {
 	if len(cells) < r.width && r.tag != len(cells) || len(cells) < r.width-1 { // a new row needs no tag
 		return fmt.Errorf("it has %d cells, and the header has %d", len(cells), r.width)
 	}
+
 	for at, cell := range cells {
 		if isFilled(cell) && at != r.key && at != r.tag && !slices.Contains(r.cells, at) && !slices.Contains(r.ignored, at) {
 			return fmt.Errorf("cell %d, %.50q, has no name in the header. If a text has the separator in it, put it in quotes", at+1, cell)
 		}
 	}
+
 	if slices.Equal(cells, r.header) {
 		return errors.New("it repeats the header: remove it")
 	}
+
 	return nil
 }
 
@@ -377,6 +408,7 @@ func (o Options) asExported(cell string) string {
 	case o.Null != "" && cell == guard+o.Null:
 		return textCell(o.Null)
 	}
+
 	return cell
 }
 
@@ -407,7 +439,8 @@ func (r *tableReader) fill(record *cluster.Record, cells []string, hasNull bool)
 	record.Value, errs = r.value(cells)
 	if r.key >= 0 {
 		var err error
-		if record.Key, err = textOf(trimKey(cells[r.key])); err != nil {
+		record.Key, err = textOf(trimKey(cells[r.key]))
+		if err != nil {
 			errs = slices.Insert(errs, 0, error(&CellError{r.recordKeyColumn(), err}))
 		}
 	}
@@ -422,6 +455,7 @@ func trimKey(cell string) string {
 	if trimmed := strings.TrimSpace(cell); !strings.HasPrefix(trimmed, guard) {
 		return trimmed
 	}
+
 	return guard + strings.TrimSpace(cell) // an apostrophe after a space is no guard
 }
 
@@ -464,24 +498,31 @@ type object struct {
 
 func (o *object) add(path []string, value []byte) {
 	if len(path) == 0 {
-		o.json, o.open = value, nil
+		o.json = value
+		o.open = nil
 		return
 	}
+
 	path = append([]string{""}, path...) // the whole value is the object without a name
 	shared := 0
 	for shared < len(o.open) && shared < len(path)-1 && o.open[shared] == path[shared] {
 		shared++
 	}
+
 	o.json = append(o.json, strings.Repeat("}", len(o.open)-shared)...)
 	if shared == 0 {
-		o.json, shared = append(o.json, '{'), 1
+		o.json = append(o.json, '{')
+		shared = 1
 	} else {
 		o.json = append(o.json, ',')
 	}
+
 	for _, name := range path[shared : len(path)-1] {
 		o.json = append(transcode.AppendText(o.json, name), ":{"...)
 	}
-	o.json, o.open = append(append(transcode.AppendText(o.json, path[len(path)-1]), ':'), value...), path[:len(path)-1]
+
+	o.json = append(append(transcode.AppendText(o.json, path[len(path)-1]), ':'), value...)
+	o.open = path[:len(path)-1]
 }
 
 func (o *object) end() []byte { return append(o.json, strings.Repeat("}", len(o.open))...) }

@@ -32,13 +32,16 @@ func (r *tableReader) looksLike(key string, label int, cells []string, hasNull b
 		if r.cells[i] < 0 || r.cells[i] == label {
 			continue
 		}
+
 		columns++
-		cell, above := cells[r.cells[i]], &r.tallies[i]
+		cell := cells[r.cells[i]]
+		above := &r.tallies[i]
 		isNumber := c.Type == records.Integer || c.Type == records.Number
 		if isBlank(cell) {
 			lacks = lacks || !isNumber && above.filled == r.rows
 			continue
 		}
+
 		filled++
 		above.filled++
 		if isNumber {
@@ -47,9 +50,11 @@ func (r *tableReader) looksLike(key string, label int, cells []string, hasNull b
 			if x != 0 && math.Abs(x-above.sum) <= 0.005 { // it may be rounded to cents
 				sums++
 			}
+
 			above.sum += x
 		}
 	}
+
 	r.rows++
 	switch {
 	case totalsLabel.MatchString(strings.TrimSpace(key)), !hasNull && r.rows > 2 && lacks && sums > 0 && sums == filled:
@@ -57,5 +62,6 @@ func (r *tableReader) looksLike(key string, label int, cells []string, hasNull b
 	case !hasNull && columns > 1 && filled == 0:
 		return "a note or a heading, because all other cells are empty"
 	}
+
 	return ""
 }

@@ -38,12 +38,14 @@ func (n *Notary) deliver(signed [][]byte) []Result {
 		Notary: n, judge: Judge{Scheme: n.Authority.Scheme, Faults: n.Faults, Authority: n.Authority.Public, Bulletin: n.Bulletin, atSilo: true},
 		units: make([]Opened, len(signed)), results: make([]Result, len(signed)), receipts: map[commit.Tag]map[crdt.Actor]commit.Receipt{},
 	}
+
 	for i := range signed {
 		if i > 0 && n.late() {
 			break
 		}
 		d.take(i, signed[i])
 	}
+
 	d.enter()
 	return d.results
 }
@@ -52,9 +54,11 @@ func (n *Notary) deliver(signed [][]byte) []Result {
 func (d *delivery) take(i int, signed []byte) {
 	p := &d.units[i]
 	var err error
-	if *p, err = Open(signed); err == nil {
+	*p, err = Open(signed)
+	if err == nil {
 		err = d.judge.Unit(p, signed, d.began)
 	}
+
 	if err != nil {
 		if errors.Is(err, grant.ErrForged) {
 			d.Forged++
@@ -62,9 +66,11 @@ func (d *delivery) take(i int, signed []byte) {
 		d.results[i] = failed(Refusal{err})
 		return
 	}
+
 	if !d.joins(p) {
 		d.enter()
 	}
+
 	if d.counted(p) {
 		d.results[i].Outcome = Done
 	} else if err := d.prepare(p); err != nil {
@@ -80,6 +86,7 @@ func (d *delivery) joins(p *Opened) bool {
 	if len(d.batch) == 0 {
 		return true
 	}
+
 	first := &d.units[d.batch[0]]
 	a, b := &first.Changes[0], &p.Changes[0]
 	return first.Author.Principal == p.Author.Principal && a.Opening.Device == b.Opening.Device && a.Group.ID == 0 && b.Group.ID == 0 && d.met(p)
@@ -95,6 +102,7 @@ func (d *delivery) receipt(variable commit.Tag, alias crdt.Actor) commit.Receipt
 			d.receipts[variable][Alias(d.judge.Scheme, r.Owner, r.Opening)] = r.Receipt
 		}
 	}
+
 	return d.receipts[variable][alias]
 }
 
@@ -131,12 +139,15 @@ func (d *delivery) prepare(p *Opened) (err error) {
 	if err := d.Silo.Vet(p); err != nil {
 		return err
 	}
+
 	for i := range p.Changes {
 		if !d.isNext(p, i) {
 			return errNeeds
 		}
+
 		c := &p.Changes[i]
-		tag, overreaches := TagOf(d.judge.Scheme, c.Variable), false
+		tag := TagOf(d.judge.Scheme, c.Variable)
+		overreaches := false
 		c.Op, err = d.Silo.Renamed(c.Variable, c.Op, func(run crdt.Run, each func(crdt.Run)) {
 			each(run) // the ledger ignores an alias, and some types cannot decode an operation that has observed nothing
 			r := d.receipt(tag, run.Actor)
@@ -150,6 +161,7 @@ func (d *delivery) prepare(p *Opened) (err error) {
 			return errOverreach
 		}
 	}
+
 	return nil
 }
 
@@ -159,12 +171,15 @@ func (d *delivery) enter() {
 	if len(d.batch) == 0 {
 		return
 	}
+
 	var changes []commit.Change
 	for _, i := range d.batch {
 		changes = append(changes, d.units[i].Changes...)
 	}
+
 	stopped, err := d.Silo.Apply(d.units[d.batch[0]].Author.Principal, changes)
 	clear(d.receipts)
+
 	for _, i := range d.batch {
 		if err != nil {
 			d.results[i] = failed(err)
@@ -172,9 +187,11 @@ func (d *delivery) enter() {
 			d.results[i] = d.result(&d.units[i], stopped)
 		}
 	}
+
 	if first := &d.results[d.batch[0]]; first.Outcome == Again { // or the device would ask without a pause
 		*first = failed(errNeeds)
 	}
+
 	d.batch = nil
 }
 
@@ -182,10 +199,12 @@ func (d *delivery) result(p *Opened, stopped map[commit.Sequence]error) Result {
 	if d.counted(p) {
 		return Result{Outcome: Done}
 	}
+
 	for _, c := range p.Changes {
 		if why := stopped[c.Sequence()]; why != nil {
 			return failed(why)
 		}
 	}
+
 	return Result{}
 }

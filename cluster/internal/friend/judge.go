@@ -87,9 +87,11 @@ func (j *Judge) issued(p grant.Purpose, signed []byte) bool {
 	if !grant.Sealed(j.Scheme, j.Authority, p, signed) {
 		return false
 	}
+
 	if j.verified == nil || len(j.verified) == maxVerified {
 		j.verified = map[string]grant.Purpose{}
 	}
+
 	j.verified[string(signed)] = p
 	return true
 }
@@ -110,6 +112,7 @@ func (j *Judge) Admits(c grant.Certificate, now int64) error {
 	case !j.Passes(CertificateExpiry, now < c.Until):
 		return grant.ErrExpired
 	}
+
 	return nil
 }
 
@@ -125,10 +128,12 @@ func (j *Judge) Grants(principal string, all [][]byte) (grants []grant.Grant) {
 		if !j.Passes(GrantSignature, j.issued(grant.OfGrant, signed)) {
 			break // nobody honest sends one, so the rest is not worth the work
 		}
+
 		if g, err := grant.DecodeGrant(grant.Body(signed)); err == nil && j.Passes(GrantHolder, g.Principal == principal) {
 			grants = append(grants, g)
 		}
 	}
+
 	return grants
 }
 
@@ -166,11 +171,13 @@ func Open(signed []byte) (p Opened, err error) {
 	if len(p.Changes) == 0 || len(p.Bases) != len(p.Changes) || !IsUnit(p.Changes) {
 		return p, errMalformed
 	}
+
 	for _, c := range p.Changes {
 		if c.Refusal != 0 || c.Reason != "" || c.Opening.Device != p.Changes[0].Opening.Device || !Nameable(c.Variable) {
 			return p, errMalformed
 		}
 	}
+
 	p.Author, err = grant.DecodeCertificate(grant.Body(p.Certificate))
 	return p, err
 }
@@ -195,15 +202,18 @@ func (j *Judge) Unit(p *Opened, signed []byte, now int64) error {
 	if err := j.Admits(p.Author, now); err != nil {
 		return err
 	}
+
 	grants := j.Grants(p.Author.Principal, p.Grants)
 	for _, c := range p.Changes {
 		if j.Allows(grants, c.Variable, true, now) < 0 {
 			return errNoGrant
 		}
 	}
+
 	if !j.Passes(UnitSignature, grant.Sealed(j.Scheme, p.Author.Key, grant.OfUnit, signed)) {
 		return grant.ErrForged
 	}
+
 	return nil
 }
 
@@ -213,10 +223,12 @@ func (j *Judge) Statement(s Stated) (*Statement, error) {
 	if !j.Passes(StatementSignature, grant.Sealed(j.Scheme, j.Authority, grant.OfStatement, s.Statement)) {
 		return nil, grant.ErrForged
 	}
+
 	statement, err := DecodeStatement(grant.Body(s.Statement))
 	if sum := j.Hash(s.State); err == nil && !j.Passes(StatementHash, bytes.Equal(sum[:], statement.Hash)) {
 		return nil, grant.ErrForged
 	}
+
 	return statement, err
 }
 
@@ -225,10 +237,12 @@ func (j *Judge) Learn(signed []byte) bool {
 	if !j.Passes(BulletinSignature, grant.Sealed(j.Scheme, j.Authority, grant.OfBulletin, signed)) {
 		return false
 	}
+
 	b, err := grant.DecodeBulletin(grant.Body(signed))
 	if err != nil || b.Serial == j.Bulletin.Serial || !j.Passes(BulletinOrder, b.Follows(j.Bulletin)) {
 		return false
 	}
+
 	j.Bulletin = b
 	return true
 }

@@ -66,10 +66,12 @@ func addChange(all []commit.Change, f wire.Field) ([]commit.Change, error) {
 	if len(all) == MaxBatch {
 		return all, f.Errorf("more than %d changes in a unit", MaxBatch)
 	}
+
 	b, err := f.Bytes()
 	if err != nil {
 		return all, err
 	}
+
 	return commit.DecodeChange(all, b)
 }
 
@@ -89,6 +91,7 @@ func Seen(needs []Need, variable commit.Tag, alias crdt.Actor) uint64 {
 			return n.Dots
 		}
 	}
+
 	return 0
 }
 

@@ -21,12 +21,18 @@ var change = commit.Change{Opening: commit.Opening{Name: crdt.FirstOpening + 1, 
 
 func TestGoldenBytes(t *testing.T) {
 	t.Parallel()
+
 	// Made-up changes and receipts are invalid, and package commit has their samples.
-	decodetest.Golden(t, "Unit", func(p Unit) []byte { p.Changes = []commit.Change{change}; return p.Append(nil) }, takeUnit)
+	decodetest.Golden(t, "Unit", func(p Unit) []byte {
+		p.Changes = []commit.Change{change}
+		return p.Append(nil)
+	}, takeUnit)
+
 	decodetest.Golden(t, "Statement", func(s Statement) []byte {
 		s.Receipts = []Receipt{{crdt.FirstOverlay, commit.Receipt{Count: 3}}}
 		return s.Append(nil)
 	}, DecodeStatement)
+
 	decodetest.Golden(t, "Message", func(m Message) []byte { return m.Append(nil) }, DecodeMessage)
 	decodetest.Golden(t, "Request", func(r Request) []byte { return r.Append(nil) }, DecodeRequest)
 	decodetest.Golden(t, "Answer", func(a Answer) []byte { return a.Append(nil) }, DecodeAnswer)
@@ -37,6 +43,7 @@ func TestGoldenBytes(t *testing.T) {
 // Stored changes and bulletins have these names, so they never change.
 func TestNamesStay(t *testing.T) {
 	t.Parallel()
+
 	s := signing.Scheme{}
 	owner := OwnerOf(s, "alice")
 	require.Equal(t, commit.OwnerOf("alice"), owner)
@@ -49,30 +56,51 @@ func TestNamesStay(t *testing.T) {
 
 func TestAUnitHasOneChangeOrOneWholeGroup(t *testing.T) {
 	t.Parallel()
+
 	open := func(changes ...commit.Change) error {
 		p := Unit{Changes: changes, Bases: make([]grant.Point, len(changes))}
 		_, err := Open(append(p.Append(nil), make([]byte, grant.SignatureSize)...))
 		return err
 	}
-	first, second, refused, large := change, change, change, change
-	first.Group, second.Group = commit.Group{ID: 1, Size: 2}, commit.Group{ID: 1, Index: 1, Size: 2}
-	refused.Refusal, large.Op = commit.CauseDenied, make([]byte, MaxUnit)
+
+	first := change
+	second := change
+	refused := change
+	large := change
+	first.Group = commit.Group{ID: 1, Size: 2}
+	second.Group = commit.Group{ID: 1, Index: 1, Size: 2}
+	refused.Refusal = commit.CauseDenied
+	large.Op = make([]byte, MaxUnit)
 	require.NoError(t, open(change))
 	require.NoError(t, open(first, second))
-	for i, changes := range [][]commit.Change{nil, {change, change}, {first}, {second, first}, {refused}, {large}, slices.Repeat([]commit.Change{first}, MaxBatch+1)} {
+
+	for i, changes := range [][]commit.Change{
+		nil, {change, change}, {first}, {second, first}, {refused}, {large}, slices.Repeat([]commit.Change{first}, MaxBatch+1),
+	} {
 		require.Error(t, open(changes...), i)
 	}
 }
 
 // The constants are what the longest lists take, while they grow.
 func FuzzMessagesOfStrangers(f *testing.F) {
-	id, one := change.Variable, []byte{1}
+	id := change.Variable
+	one := []byte{1}
 	request := Request{Key: one, Scopes: []grant.Scope{{Variable: id}}, Wants: []Want{{id, one}}, Units: [][]byte{one}}
-	unit := Unit{Grants: [][]byte{one}, Changes: []commit.Change{change}, Bases: []grant.Point{{Era: 1}}, Needs: []Need{{commit.Tag{1}, 1, 1, 1, 1}}, Past: one, Locators: [][]byte{one}}
+
+	unit := Unit{
+		Grants:   [][]byte{one},
+		Changes:  []commit.Change{change},
+		Bases:    []grant.Point{{Era: 1}},
+		Needs:    []Need{{commit.Tag{1}, 1, 1, 1, 1}},
+		Past:     one,
+		Locators: [][]byte{one},
+	}
+
 	message := Message{
 		Hello: &Hello{one, [][]byte{one}, one}, Inventory: &Inventory{[]Have{{Variable: id, Number: 1}}},
 		Stated: []Stated{{one, one}}, Units: [][]byte{one},
 	}
+
 	open := func(b []byte) { _, _ = Open(slices.Concat(b, make([]byte, grant.SignatureSize))) }
 	decodetest.Fuzz(f, []decodetest.Decoder{
 		{Name: "DecodeRequest", Decode: func(b []byte) { _, _ = DecodeRequest(b) }, Seeds: [][]byte{request.Append(nil)}, Constant: 128 << 10},

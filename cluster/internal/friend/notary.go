@@ -55,9 +55,11 @@ func (r Refusal) Error() string { return r.Why.Error() }
 
 func failed(err error) Result {
 	r := Result{Outcome: Later, Reason: err.Error()}
-	if r.Reason = wire.Cut(r.Reason, commit.MaxReason); errors.As(err, new(Refusal)) {
+	r.Reason = wire.Cut(r.Reason, commit.MaxReason)
+	if errors.As(err, new(Refusal)) {
 		r.Outcome = Never
 	}
+
 	return r
 }
 
@@ -84,7 +86,8 @@ func (n *Notary) late() bool { return n.Silo.Now()-n.began > requestTime }
 
 // Answer returns the answer. The silo has caught up just before.
 func (n *Notary) Answer(r Request) (a Answer, err error) {
-	switch n.began = n.Silo.Now(); {
+	n.began = n.Silo.Now()
+	switch {
 	case len(r.Units) > 0:
 		a.Results = n.deliver(r.Units)
 	case len(r.Wants) > 0:
@@ -92,6 +95,7 @@ func (n *Notary) Answer(r Request) (a Answer, err error) {
 	default:
 		a = n.issue(r.Key, r.Scopes)
 	}
+
 	return a, err
 }
 
@@ -101,8 +105,10 @@ func (n *Notary) issue(key []byte, scopes []grant.Scope) Answer {
 	if len(key) == 0 {
 		return a
 	}
+
 	c := grant.Certificate{Principal: n.Principal, Key: key, Serial: n.Bulletin.Serial, Until: n.began + int64(n.GrantTime)}
-	a.Certificate, a.Results = n.Authority.Seal(grant.OfCertificate, c.Append(nil)), make([]Result, len(scopes))
+	a.Certificate = n.Authority.Seal(grant.OfCertificate, c.Append(nil))
+	a.Results = make([]Result, len(scopes))
 	for i, scope := range scopes {
 		if write, err := n.Silo.Rights(scope); err != nil {
 			a.Results[i] = failed(err)
@@ -110,10 +116,12 @@ func (n *Notary) issue(key []byte, scopes []grant.Scope) Answer {
 			g := grant.Grant{Principal: c.Principal, Scope: scope, Write: write, Serial: c.Serial, Until: c.Until}
 			a.Results[i] = Result{Outcome: Done, Signed: n.Authority.Seal(grant.OfGrant, g.Append(nil)), Veil: veil(n.Authority, g)}
 		}
+
 		if n.late() {
 			break
 		}
 	}
+
 	return a
 }
 
@@ -136,11 +144,14 @@ func (n *Notary) state(wants []Want) ([]Result, error) {
 	if err != nil {
 		return nil, err
 	}
-	results, size := make([]Result, len(wants)), 0
+
+	results := make([]Result, len(wants))
+	size := 0
 	for i := 0; i < len(readings) && size < BatchBytes; i++ {
 		results[i] = n.stateOne(wants[i], readings[i], tapped)
 		size += len(results[i].Signed) + len(results[i].State)
 	}
+
 	return results, nil
 }
 
@@ -150,22 +161,28 @@ func (n *Notary) read(wants []Want) (readings []reading, tapped commit.Tapped, e
 	for i, w := range wants {
 		ids[i] = w.Variable
 	}
+
 	after, end := n.Silo.Tap(ids, MaxState)
 	defer func() { tapped = end() }() // also if a hook panics
+
 	// held is the bytes of all states that were read. unknown is the bytes of those that the device lacks, and that the
 	// answer will carry.
 	held, unknown := 0, 0
 	for _, w := range wants {
 		var r reading
 		r.state, r.past, r.err = n.Silo.State(w.Variable, after)
-		if r.hash = n.Authority.Hash(r.state); !bytes.Equal(r.hash[:], w.Hash) {
+		r.hash = n.Authority.Hash(r.state)
+		if !bytes.Equal(r.hash[:], w.Hash) {
 			unknown += len(r.state)
 		}
-		readings, held = append(readings, r), held+len(r.state)
+
+		readings = append(readings, r)
+		held = held + len(r.state)
 		if unknown >= BatchBytes || held > MaxState || n.late() {
 			break
 		}
 	}
+
 	return readings, tapped, n.Silo.CatchUp()
 }
 
@@ -181,35 +198,48 @@ func (n *Notary) stateOne(w Want, read reading, tapped commit.Tapped) Result {
 	if read.err != nil || trace == nil {
 		return failed(cmp.Or(read.err, errOvertaken))
 	}
-	state, past, sum := read.state, read.past, read.hash
+
+	state := read.state
+	past := read.past
+	sum := read.hash
 	if !n.Faults.Passes(StatementCut, len(trace.Deltas) == 0) {
 		var err error
-		if state, past, err = n.Silo.Advance(w.Variable, state, past, trace.Deltas); err != nil {
+		state, past, err = n.Silo.Advance(w.Variable, state, past, trace.Deltas)
+		if err != nil {
 			return failed(err)
 		}
+
 		sum = n.Authority.Hash(state)
 	}
+
 	s := Statement{Variable: w.Variable, Lineage: n.Silo.Lineage(tapped.Position), At: n.Silo.Now(), Hash: sum[:], Past: past}
-	if s.Ties = trace.Ties; s.Ties.Last() > 0 {
+	s.Ties = trace.Ties
+	if s.Ties.Last() > 0 {
 		s.Grouped = n.Silo.Grouped()
 	}
+
 	for _, r := range trace.Receipts {
 		if !r.Shared { // no other device can have its changes
 			continue
 		}
+
 		r.Refusals = slices.Clone(r.Refusals)
 		for i := range r.Refusals {
 			r.Refusals[i].Reason = "" // a hook has written it for the author
 		}
+
 		s.Receipts = append(s.Receipts, Receipt{Alias(n.Authority.Scheme, r.Owner, r.Opening), r.Receipt})
 	}
+
 	slices.SortFunc(s.Receipts, func(a, b Receipt) int { return cmp.Compare(a.Alias, b.Alias) })
 	body := s.Append(nil)
 	if size := len(body) + len(state); size > MaxState {
 		return failed(TooLarge(size))
 	}
+
 	if bytes.Equal(w.Hash, s.Hash) {
 		state = nil
 	}
+
 	return Result{Outcome: Done, Signed: n.Authority.Seal(grant.OfStatement, body), State: state}
 }

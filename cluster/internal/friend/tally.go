@@ -29,9 +29,11 @@ func (t *Tally) Count(r Request, a Answer, forged int) {
 	} else if len(r.Wants) > 0 {
 		of = &t.statements
 	}
+
 	for _, result := range a.Results {
 		of[result.Outcome].Add(1)
 	}
+
 	t.forged.Add(uint64(forged))
 }
 
@@ -53,6 +55,7 @@ func (t *Tally) Examine(f *wire.Findings) {
 		Area: wire.AreaSilo, Name: "friends", What: "devices get no grants, and cannot hand in the changes of friends",
 		Next: "Check that a majority of the silos is up",
 	})
+
 	t.granting.Report(f, wire.Trouble{
 		Area: wire.AreaSilo, Name: "friends", What: "hooks take too long to decide on grants",
 		Next: "Check what Friends.Grant, Authorize and AuthorizeRead wait for",

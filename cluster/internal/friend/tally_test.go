@@ -14,6 +14,7 @@ import (
 
 func TestAWrongSignatureIsCounted(t *testing.T) {
 	t.Parallel()
+
 	p := Unit{Changes: []commit.Change{change}, Bases: []grant.Point{{}}}
 	r := Request{Units: [][]byte{append(p.Append(nil), make([]byte, grant.SignatureSize)...)}}
 	n := Notary{Authority: signing.NewAuthority([]byte("secret"), "c")}
@@ -22,11 +23,13 @@ func TestAWrongSignatureIsCounted(t *testing.T) {
 	var found wire.Findings
 	tally.Count(r, a, n.Forged)
 	tally.Examine(&found)
+
 	var counted []string
 	for _, f := range found.Figures {
 		if f.Value == 1 {
 			counted = append(counted, fmt.Sprint(f.Name, f.Labels))
 		}
 	}
+
 	require.Equal(t, []string{"martinelli_friend_changes_total[result refused]", "martinelli_friend_bad_signatures_total[]"}, counted)
 }

@@ -48,6 +48,7 @@ func around(s grant.Scope) []grant.Scope {
 	for n := range longest + 1 {
 		all = append(all, grant.Scope{Variable: wire.NewID(s.Variable.Kind(), key[:n]), Prefix: true})
 	}
+
 	return all
 }
 
@@ -60,13 +61,18 @@ func veil(authority grant.Signer, g grant.Grant) (v Veil) {
 		sum := authority.Hash(keyed) // half of it stays unknown, so nobody can extend it, or make the range's secret
 		v.Labels = append(v.Labels, sum[:labelSize]...)
 		ofRange := authority.Hash(sum[:])
+
 		// The first scope is the grant's own. Its label begins the locator, and each range around it adds a mark.
 		if i > 0 {
 			v.Locator = append(v.Locator, mark(authority.Scheme, ofRange[:labelSize], v.Labels[:labelSize])...)
-		} else if v.Locator = slices.Clone(v.Labels); s.Prefix {
-			v.Secret = ofRange[:labelSize]
+		} else {
+			v.Locator = slices.Clone(v.Labels)
+			if s.Prefix {
+				v.Secret = ofRange[:labelSize]
+			}
 		}
 	}
+
 	g.Scope = grant.Scope{Variable: wire.NewID("", hex.EncodeToString(v.Labels[:labelSize]))}
 	v.Grant = authority.Seal(grant.OfGrant, g.Append(nil))
 	return v
@@ -84,12 +90,14 @@ func (s Share) Overlaps(scheme grant.Scheme, locator []byte) bool {
 	if !s.Scope.Prefix || len(locator) < labelSize {
 		return false
 	}
+
 	label, marks := locator[:labelSize], locator[labelSize:]
 	for own := range slices.Chunk(s.Veil.Labels, labelSize) {
 		if bytes.Equal(own, label) {
 			return true
 		}
 	}
+
 	at := markSize * len(s.Scope.Variable.Key())
 	return at < len(marks) && bytes.HasPrefix(marks[at:], mark(scheme, s.Veil.Secret, label))
 }
@@ -102,10 +110,12 @@ func Unveil(grants []grant.Grant, shares []Share) {
 		if g.Scope.Variable.Kind() != "" {
 			continue
 		}
+
 		if label, err := hex.DecodeString(g.Scope.Variable.Key()); err == nil && len(label) == labelSize {
 			veiled[[labelSize]byte(label)] = &grants[i]
 		}
 	}
+
 	for _, s := range shares {
 		scopes := around(s.Scope)
 		for i := range min(len(scopes), len(s.Veil.Labels)/labelSize) {

@@ -13,6 +13,7 @@ import (
 
 func TestAGrantIsReadOnlyWithinItsScope(t *testing.T) {
 	t.Parallel()
+
 	authority := signing.NewAuthority([]byte("secret"), "c")
 	key := func(key string) grant.Scope { return grant.Scope{Variable: wire.NewID("cards", key)} }
 	under := func(key string) grant.Scope { return grant.Scope{Variable: wire.NewID("cards", key), Prefix: true} }
@@ -39,21 +40,25 @@ func TestAGrantIsReadOnlyWithinItsScope(t *testing.T) {
 		Unveil(grants, []Share{{Scope: c.own, Veil: veil(authority, grant.Grant{Scope: c.own})}})
 		require.Equal(t, c.read, grants[0].Scope == c.shown, "%+v", c)
 	}
+
 	guessed := veil(signing.NewAuthority([]byte("guess"), "c"), grant.Grant{})
 	require.NotEqual(t, guessed.Labels, veil(authority, grant.Grant{}).Labels)
 }
 
 func TestOnlyARangeThatOverlapsRecognisesALocator(t *testing.T) {
 	t.Parallel()
+
 	authority := signing.NewAuthority([]byte("secret"), "c")
 	share := func(name string) Share {
 		key, prefix := strings.CutSuffix(name, "*")
 		scope := grant.Scope{Variable: wire.NewID("cards", key), Prefix: prefix}
 		return Share{Scope: scope, Veil: veil(authority, grant.Grant{Scope: scope})}
 	}
+
 	for other, overlaps := range map[string]bool{"a/*": true, "*": true, "a/1": true, "a/1*": true, "a/": true, "a": false, "b/*": false, "ab1": false} {
 		require.Equal(t, overlaps, share("a/*").Overlaps(authority.Scheme, share(other).Veil.Locator), other)
 	}
+
 	require.False(t, share("*").Overlaps(authority.Scheme, []byte{1}))
 	one, other := share("a/1").Veil, share("a/2").Veil
 	require.Empty(t, one.Secret)

@@ -54,6 +54,7 @@ func plainPart(class string) (Shape, func(*write) []byte) {
 		shape := AllShapes()[class]
 		return shape, shape.operation // These are drafts anyway.
 	}
+
 	return nil, nil
 }
 
@@ -66,19 +67,24 @@ func typeWithoutJSON(t *transcode.Type) (name string) {
 	if shape, _ := plainPart(t.Lattice); shape == nil && t.Lattice != structOfLattices && t.Lattice != "ORMap" {
 		return t.Name
 	}
+
 	for _, f := range shownParts(t) {
 		name = cmp.Or(name, typeWithoutJSON(f.Type))
 	}
+
 	return name
 }
 
 // within returns a copy of the variable whose types are those of one of its parts.
 func (v *variable) within(part *transcode.Type) *variable {
 	inner := *v
-	inner.types, inner.mergesFields = part.Of, part.MergesFields
+	inner.types = part.Of
+	inner.mergesFields = part.MergesFields
+
 	if part.MergesFields {
 		inner.shape = MergingMap
 	}
+
 	return &inner
 }
 
@@ -91,18 +97,22 @@ func (all *fields) stateOf(f transcode.Field) []byte {
 }
 
 func (s composed) open(v *variable, c *contents) joiner {
-	object, root := v.lattice.New(), s.root(v)
+	object := v.lattice.New()
+	root := s.root(v)
 	show := func(state []byte) ([]byte, error) { return v.show(root, state) }
 	if typeWithoutJSON(root) != "" {
 		show = func([]byte) ([]byte, error) { return v.marshal(root, object) }
 	}
+
 	return func(delta []byte) error {
 		if _, err := object.Join(delta); err != nil {
 			return err
 		}
+
 		state := object.State()
 		json, err := show(state)
 		c.value, c.bytes = string(json), 2*len(state) // The state may keep removed keys, which the value does not show.
+
 		return err
 	}
 }
@@ -115,20 +125,24 @@ func Show(t *transcode.Type, states ...[]byte) ([]byte, error) {
 	case "Map":
 		t = &transcode.Type{Lattice: "RegisterMap", Of: t.Of, MergesFields: t.MergesFields}
 	}
+
 	if name := typeWithoutJSON(t); name != "" {
 		return nil, Refuse(Unsupported, "it has a %s, which only the application can show", name)
 	}
+
 	return new(variable).show(t, states...)
 }
 
 // show returns the join of some states of a part as JSON.
 func (v *variable) show(t *transcode.Type, states ...[]byte) ([]byte, error) {
-	switch v = v.within(t); t.Lattice {
+	v = v.within(t)
+	switch t.Lattice {
 	case structOfLattices:
 		return v.showStruct(t, states)
 	case "ORMap":
 		return v.showORMap(states)
 	}
+
 	c := newContents()
 	shape, _ := plainPart(t.Lattice)
 	join := shape.open(v, &c)
@@ -137,6 +151,7 @@ func (v *variable) show(t *transcode.Type, states ...[]byte) ([]byte, error) {
 			return nil, err
 		}
 	}
+
 	return c.all(), nil
 }
 
@@ -152,6 +167,7 @@ func (v *variable) showORMap(states [][]byte) ([]byte, error) {
 			all.Join(m)
 		}
 	}
+
 	return v.showEntries(all.Values()), nil
 }
 
@@ -160,21 +176,26 @@ func (v *variable) showStruct(t *transcode.Type, states [][]byte) ([]byte, error
 	for i, state := range states {
 		structs[i] = split(string(state))
 	}
+
 	var o Object
 	for _, f := range shownParts(t) {
 		parts := make([][]byte, len(states))
 		for i := range structs {
 			parts[i] = structs[i].stateOf(f)
 		}
+
 		json, err := v.show(f.Type, parts...)
 		if err != nil {
 			return nil, err
 		}
+
 		o = o.Raw(f.Name, json)
 	}
+
 	if o == nil {
 		return []byte("{}"), nil
 	}
+
 	return o.End(), nil
 }
 
@@ -186,27 +207,33 @@ func (s composed) operation(w *write) []byte {
 		w.fail(Refuse(Unsupported, "JSON cannot change variable %s, which has a %s. Serve a method of a grain that calls its Mutate", w.id.Kind(), name))
 		return nil
 	}
+
 	before, unread := w.state(w.ctx)
 	if unread != nil { // The body is still read, because it may be that of a repetition.
 		before = leastState()
 	}
+
 	w.variable = w.within(root)
 	draft := w.draft(root, before)
 	w.unread = cmp.Or(unread, w.unread)
+
 	if draft == nil { // The idempotency key must be taken even so: in a later state a repetition might change something.
 		return leastState()
 	}
+
 	return draft
 }
 
 // draft returns the draft of a write of a part, which has that state. It may be nil if nothing changes.
 func (w *write) draft(t *transcode.Type, before []byte) []byte {
-	switch w.before = before; t.Lattice {
+	w.before = before
+	switch t.Lattice {
 	case structOfLattices:
 		return w.draftStruct(t)
 	case "ORMap":
 		return w.draftORMap()
 	}
+
 	_, draft := plainPart(t.Lattice)
 	return draft(w)
 }
@@ -218,12 +245,15 @@ func (w *write) draftStruct(t *transcode.Type) []byte {
 			delete(w.members, name)
 		}
 	}
-	draft, states := leastState(), split(string(w.before))
+
+	draft := leastState()
+	states := split(string(w.before))
 	for _, f := range shownParts(t) {
 		json := w.member(f.Name)
 		if json == nil || string(json) == null {
 			continue
 		}
+
 		w.content = wire.AppendUint(w.content, 3, f.Number) // A build with more fields finds the same content.
 		w.inside(f.Name, f.Type, json, func(part *write) {
 			if change := part.draft(f.Type, states.stateOf(f)); len(change) > len(leastState()) {
@@ -231,6 +261,7 @@ func (w *write) draftStruct(t *transcode.Type) []byte {
 			}
 		})
 	}
+
 	return draft
 }
 
@@ -248,10 +279,13 @@ func below(path string, err error) error {
 	if err == nil {
 		return nil
 	}
+
 	p := Explain(err)
 	if p.Field != "" {
-		p.Field, p.Detail = path+"."+p.Field, path+"."+p.Detail
+		p.Field = path + "." + p.Field
+		p.Detail = path + "." + p.Detail
 	}
+
 	return p
 }
 
@@ -274,20 +308,24 @@ func draftRWSet(w *write) []byte {
 }
 
 func draftMap(w *write) []byte {
-	op, codec := w.mapOp(), crdt.RegisterMapCodec(w.keyCodec(), verbatim)
+	op := w.mapOp()
+	codec := crdt.RegisterMapCodec(w.keyCodec(), verbatim)
 	return drafted(w, codec, func(m *crdt.RegisterMap[string, string], as *crdt.Minter) *crdt.RegisterMap[string, string] {
 		draft, last := crdt.EmptyState(codec), map[string]string{} // All writes of a draft have one time, so each key gets one.
 		for _, set := range op.Set {
 			last[set.Key] = set.Value
 		}
+
 		for _, removal := range op.Remove {
 			if _, setAgain := last[removal.Key]; !setAgain {
 				draft.Join(m.Remove(crdt.DraftTime, as.Actor, removal.Key))
 			}
 		}
+
 		for key, value := range last {
 			draft.Join(m.Set(crdt.DraftTime, as.Actor, key, value))
 		}
+
 		return draft
 	})
 }

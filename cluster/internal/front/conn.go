@@ -95,10 +95,12 @@ func (c *Conn) Context() context.Context { return c.life }
 // Receive takes a message, and keeps it. It waits for nothing but Send.
 func (c *Conn) Receive(message []byte) {
 	defer c.recoverPanic()
+
 	r, err := ParseRequest(message)
 	if c.config.Ended != nil {
 		r.Began = time.Now()
 	}
+
 	switch {
 	case err != nil:
 	case r.Op == "ping":
@@ -110,6 +112,7 @@ func (c *Conn) Receive(message []byte) {
 	default:
 		err = c.begin(r, len(message))
 	}
+
 	if err != nil {
 		c.Refuse(r, err)
 	}
@@ -121,10 +124,12 @@ func (c *Conn) Refuse(r *Request, err error) {
 	c.mu.Lock()
 	taken := c.open[r.ID] != nil
 	c.mu.Unlock()
+
 	if r.ID <= 0 || taken {
 		c.end(err)
 		return
 	}
+
 	c.answer(r, nil, "", err)
 }
 
@@ -139,6 +144,7 @@ func (c *Conn) recoverPanic() {
 func (c *Conn) stopOrCredit(r *Request) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	switch t := c.open[r.ID]; {
 	case t == nil: // it has ended meanwhile
 	case r.Op == "stop":
@@ -162,23 +168,30 @@ func (c *Conn) begin(r *Request, size int) (err error) {
 	var v *variable
 	watchesValue := r.Op == "watch" && r.Method != deltasMethod && r.Method != QueryMethod
 	if k := data.Table.Kind(r.Name); r.Op == "write" || watchesValue && k != nil && k.Is == wire.IsVariable {
-		if v, err = data.variable(r); err != nil {
+		v, err = data.variable(r)
+		if err != nil {
 			return err
 		}
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	switch {
 	case r.ID <= 0 || c.open[r.ID] != nil:
 		return Wrong("id", "a request requires a positive id that is not in use")
 	case len(c.open) >= maxOpen:
 		return fmt.Errorf("the connection has %d open requests: %w", maxOpen, wire.ErrOverloaded)
 	}
+
 	t := &task{Request: r, credit: r.Window, granted: make(chan struct{}, 1)}
-	if t.release, err = data.hold(requestBytes + size); err != nil {
+	t.release, err = data.hold(requestBytes + size)
+	if err != nil {
 		return err
 	}
+
 	t.ctx, t.stop = context.WithCancel(c.life)
+
 	// The wait begins now. Otherwise each write of a queue would wait for the same missing writes in turn.
 	if r.Session != "" && c.config.Sessions != nil {
 		t.awaited = make(chan error, 1)
@@ -188,7 +201,9 @@ func (c *Conn) begin(r *Request, size int) (err error) {
 			t.awaited <- c.config.Sessions.Await(t.ctx, r.Session)
 		}()
 	}
-	switch c.open[r.ID] = t; {
+
+	c.open[r.ID] = t
+	switch {
 	case v == nil:
 		go c.serve(t)
 	case r.Op == "watch":
@@ -197,23 +212,29 @@ func (c *Conn) begin(r *Request, size int) (err error) {
 		// Each write waits for the one before it, also if that is in the queue of another variable.
 		before, done := c.written, make(chan struct{})
 		c.written = done
+
 		c.enqueue(v, func(q *variableQueue) {
 			defer close(done)
 			<-before
 			q.write(t)
 		})
 	}
+
 	return nil
 }
 
 func (c *Conn) serve(t *task) {
 	defer c.recoverPanic()
+
 	var result []byte
 	var err error
 	defer func() { c.finish(t, result, err) }()
-	if err = t.awaitSession(); err != nil {
+
+	err = t.awaitSession()
+	if err != nil {
 		return
 	}
+
 	err = wire.ErrPanic // unless the operation returns
 	emit := func(u Update) error {
 		if err := c.awaitCredit(t); err != nil {
@@ -221,6 +242,7 @@ func (c *Conn) serve(t *task) {
 		}
 		return c.send(t.update(u))
 	}
+
 	switch data := c.config.Data; {
 	case t.Op == "read":
 		result, err = data.Read(t.ctx, t.Request)
@@ -247,14 +269,17 @@ func (c *Conn) awaitCredit(t *task) error {
 		had := t.credit
 		t.credit = max(had-1, 0)
 		c.mu.Unlock()
+
 		if had > 0 {
 			break
 		}
+
 		select {
 		case <-t.granted:
 		case <-t.ctx.Done():
 		}
 	}
+
 	return t.ctx.Err()
 }
 
@@ -263,15 +288,18 @@ func (c *Conn) finish(t *task, result []byte, err error) {
 	if subscribes && t.ctx.Err() != nil {
 		err = nil // The client has stopped it.
 	}
+
 	var token string
 	if t.awaited != nil && !subscribes {
 		token = c.config.Sessions.Token(c.life, t.Request, err)
 	}
+
 	t.stop()
 	c.mu.Lock()
 	delete(c.open, t.ID)
 	c.mu.Unlock()
 	defer t.release() // It bounds the answers that wait to leave.
+
 	c.answer(t.Request, result, token, err)
 }
 
@@ -286,10 +314,12 @@ func (c *Conn) answer(r *Request, result []byte, token string, err error) {
 	if c.config.Ended != nil {
 		c.config.Ended(r, p)
 	}
+
 	o := Object{}.Int("id", r.ID)
 	if token != "" {
 		o = o.Text("session", token)
 	}
+
 	switch {
 	case p != nil:
 		o = o.Raw("error", p.Append(nil))
@@ -298,6 +328,7 @@ func (c *Conn) answer(r *Request, result []byte, token string, err error) {
 	default:
 		o = o.Raw("result", result)
 	}
+
 	_ = c.send(o) // An error ends the connection.
 }
 
@@ -306,14 +337,19 @@ func (c *Conn) send(o Object) error {
 	release, err := c.config.Data.hold(len(o) - requestBytes)
 	if err == nil {
 		defer release()
+
 		c.sending <- struct{}{}
 		defer func() { <-c.sending }()
-		if err = c.life.Err(); err == nil {
+
+		err = c.life.Err()
+		if err == nil {
 			err = c.config.Send(o.End())
 		}
 	}
+
 	if err != nil {
 		c.end(err)
 	}
+
 	return err
 }

@@ -35,6 +35,7 @@ func (c *contents) charge(d *Data) error {
 	if err == nil {
 		c.release = release
 	}
+
 	return err
 }
 
@@ -53,15 +54,19 @@ func (c *contents) add(element string, n int) {
 	if element == "" {
 		return
 	}
+
 	before := c.counts[element]
 	if c.net != nil && before <= 0 && before+n > 0 {
 		c.net[element]++
 	} else if c.net != nil && before > 0 && before+n <= 0 {
 		c.net[element]--
 	}
-	if c.counts[element] += n; before+n == 0 {
+
+	c.counts[element] += n
+	if before+n == 0 {
 		delete(c.counts, element)
 	}
+
 	c.bytes += n * (elementBytes + 2*len(element))
 }
 
@@ -73,6 +78,7 @@ func (c *contents) all() []byte {
 	if c.value != "" {
 		return []byte(c.value)
 	}
+
 	return array(slices.Sorted(maps.Keys(c.counts)))
 }
 
@@ -91,13 +97,16 @@ func (c *contents) flush() *change {
 	switch {
 	case c.sequence != nil:
 		var splices []string
-		if splices, c.sum = c.sequence.flush(); c.replaced {
+		splices, c.sum = c.sequence.flush()
+		if c.replaced {
 			c.replaced = false
 			return &change{whole: true}
 		}
+
 		if len(splices) == 0 {
 			return nil
 		}
+
 		return c.spliced(splices)
 	case c.value != "":
 		if c.value == c.flushed {
@@ -112,10 +121,13 @@ func (c *contents) flush() *change {
 		}
 		return &change{whole: true}
 	}
+
 	found := netChange(c.net)
-	if c.net = map[string]int{}; len(found.added)+len(found.removed) == 0 {
+	c.net = map[string]int{}
+	if len(found.added)+len(found.removed) == 0 {
 		return nil
 	}
+
 	c.sum += digestOf(found.added...) - digestOf(found.removed...)
 	return found.encoded(c.sum)
 }
@@ -134,6 +146,7 @@ func netChange(net map[string]int) *change {
 			c.removed = append(c.removed, e)
 		}
 	}
+
 	return c
 }
 

@@ -56,9 +56,11 @@ func (f *deltaFeed) read(context.Context) ([]byte, error) {
 	if !ok {
 		return nil, Wrong("method", "a silo sends deltas only in a watch")
 	}
+
 	var n copies.Answer
 	n.At.Trail, n.At.Number, _ = numberPair(f.after) // Any other text asks for the whole state.
 	n.State, n.Err = node.Pull(f.id, &n.At)
+
 	return f.update(n)
 }
 
@@ -67,15 +69,19 @@ func (f *deltaFeed) watch(ctx context.Context, emit Emit) error {
 	if _, isText := f.shape.(sequence[*crdt.Text, textForm]); !isText || !canSketch {
 		encoded, canSketch = "", false // The JSON of a list's elements depends on the build, so no hash can stand for it.
 	}
+
 	theirs, err := base64.StdEncoding.DecodeString(encoded)
 	if err != nil || len(theirs) > 0 && (len(theirs) == saltBytes || len(theirs)%(sketchRows*cellBytes) != saltBytes) {
 		return Wrong("after", "this is no sketch. Leave it out to get the whole state")
 	}
+
 	read := f.Engine.Read
+
 	// The first read brings the whole state, and later ones novelties. A state, also a later one from a replica that does
 	// not know the position, is sent whole if it is small or the editor cannot sketch. The first is also sent whole to an
 	// editor that has nothing, and is otherwise compared with the sketch. A later large state ends the watch.
-	for n, first := copies.Ask(ctx, read, f.id, new(wire.Tail), 0), true; ; n, first = copies.Await(ctx, read, f.id, wire.Tail{Trail: n.At.Trail, Number: n.At.Number}), false {
+	for n, first := copies.Ask(ctx, read, f.id, new(wire.Tail), 0), true; ; n, first = copies.Await(ctx,
+		read, f.id, wire.Tail{Trail: n.At.Trail, Number: n.At.Number}), false {
 		var json []byte // nil: the editor has to send a new sketch
 		switch {
 		case n.Err != nil || !canSketch || len(n.State) <= smallState || first && len(theirs) == 0:
@@ -83,6 +89,7 @@ func (f *deltaFeed) watch(ctx context.Context, emit Emit) error {
 		case first:
 			json, err = f.difference(n, theirs)
 		}
+
 		if err != nil {
 			return err
 		}
@@ -102,14 +109,17 @@ func (f *deltaFeed) difference(n copies.Answer, theirs []byte) ([]byte, error) {
 		return nil, err
 	}
 	defer release()
+
 	text, err := crdt.DecodeText(n.State)
 	if err != nil {
 		return nil, err
 	}
+
 	lacking, sum, ok := sketch(theirs).lacks(text.Shape())
 	if !ok {
 		return nil, nil
 	}
+
 	delta := shapeJSON(lacking, func(content string) string { return textForm{}.show(f.variable, content) })
 	return Object{}.Text("at", positionOf(n)).Text("sum", decimal(sum)).Raw("deltas", array([]string{delta})).End(), nil
 }
@@ -121,24 +131,31 @@ func (f *deltaFeed) update(n copies.Answer) ([]byte, error) {
 	if n.Err != nil {
 		return nil, n.Err
 	}
+
 	release, err := f.hold(indexBytes * len(n.State))
 	if err != nil {
 		return nil, err
 	}
 	defer release()
-	o, encoded := Object{}.Text("at", positionOf(n)), n.At.Novelties
+
+	o := Object{}.Text("at", positionOf(n))
+	encoded := n.At.Novelties
 	if n.State != nil {
-		o, encoded = withSeed(o, ""), append(encoded, n.State)
+		o = withSeed(o, "")
+		encoded = append(encoded, n.State)
 		if f.Friend != "" {
 			o = o.Raw("shared", withSeed(Object{}, f.Friend).End())
 		}
 	}
+
 	deltas := make([]string, len(encoded))
 	for i, b := range encoded {
-		if deltas[i], err = f.toJSON(b); err != nil {
+		deltas[i], err = f.toJSON(b)
+		if err != nil {
 			return nil, err
 		}
 	}
+
 	return o.Raw("deltas", array(deltas)).End(), nil
 }
 
@@ -153,6 +170,7 @@ func withSeed(o Object, principal string) Object {
 	if signature.Owner != 0 {
 		seed = decimal(signature.Owner) + "." + seed
 	}
+
 	return o.Text("seed", seed).Text("writer", decimal(uint64(first.Actor)))
 }
 
@@ -162,6 +180,7 @@ func (w *write) signature() crdt.Signature {
 	if !strings.Contains(text, ".") {
 		text = "0." + text
 	}
+
 	owner, seed, ok := numberPair(text)
 	switch _, isDevice := w.Engine.(puller); {
 	case !ok || seed == 0:
@@ -169,6 +188,7 @@ func (w *write) signature() crdt.Signature {
 	case owner != 0 && !isDevice:
 		w.fail(Wrong("seed", "only the offline node can save this edit, and it has failed. Make the edit again"))
 	}
+
 	return crdt.Signature{Owner: owner, Seed: seed}
 }
 
@@ -194,6 +214,7 @@ func shapeJSON(s crdt.Shape[string], show func(content string) string) string {
 	for _, p := range s.Places {
 		places = append(places, "["+run(p.Run)+","+id(p.Parent)+","+strconv.FormatBool(p.Left)+"]")
 	}
+
 	for _, c := range s.Contents {
 		if !c.Moved.IsZero() {
 			moves = append(moves, "["+id(c.ID)+","+id(c.Moved)+"]")
@@ -201,9 +222,11 @@ func shapeJSON(s crdt.Shape[string], show func(content string) string) string {
 			contents = append(contents, "["+id(c.ID)+","+json+"]")
 		}
 	}
+
 	for _, r := range s.Deleted {
 		deleted = append(deleted, "["+run(r)+"]")
 	}
+
 	o := Object{}.Raw("places", array(places)).Raw("contents", array(contents))
 	return string(o.Raw("moves", array(moves)).Raw("deleted", array(deleted)).End())
 }
@@ -213,13 +236,17 @@ func (s sequence[L, F]) signedDelta(w *write) []byte {
 	var shape crdt.Shape[string]
 	w.inside("delta", &transcode.Type{Of: w.types}, w.take("delta"), func(part *write) { shape = part.deltaShape(s.form.parse) })
 	signature := w.signature()
+
 	if w.check() != nil {
 		return nil
 	}
+
 	delta, err := s.form.build(shape)
-	if w.fail(editProblem("delta", err)); err != nil || delta.IsEmpty() {
+	w.fail(editProblem("delta", err))
+	if err != nil || delta.IsEmpty() {
 		return nil
 	}
+
 	op := s.form.codec(w.variable).Append(nil, delta.Signed(signature))
 	w.note(string(op))
 	return op
@@ -233,9 +260,11 @@ func (w *write) deltaShape(parse func(w *write, path string, json []byte) string
 		}
 		s.Places = append(s.Places, crdt.Placement{Run: w.run(path, t[0], t[1]), Parent: w.dot(path, t[2]), Left: left})
 	})
+
 	w.tuples("contents", 2, func(path string, t [][]byte) {
 		s.Contents = append(s.Contents, crdt.Content[string]{ID: w.dot(path, t[0]), Value: parse(w, path, t[1])})
 	})
+
 	w.tuples("moves", 2, func(path string, t [][]byte) {
 		element := w.dot(path, t[1])
 		if element.IsZero() {
@@ -243,6 +272,7 @@ func (w *write) deltaShape(parse func(w *write, path string, json []byte) string
 		}
 		s.Contents = append(s.Contents, crdt.Content[string]{ID: w.dot(path, t[0]), Moved: element})
 	})
+
 	w.tuples("deleted", 2, func(path string, t [][]byte) { s.Deleted = append(s.Deleted, w.run(path, t[0], t[1])) })
 	return s
 }
@@ -259,6 +289,7 @@ func (w *write) tuples(name string, size int, visit func(path string, tuple [][]
 			w.fail(Wrong(path, "expected an array of %d values", size))
 			return
 		}
+
 		visit(path, tuple)
 	})
 }
@@ -269,6 +300,7 @@ func (w *write) dot(path string, json []byte) crdt.Dot {
 	if !ok {
 		w.fail(Wrong(path, `an id is a writer and a counter, such as "7.12"`))
 	}
+
 	return crdt.Dot{Actor: crdt.Actor(writer), Counter: counter}
 }
 
@@ -278,5 +310,6 @@ func (w *write) run(path string, first, length []byte) crdt.Run {
 	if err != nil || n < 1 {
 		w.fail(Wrong(path, "a length is a positive number"))
 	}
+
 	return crdt.Run{Actor: d.Actor, From: d.Counter, To: d.Counter + uint64(n) - 1}
 }

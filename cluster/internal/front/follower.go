@@ -36,9 +36,11 @@ type Guard interface {
 
 // shared returns the node's copies, or nil if the request cannot use them. It completes req with who pays.
 func (v *variable) shared(ctx context.Context, req *copies.Request) (set *copies.Set) {
-	if req.Hold = v.Hold; v.Guard == nil {
+	req.Hold = v.Hold
+	if v.Guard == nil {
 		return copies.Of(ctx, v.Engine)
 	}
+
 	set, req.Payer = v.Guard.SharedCopies()
 	return set
 }
@@ -70,23 +72,30 @@ func (v *variable) readOnce(ctx context.Context, req copies.Request, small int, 
 			state, err = v.state(ctx)
 			return len(state), err
 		}
+
 		if small > 0 && !set.Has(req.Key) {
 			a := set.Ask(ctx, v.id, small)
-			if fetched = len(a.State) + a.Withheld; a.Err != nil || fetched <= small {
+			fetched = len(a.State) + a.Withheld
+			if a.Err != nil || fetched <= small {
 				state = a.State
 				return fetched, a.Err
 			}
 		}
+
 		var more int
-		if r, more, err = set.Open(ctx, req); errors.Is(err, wire.ErrDeleted) { // Only watches fail for that.
+		r, more, err = set.Open(ctx, req)
+		if errors.Is(err, wire.ErrDeleted) { // Only watches fail for that.
 			a := set.Ask(ctx, v.id, 0)
-			state, err = a.State, a.Err
+			state = a.State
+			err = a.Err
 		}
+
 		return fetched + more, err
 	})
 	if err != nil {
 		return err
 	}
+
 	if r != nil {
 		defer r.Close()
 		err = viaCopy(r)
@@ -96,11 +105,14 @@ func (v *variable) readOnce(ctx context.Context, req copies.Request, small int, 
 			return refusal
 		}
 		defer release()
+
 		err = alone(form)
 	}
+
 	if err != nil {
 		return err
 	}
+
 	return v.confirmRead(ctx)
 }
 
@@ -116,15 +128,19 @@ type follower struct {
 
 // follow returns a follower of a copy that is as fresh as the replica.
 func (v *variable) follow(ctx context.Context, req copies.Request) (_ *follower, err error) {
-	f, set := &follower{of: v, endWatch: func() {}}, v.shared(ctx, &req)
+	f := &follower{of: v, endWatch: func() {}}
+	set := v.shared(ctx, &req)
 	if set == nil {
 		set = copies.Private(ctx, v.Engine.Read)
 	}
+
 	if v.Guard != nil {
-		if f.endWatch, err = v.Guard.BeginWatch(); err != nil {
+		f.endWatch, err = v.Guard.BeginWatch()
+		if err != nil {
 			return nil, err
 		}
 	}
+
 	if err := v.beginRead(ctx, func(ctx context.Context) (fetched int, err error) {
 		f.Reader, fetched, err = set.Open(ctx, req)
 		return fetched, err
@@ -132,10 +148,12 @@ func (v *variable) follow(ctx context.Context, req copies.Request) (_ *follower,
 		f.endWatch()
 		return nil, err
 	}
+
 	if v.Guard != nil {
 		f.ticker = time.NewTicker(recheckEvery)
 		f.due = f.ticker.C
 	}
+
 	return f, nil
 }
 
@@ -156,6 +174,7 @@ func (f *follower) wait(ctx context.Context, interrupt <-chan struct{}) error {
 	case <-interrupt:
 	case <-ctx.Done():
 	}
+
 	return ctx.Err()
 }
 
@@ -166,6 +185,7 @@ func (f *follower) check(ctx context.Context) error {
 		f.begun = true
 		return f.of.confirmRead(ctx)
 	}
+
 	for began := time.Now(); ; {
 		err := f.of.Guard.MayRead(ctx, f.of.id)
 		if !copies.IsTransient(err) || time.Since(began) > copies.Patience {

@@ -64,6 +64,7 @@ func (d *Data) Kind(name string, sorts ...wire.Sort) (*transcode.Kind, error) {
 			}
 		}
 	}
+
 	return nil, Refuse(NotFound, "no %s %.100q is served here. Check the name, and APIConfig.Serve", sorts[0], name)
 }
 
@@ -75,6 +76,7 @@ func CheckKey(k *transcode.Kind, key string) error {
 	if err := k.CheckKey(key); err != nil {
 		return Wrong("key", "%.300v", err)
 	}
+
 	return nil
 }
 
@@ -99,6 +101,7 @@ func (d *Data) source(r *Request) (source, error) {
 	case r.Size != 0:
 		return d.page(k, r)
 	}
+
 	return d.view(k, r)
 }
 
@@ -110,6 +113,7 @@ func (d *Data) deltas(r *Request) (source, error) {
 	if s, ok := v.shape.(sequential); ok {
 		return s.deltas(v, r.After), nil
 	}
+
 	return nil, Wrong("method", "%s is no text and no list. Leave the method out", r.Name)
 }
 
@@ -129,6 +133,7 @@ func (d *Data) Read(ctx context.Context, r *Request) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	return s.read(ctx)
 }
 
@@ -142,6 +147,7 @@ func (d *Data) Wrote(ctx context.Context, r *Request) ([]byte, error) {
 	if s, ok := v.shape.(sequential); ok {
 		return s.wrote(ctx, v)
 	}
+
 	return v.read(ctx)
 }
 
@@ -152,6 +158,7 @@ func (d *Data) Watch(ctx context.Context, r *Request, emit Emit) error {
 	if err != nil {
 		return err
 	}
+
 	return s.watch(ctx, emit)
 }
 
@@ -169,14 +176,17 @@ func (d *Data) Keys(ctx context.Context, r *Request) ([]byte, error) {
 	if _, err := d.Kind(r.Name, wire.IsVariable); err != nil {
 		return nil, err
 	}
+
 	keys, err := d.Engine.Keys(ctx, r.Name)
 	if err != nil {
 		return nil, err
 	}
+
 	texts := make([]string, len(keys))
 	for i, key := range keys {
 		texts[i] = string(transcode.AppendText(nil, key))
 	}
+
 	return array(texts), nil
 }
 

@@ -52,5 +52,6 @@ func Count(json []byte) (objects, values int) {
 			values++
 		}
 	}
+
 	return objects, values
 }

@@ -57,6 +57,7 @@ func digestOf(texts ...string) (sum digest) {
 		_, _ = h.Write([]byte(text))                              // It cannot fail.
 		sum += digest(rand.NewPCG(h.Sum64(), h.Sum64()).Uint64()) // Plain sums of FNV collide for similar texts.
 	}
+
 	return sum
 }
 

@@ -48,16 +48,19 @@ func (arrayForm[L]) trace(v *variable, state, delta L) (splices []string) {
 
 func (arrayForm[L]) edits(w *write) (all []edit[L]) {
 	w.objects("splices", func(path string, part *write) {
-		span, insert := part.span(path), part.elements("insert", true)
+		span := part.span(path)
+		insert := part.elements("insert", true)
 		all = append(all, func(l L, as *crdt.Minter) (delta L, _ error) {
 			from, to, err := span.within(l.Len())
 			if err != nil {
 				return delta, err
 			}
+
 			delta, err = l.Splice(as, from, to-from, insert...)
 			return delta, editProblem(path, err)
 		})
 	})
+
 	return all
 }
 
@@ -91,10 +94,12 @@ func (f movableForm) edits(w *write) []edit[movableList] {
 		if part.check() == nil && min(from, to) < 0 {
 			w.fail(Wrong(path, "a move requires from and to"))
 		}
+
 		all = append(all, func(l movableList, as *crdt.Minter) (movableList, error) {
 			delta, err := l.Move(as, from, to)
 			return delta, editProblem(path, err)
 		})
 	})
+
 	return all
 }

@@ -16,8 +16,10 @@ func (v *variable) marshal(t *transcode.Type, object wire.Object) ([]byte, error
 		return nil, Refuse(Unsupported, "variable %s has no JSON form. Give its type a method MarshalJSON", v.id.Kind())
 	}
 	if hidesParts(t) { // The generated MarshalJSON would show them.
-		return nil, Refuse(Unsupported, `JSON cannot leave fields out of variable %s, which has a %s. Give that the tag json:"-" too, or call a grain`, v.id.Kind(), typeWithoutJSON(t))
+		return nil, Refuse(Unsupported, `JSON cannot leave fields out of variable %s, which has a %s. Give that the tag json:"-" too, or call a grain`,
+			v.id.Kind(), typeWithoutJSON(t))
 	}
+
 	json, err := state.MarshalJSON()
 	return forClients(json), err
 }
@@ -40,6 +42,7 @@ func forClients(json []byte) []byte {
 			out = append(out, token...)
 		}
 	}
+
 	return slices.DeleteFunc(out, func(b byte) bool { return b == '\n' || b == '\r' })
 }
 
@@ -50,6 +53,7 @@ func tokenSize(json []byte) int {
 	if json[0] != '"' {
 		return max(1, len(json)-len(bytes.TrimLeft(json, digits+"+-.eE")))
 	}
+
 	for at := 1; at < len(json); at++ {
 		switch json[at] {
 		case '\\':
@@ -58,6 +62,7 @@ func tokenSize(json []byte) int {
 			return at + 1
 		}
 	}
+
 	return len(json)
 }
 
@@ -66,6 +71,7 @@ func isLargeInteger(token []byte) bool {
 	if len(magnitude) == 0 || len(bytes.TrimLeft(magnitude, digits)) > 0 {
 		return false
 	}
+
 	_, err := strconv.ParseUint(string(magnitude), 10, 53)
 	return err != nil
 }

@@ -26,15 +26,18 @@ func (w *write) withMask(removed []string) []string {
 	if !ok || len(removed) == 0 {
 		return removed
 	}
+
 	first := removed[0]
 	mark, needed := l.Mark(first)
 	if !needed {
 		return removed
 	}
+
 	// JSON never has unknown fields. Otherwise the build's own mask is better: any other makes a replica read all elements.
 	if strings.Contains(mark[len(first):], seesUnknown) {
 		mark = string(wire.AppendBytes([]byte(first), maskField, maskOf(w.types[0])))
 	}
+
 	return append(removed, mark)
 }
 
@@ -47,5 +50,6 @@ func maskOf(t *transcode.Type) (mask []byte) {
 			mask = wire.AppendUint(mask, number, uint64(1))
 		}
 	}
+
 	return mask
 }

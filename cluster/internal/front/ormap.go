@@ -97,7 +97,8 @@ func (v *variable) orMapCodec() crdt.Codec[*crdt.ORMap[string, *dotStore]] {
 }
 
 func (v *variable) storeCodec(t *transcode.Type) crdt.Codec[*dotStore] {
-	switch v = v.within(t); t.Lattice {
+	v = v.within(t)
+	switch t.Lattice {
 	case "SetStore":
 		return untypedCodec(crdt.SetStoreCodec(v.keyCodec()))
 	case "ValueStore":
@@ -107,6 +108,7 @@ func (v *variable) storeCodec(t *transcode.Type) crdt.Codec[*dotStore] {
 	case "FlagStore":
 		return untypedCodec(crdt.FlagStoreCodec())
 	}
+
 	return untypedCodec(crdt.MapStoreCodec(v.keyCodec(), v.storeCodec(v.types[1])))
 }
 
@@ -114,10 +116,12 @@ func (v *variable) showEntries(m mapStore) []byte {
 	var entries []string
 	values := v.within(v.types[1])
 	for key, value := range m.All() {
-		if key = v.element(key); key != "" {
+		key = v.element(key)
+		if key != "" {
 			entries = append(entries, string(Object{}.Raw("key", []byte(key)).Raw("value", values.showStore(value)).End()))
 		}
 	}
+
 	slices.Sort(entries)
 	return array(entries)
 }
@@ -133,6 +137,7 @@ func (v *variable) showStore(s *dotStore) []byte {
 	case *crdt.FlagStore:
 		return strconv.AppendBool(nil, typed.Enabled())
 	}
+
 	return v.showEntries(storeAs[mapStore](s))
 }
 
@@ -144,6 +149,7 @@ func (w *write) draftORMap() []byte {
 		w.fail(err)
 		return nil
 	}
+
 	return codec.Append(nil, m.Apply(w.changeEntries(m.Values())))
 }
 
@@ -151,26 +157,33 @@ func (w *write) draftORMap() []byte {
 // their values (Live), and a Context with those dots and the ones that it removes. So the changes of all keys are added up
 // by uniting both. Each is made on the state before the write.
 func (w *write) changeEntries(m mapStore) crdt.Change[mapStore] {
-	all, updated := m.Remove(w.elements("delete", false)...), map[string]bool{}
-	if all.Live = m.New(); len(w.partial) > 0 {
+	all := m.Remove(w.elements("delete", false)...)
+	updated := map[string]bool{}
+	all.Live = m.New()
+
+	if len(w.partial) > 0 {
 		w.checkAmong(maps.Keys(maps.Collect(m.All())))
 	}
+
 	w.each("update", func(path string, json []byte) {
 		key, value := w.keyed(path, json)
 		if updated[key] { // The second change would not observe the first.
 			w.fail(Wrong(path+".key", "the key comes twice. Put its changes into one entry"))
 		}
+
 		updated[key] = true
 		w.inside(path+".value", w.types[1], value, func(part *write) {
 			one := m.Update(key, func(s *dotStore) crdt.Change[*dotStore] { return part.changeStore(w.types[1], s) })
 			for run := range one.Context.Runs() {
 				all.Context.AddRun(run)
 			}
+
 			for d := range one.Live.Dots() {
 				all.Live.Take(one.Live, d, d)
 			}
 		})
 	})
+
 	return all
 }
 
@@ -192,5 +205,6 @@ func (w *write) changeStore(t *transcode.Type, s *dotStore) crdt.Change[*dotStor
 		}
 		return untypedChange(storeAs[*crdt.FlagStore](s).Disable())
 	}
+
 	return untypedChange(w.changeEntries(storeAs[mapStore](s)))
 }

@@ -35,15 +35,19 @@ func (w *write) notePartial(path string, json []byte, element string) {
 	if missing == "" {
 		return
 	}
+
 	if w.partial == nil {
 		w.partial = map[string]*partial{}
 	}
+
 	mask := string(maskOf(named))
 	if w.partial[mask] == nil {
 		w.partial[mask] = &partial{named, path + missing, map[string]string{}}
 	}
+
 	p := w.partial[mask]
-	if p.removed[inherit(named, element, "")] = element; len(w.partial) > maxPartial {
+	p.removed[inherit(named, element, "")] = element
+	if len(w.partial) > maxPartial {
 		w.fail(p.refusal())
 	}
 }
@@ -53,22 +57,27 @@ func narrowed(t *transcode.Type, json []byte) (named *transcode.Type, missing st
 	if t.Class != transcode.Struct || string(json) == null {
 		return t, ""
 	}
+
 	members := map[int][]byte{}
 	_ = transcode.Members(json, func(name string, value []byte) error { // It was read before.
 		members[t.FieldIndex(name)] = value
 		return nil
 	})
+
 	named = &transcode.Type{Class: transcode.Struct}
 	for at, f := range t.Fields {
-		value, inner := members[at], ""
+		value := members[at]
+		inner := ""
 		if value != nil {
 			f.Type, inner = narrowed(f.Type, value)
 			named.Fields = append(named.Fields, f)
 		}
+
 		if value == nil || inner != "" {
 			missing = "." + f.Name + inner
 		}
 	}
+
 	return named, missing
 }
 
@@ -77,11 +86,13 @@ func checkPartial[L any](w *write, codec crdt.Codec[L], elements func(L) iter.Se
 	if len(w.partial) == 0 || w.check() != nil {
 		return
 	}
+
 	state, err := stateBefore(w, codec)
 	if err != nil {
 		w.failUnlessBlind(err)
 		return
 	}
+
 	w.checkAmong(elements(state))
 }
 
@@ -90,6 +101,7 @@ func (w *write) checkAmong(elements iter.Seq[string]) {
 	if len(w.partial) == 0 {
 		return
 	}
+
 	for held := range elements {
 		for _, p := range w.partial {
 			// inherit with "" cuts an element down to the fields of a type. So this finds an element that equals a removed

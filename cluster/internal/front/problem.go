@@ -88,6 +88,7 @@ func (p *Problem) Append(b []byte) []byte {
 			o = o.Text(m.name, m.text)
 		}
 	}
+
 	if p.GRPCStatus != nil {
 		o = o.Text("grpcStatus", base64.StdEncoding.EncodeToString(p.GRPCStatus))
 	}
@@ -97,6 +98,7 @@ func (p *Problem) Append(b []byte) []byte {
 	if p.RetryAfter > 0 {
 		o = o.Int("retryAfter", int64(p.RetryAfter/time.Second))
 	}
+
 	return append(b, o.End()...)
 }
 
@@ -120,9 +122,11 @@ func (p *Problem) UnderKey() *Problem {
 	if p.Fate != NotRun || !p.Retry || p.keyUnused {
 		return p
 	}
+
 	unknown := *p
 	unknown.Fate = Unknown
 	unknown.Detail = wire.WithoutFate(p.Detail) + ". An earlier request with this idempotency key may have run, so use the same key"
+
 	return &unknown
 }
 
@@ -158,6 +162,7 @@ func Explain(err error) *Problem {
 	if p, ok := errors.AsType[*Problem](err); ok {
 		return new(*p)
 	}
+
 	p := classify(err)
 	p.keyUnused = errors.As(err, new(KeyUnused))
 	if p.Status == denied.Status {
@@ -169,11 +174,16 @@ func Explain(err error) *Problem {
 	if id, ok := txn.IDOf(err); ok {
 		p.ID = id.String()
 	}
+
 	if errors.As(err, new(Ran)) && !errors.Is(err, wire.ErrUnknown) {
-		if p.Fate, p.Retry = Run, false; p.Name == Internal.Name || p.Name == "Unknown" {
-			p.Name, p.Status = Failed.Name, Failed.Status
+		p.Fate = Run
+		p.Retry = false
+		if p.Name == Internal.Name || p.Name == "Unknown" {
+			p.Name = Failed.Name
+			p.Status = Failed.Status
 		}
 	}
+
 	return p
 }
 
@@ -196,19 +206,23 @@ func classify(err error) *Problem {
 	case errors.As(err, new(*wire.Invalid)):
 		return as(BadRequest)
 	}
+
 	for _, c := range causes {
 		if errors.Is(err, c.err) {
 			p := as(c.class)
-			p.Fate, p.Retry = c.fate, c.retry
+			p.Fate = c.fate
+			p.Retry = c.retry
 			return p
 		}
 	}
+
 	// A change that no replica will ever admit is the client's fault, unless a method has made it.
 	r, inadmissible := errors.AsType[*crdt.Inadmissible](err)
 	hopeless := inadmissible && r.Fault == crdt.Hopeless || errors.As(err, new(*crdt.ForeignChange))
 	if hopeless && !errors.As(err, new(Ran)) {
 		return as(BadRequest)
 	}
+
 	p := as(Internal)
 	p.Fate = Unknown
 	return p

@@ -41,31 +41,41 @@ func (d *Data) query(k *transcode.Kind, r *Request) (source, error) {
 	if r.Size != 0 || r.After != "" {
 		return nil, Wrong("body", "a query has its size and its after in the body. Move them there")
 	}
+
 	if k.Is == wire.IsView {
 		v, err := d.view(k, r)
 		if err != nil {
 			return nil, err
 		}
+
 		hosted, _ := v.Engine.Hosted(k.Name)
 		compiled, err := eval.CompileHosted(k, hosted, r.Group != nil, r.Body)
 		if err == nil && compiled.InDeclaredOrder() && viewKeepsUnknown(hosted.Node()) {
-			return nil, Wrong("declaredOrder", `a cursor would show the fields that the rows of %s keep in a grains.Unknown. Name fields in "order" instead`, k.Name)
+			return nil, Wrong("declaredOrder",
+				`a cursor would show the fields that the rows of %s keep in a grains.Unknown. Name fields in "order" instead`, k.Name)
 		}
+
 		return &viewQuery{query{data: d, compiled: compiled}, v}, err
 	}
+
 	if r.Group != nil {
 		return nil, Wrong("group", "%s is no view. Leave the group out", k.Name)
 	}
+
 	v, err := d.variable(r)
 	if err != nil {
 		return nil, err
 	}
+
 	compiled, err := eval.Compile(k, false, r.Body)
 	return &variableQuery{query{data: d, compiled: compiled}, v}, err
 }
 
 // reset begins again with an empty source.
-func (q *query) reset() { q.result, q.stale = q.compiled.NewJSONResult(), true }
+func (q *query) reset() {
+	q.result = q.compiled.NewJSONResult()
+	q.stale = true
+}
 
 // apply takes a change of the source. Its work counts first, so a principal that has had its share waits before it causes more.
 // What the result grows by counts as memory meanwhile. Afterwards the caller charges the whole result.
@@ -73,15 +83,19 @@ func (q *query) apply(ctx context.Context, change []eval.Row) error {
 	if q.data.Pace != nil {
 		q.data.Pace(ctx, q.compiled.Work(change))
 	}
+
 	if err := ctx.Err(); err != nil {
 		return err
 	}
+
 	growth := contents{release: func() {}}
 	defer func() { growth.release() }()
+
 	concerns, err := q.result.Apply(change, func(grown int) error {
 		growth.bytes = grown
 		return cmp.Or(ctx.Err(), growth.charge(q.data))
 	})
+
 	q.stale = q.stale || concerns
 	return err
 }
@@ -91,11 +105,15 @@ func (q *query) emit(emit Emit) error {
 	if !q.stale {
 		return nil
 	}
+
 	json, err := q.result.JSON()
 	now := digestOf(string(json))
-	if q.stale = false; err != nil || now == q.emitted {
+	q.stale = false
+
+	if err != nil || now == q.emitted {
 		return err
 	}
+
 	q.emitted = now
 	return emit(now.whole(json))
 }
@@ -112,10 +130,12 @@ func (q *variableQuery) target() wire.ID { return q.of.id }
 func (q *variableQuery) open(memory *contents) (copies.Request, *eval.Live) {
 	hosted, _ := q.data.Engine.Hosted(q.of.id.Kind())
 	live := q.compiled.NewLive(true)
-	live.Pace, live.Reserve = q.data.Pace, func() error {
+	live.Pace = q.data.Pace
+	live.Reserve = func() error {
 		memory.bytes = live.Bytes()
 		return memory.charge(q.data)
 	}
+
 	return q.compiled.Copy(hosted.Variable(), q.of.id, true), live
 }
 
@@ -128,6 +148,7 @@ func (q *variableQuery) settle(live *eval.Live, memory *contents) error {
 func (q *variableQuery) read(ctx context.Context) ([]byte, error) {
 	memory := newContents()
 	defer func() { memory.release() }()
+
 	req, live := q.open(&memory)
 	err := q.of.readOnce(ctx, req, 0, func(r *copies.Reader) error {
 		_, err := live.Update(ctx, r)
@@ -136,37 +157,46 @@ func (q *variableQuery) read(ctx context.Context) ([]byte, error) {
 	if err == nil {
 		err = q.settle(live, &memory)
 	}
+
 	if err != nil {
 		return nil, err
 	}
+
 	return q.result.JSON()
 }
 
 func (q *variableQuery) watch(ctx context.Context, emit Emit) error {
 	memory := newContents()
 	defer func() { memory.release() }()
+
 	req, live := q.open(&memory)
 	f, err := q.of.follow(ctx, req)
 	if err != nil {
 		return err
 	}
 	defer f.close()
+
 	emitIfAllowed := func(u Update) error {
 		if err := f.check(ctx); err != nil {
 			return err
 		}
 		return emit(u)
 	}
+
 	for err == nil {
-		if q.stale, err = live.Update(ctx, f.Reader); err == nil && q.stale {
-			if err = q.settle(live, &memory); err == nil {
+		q.stale, err = live.Update(ctx, f.Reader)
+		if err == nil && q.stale {
+			err = q.settle(live, &memory)
+			if err == nil {
 				err = q.emit(emitIfAllowed)
 			}
 		}
+
 		if err == nil {
 			err = f.wait(ctx, nil)
 		}
 	}
+
 	return err
 }
 
@@ -182,20 +212,27 @@ func (q *viewQuery) target() wire.ID { return q.of.target() }
 func (q *viewQuery) follow(ctx context.Context, changed func() (more bool, err error)) error {
 	memory := newContents()
 	defer func() { memory.release() }()
+
 	var failed error
 	err := q.of.follow(ctx, func(c Change) (more bool) {
-		if failed = q.take(ctx, c); failed != nil {
+		failed = q.take(ctx, c)
+		if failed != nil {
 			return false
 		}
+
 		memory.bytes = q.result.Bytes()
-		if failed = memory.charge(q.data); failed == nil {
+		failed = memory.charge(q.data)
+		if failed == nil {
 			more, failed = changed()
 		}
+
 		return more && failed == nil
 	})
+
 	if failed != nil {
 		return failed
 	}
+
 	return err
 }
 
@@ -205,17 +242,21 @@ func (q *viewQuery) take(ctx context.Context, c Change) error {
 	for _, e := range c.Born {
 		bytes += len(e) - len(q.of.first) // The key of a group is no part of a row.
 	}
+
 	if err := eval.CheckSource(int64(len(c.Born)), int64(bytes)); err != nil {
 		return err
 	}
+
 	release, err := q.data.hold(bytes + elementBytes*len(c.Born))
 	if err != nil {
 		return err
 	}
 	defer release()
+
 	if c.Whole {
 		q.reset()
 	}
+
 	return q.apply(ctx, q.appendRows(q.appendRows(nil, c.Died, -1), c.Born, +1))
 }
 
@@ -227,6 +268,7 @@ func (q *viewQuery) appendRows(rows []eval.Row, elements []string, weight int64)
 		}
 		rows = append(rows, eval.Row{Elem: e, Weight: weight})
 	}
+
 	return rows
 }
 

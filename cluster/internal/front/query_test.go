@@ -32,22 +32,28 @@ func newReader(quota int, rows []string) *reader {
 	}
 	r := new(reader)
 	r.Engine, r.Shapes = hugeSet{}, AllShapes()
+
 	r.Table = transcode.New(&wire.Schema{
 		Package: "test",
 		Kinds:   []wire.KindSchema{of("titles", wire.IsView, "string"), of("huge", wire.IsVariable, "crdt.Set[string]")},
 		Types:   map[string]wire.TypeSchema{"crdt.Set[string]": {Class: "Set", Of: []string{"string"}}},
 	})
+
 	r.Follow = func(_ context.Context, _ string, changed func(Change) bool) error {
 		changed(Change{Born: rows, Whole: true})
 		return nil
 	}
+
 	r.Hold = func(bytes int) (func(), error) {
-		if r.mostAsked = max(r.mostAsked, r.held+bytes); r.held+bytes > quota {
+		r.mostAsked = max(r.mostAsked, r.held+bytes)
+		if r.held+bytes > quota {
 			return nil, errNoMemory
 		}
+
 		r.held += bytes
 		return func() { r.held -= bytes }, nil
 	}
+
 	return r
 }
 
@@ -78,6 +84,7 @@ func TestSortKeysCountWhileTheyAreBuilt(t *testing.T) {
 	for n := range 300 {
 		rows = append(rows, string(wire.AppendString(nil, 1, fmt.Sprintf("%10000d", n))))
 	}
+
 	r := newReader(quota, rows)
 	require.NoError(t, r.ask(t, "titles", `{"where":{"field":"","gt":"z"}}`))
 	require.ErrorIs(t, r.ask(t, "titles", `{"order":[`+strings.Repeat(`{"field":""},`, eval.MaxOrder-1)+`{"field":""}]}`), errNoMemory)
@@ -94,10 +101,12 @@ func TestALargeSourceIsRefusedWhateverTheQuota(t *testing.T) {
 }
 
 func TestCompilingCountsAsWork(t *testing.T) {
-	r, work := newReader(0, nil), 0
+	r := newReader(0, nil)
+	work := 0
 	r.Pace = func(_ context.Context, bytes int) { work += bytes }
 	require.ErrorContains(t, r.ask(t, "titles", `{"where":{}}`), "one operator")
 	require.Zero(t, work)
+
 	long := `{"where":{` + strings.Repeat(" ", 10_000) + `}}`
 	require.ErrorContains(t, r.ask(t, "titles", long), "one operator")
 	require.Equal(t, eval.MaxConditions*len(long), work)
@@ -119,6 +128,7 @@ func orderedView[Row any]() *reader {
 	view := flow.OrderBy("rows", flow.Input[Row]("in"), func(Row) string { return "" }, func(Row, Row) int { return 0 })
 	r := newReader(1<<20, nil)
 	r.Engine = hosting{kind: wire.NewNode(view, flow.EntryCodec(crdt.StringCodec[string](), codec), 0)}
+
 	r.Table = transcode.New(&wire.Schema{
 		Package: "test",
 		Kinds:   []wire.KindSchema{{Name: "rows", Is: wire.IsView, Paged: true, Parts: []wire.PartSchema{{Is: wire.IsValue, Types: []string{"Entry"}}}}},
@@ -127,17 +137,20 @@ func orderedView[Row any]() *reader {
 			"Row":   {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "Title", Type: "string"}}},
 		},
 	})
+
 	return r
 }
 
 // A later build may add a field that JSON leaves out. This build would keep it in the row, and so in a cursor.
 func TestADeclaredOrderIsRefusedForRowsThatKeepUnknownFields(t *testing.T) {
 	t.Parallel()
+
 	type plain struct{ Title string }
 	type keeping struct {
 		wire.Unknown
 		Title string
 	}
+
 	const declared = `{"declaredOrder":true}`
 	require.NoError(t, orderedView[plain]().ask(t, "rows", declared))
 	require.ErrorContains(t, orderedView[keeping]().ask(t, "rows", declared), "keep in a grains.Unknown")

@@ -31,6 +31,7 @@ func (c *Conn) enqueue(v *variable, job func(*variableQueue)) {
 		c.queues[v.id] = q
 		go q.run()
 	}
+
 	q.jobs = append(q.jobs, job)
 	signal(q.woken)
 }
@@ -51,6 +52,7 @@ func (q *variableQueue) do(job func(*variableQueue)) {
 func (q *variableQueue) next() (job func(*variableQueue)) {
 	q.conn.mu.Lock()
 	defer q.conn.mu.Unlock()
+
 	switch {
 	case len(q.jobs) > 0:
 		job = q.jobs[0]
@@ -60,6 +62,7 @@ func (q *variableQueue) next() (job func(*variableQueue)) {
 	default:
 		delete(q.conn.queues, q.variable.id)
 	}
+
 	return job
 }
 
@@ -79,10 +82,12 @@ func (q *variableQueue) tell(err error, ack int64, whole *Update) error {
 	if err == nil && ack != 0 && !changed { // The update is sent even so.
 		err = q.follower.check(q.conn.life)
 	}
+
 	if err != nil {
 		q.dismiss(err)
 		return err
 	}
+
 	for _, t := range q.watchers {
 		if ack != 0 {
 			_ = q.conn.send(t.update(update).Int("ack", ack)) // An error ends the connection.
@@ -90,6 +95,7 @@ func (q *variableQueue) tell(err error, ack int64, whole *Update) error {
 			_ = q.conn.send(t.update(update))
 		}
 	}
+
 	return nil
 }
 
@@ -113,6 +119,7 @@ func (q *variableQueue) watch(t *task) {
 		q.conn.finish(t, nil, err)
 		return
 	}
+
 	context.AfterFunc(t.ctx, func() { signal(q.woken) })
 	err := wire.ErrPanic // unless the watch begins or fails
 	defer func() {
@@ -120,13 +127,17 @@ func (q *variableQueue) watch(t *task) {
 			q.conn.finish(t, nil, err)
 		}
 	}()
+
 	if q.follower == nil {
-		if q.follower, err = q.variable.newWatcher(q.conn.life); err != nil {
+		q.follower, err = q.variable.newWatcher(q.conn.life)
+		if err != nil {
 			return
 		}
 	}
+
 	var whole Update
-	if err = q.tell(nil, 0, &whole); err == nil { // The earlier watchers must reach the same value.
+	err = q.tell(nil, 0, &whole)
+	if err == nil { // The earlier watchers must reach the same value.
 		q.watchers = append(q.watchers, t)
 		_ = q.conn.send(t.update(whole)) // An error ends the connection.
 	}
@@ -139,13 +150,17 @@ func (q *variableQueue) write(t *task) {
 		q.conn.finish(t, nil, err)
 		return
 	}
+
 	if t.ctx.Err() != nil { // With an idempotency key the write would run anyway, and hold up those that are still wanted.
 		q.conn.finish(t, nil, errStopped)
 		return
 	}
+
 	err := wire.ErrPanic // unless the write returns
 	defer func() { q.conn.finish(t, nil, err) }()
-	if err = q.variable.write(t.ctx, t.Request); err == nil && q.follower != nil {
+
+	err = q.variable.write(t.ctx, t.Request)
+	if err == nil && q.follower != nil {
 		_ = q.tell(q.follower.CatchUp(q.conn.life), t.ID, nil) // The watchers have got the error, and the write has succeeded.
 	}
 }

@@ -37,6 +37,7 @@ func ParseRequest(message []byte) (*Request, error) {
 		first = cmp.Or(first, r.set(name, value))
 		return nil // The id may follow.
 	})
+
 	return r, cmp.Or(err, first)
 }
 
@@ -44,6 +45,7 @@ func (r *Request) set(name string, value []byte) (err error) {
 	if string(value) == null && name != "body" {
 		return nil
 	}
+
 	switch name {
 	case "id":
 		r.ID, err = transcode.Integer(value)
@@ -78,15 +80,18 @@ func (r *Request) set(name string, value []byte) (err error) {
 	case "group":
 		r.Group = value
 	case "local":
-		if r.Local = string(value) == "true"; !r.Local && string(value) != "false" {
+		r.Local = string(value) == "true"
+		if !r.Local && string(value) != "false" {
 			return Wrong(name, "give true or false")
 		}
 	default:
 		return Wrong(name, "a message has no such field")
 	}
+
 	if err != nil {
 		return Wrong(name, "%v", err)
 	}
+
 	return nil
 }
 

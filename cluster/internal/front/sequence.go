@@ -69,8 +69,10 @@ type sequenceCopy[L sequenceState[L]] struct {
 const indexBytes = 16
 
 func (s sequence[L, F]) open(v *variable, c *contents) joiner {
-	codec, measured := s.form.codec(v), 0
+	codec := s.form.codec(v)
+	measured := 0
 	held := &sequenceCopy[L]{of: v, form: s.form, state: crdt.EmptyState(codec)}
+
 	// A copy opens again after a reset. Watchers then get the whole value, because no splices lead to it.
 	c.sequence, c.replaced, c.bytes = held, c.sequence != nil, 0
 	return func(b []byte) error {
@@ -83,10 +85,13 @@ func (s sequence[L, F]) open(v *variable, c *contents) joiner {
 		default:
 			held.state.Join(delta)
 		}
-		if c.bytes += indexBytes * len(b); held.watched && c.bytes > measured+measured/2 { // Deltas repeat and delete, so their sum overstates the size.
+
+		c.bytes += indexBytes * len(b)
+		if held.watched && c.bytes > measured+measured/2 { // Deltas repeat and delete, so their sum overstates the size.
 			measured = indexBytes * len(codec.Append(nil, held.state))
 			c.bytes = measured
 		}
+
 		return nil
 	}
 }
@@ -94,7 +99,9 @@ func (s sequence[L, F]) open(v *variable, c *contents) joiner {
 func (c *sequenceCopy[L]) all() []byte { return c.form.value(c.of, c.state) }
 
 func (c *sequenceCopy[L]) flush() (splices []string, _ digest) {
-	splices, c.splices, c.watched = c.splices, nil, true
+	splices = c.splices
+	c.splices = nil
+	c.watched = true
 	return splices, digest(c.state.Hash())
 }
 
@@ -107,10 +114,12 @@ func (s sequence[L, F]) wrote(ctx context.Context, v *variable) ([]byte, error) 
 	if err != nil {
 		return nil, err
 	}
+
 	delta, err := s.form.codec(v).Decode(b)
 	if err != nil {
 		return nil, err
 	}
+
 	return s.form.inserted(v, delta), nil
 }
 
@@ -123,18 +132,23 @@ func (s sequence[L, F]) operation(w *write) []byte {
 
 // byPositions makes the edits of a write, one after another, on the state that it reads.
 func (s sequence[L, F]) byPositions(w *write) []byte {
-	codec, edits := s.form.codec(w.variable), s.form.edits(w)
+	codec := s.form.codec(w.variable)
+	edits := s.form.edits(w)
 	w.effect = Counts
+
 	return drafted(w, codec, func(state L, _ *crdt.Minter) L {
-		draft, as := crdt.EmptyState(codec), handles.Draft(w.ctx, wire.NewPlace(w.Engine), w.id)
+		draft := crdt.EmptyState(codec)
+		as := handles.Draft(w.ctx, wire.NewPlace(w.Engine), w.id)
 		for _, edit := range edits {
 			delta, err := edit(state, as)
 			if err != nil {
 				w.unread = err
 				return crdt.EmptyState(codec)
 			}
+
 			draft.Join(delta)
 		}
+
 		return draft
 	})
 }
@@ -153,10 +167,12 @@ func (w *write) position(name string) int {
 	if n < 0 || n >= 1<<30 {
 		w.fail(Wrong(name, "give a number from 0 to the length"))
 	}
+
 	if missing {
 		w.note("missing")
 		return -1
 	}
+
 	return int(n)
 }
 
@@ -171,12 +187,16 @@ func (w *write) span(path string) span {
 }
 
 func (s span) within(length int) (from, to int, err error) {
-	if from = s.at; from < 0 {
+	from = s.at
+	if from < 0 {
 		from = length
 	}
-	if to = from + s.remove; to > length {
+
+	to = from + s.remove
+	if to > length {
 		err = Wrong(s.path, "the splice ends at %d, and the length is %d. Read again", to, length)
 	}
+
 	return from, to, err
 }
 

@@ -65,6 +65,7 @@ var verbatim = crdt.StringCodec[string]()
 func joining[L crdt.Lattice[L]](codec crdt.Codec[L], join func(state, delta L)) joiner {
 	state := crdt.EmptyState(codec)
 	join(state, crdt.EmptyState(codec))
+
 	return func(b []byte) error {
 		delta, err := codec.Decode(b)
 		if err == nil {
@@ -85,10 +86,12 @@ func valued[L crdt.Lattice[L]](c *contents, codec crdt.Codec[L], value func(L) [
 // stateBefore returns the state before a write. It reads the variable only once.
 func stateBefore[L any](w *write, codec crdt.Codec[L]) (state L, err error) {
 	if w.before == nil {
-		if w.before, err = w.state(w.ctx); err != nil {
+		w.before, err = w.state(w.ctx)
+		if err != nil {
 			return state, err
 		}
 	}
+
 	return codec.Decode(w.before)
 }
 
@@ -98,10 +101,13 @@ func drafted[L crdt.Lattice[L]](w *write, codec crdt.Codec[L], change func(L, *c
 	if w.check() != nil {
 		return nil
 	}
+
 	state, err := stateBefore(w, codec)
-	if w.unread = err; err != nil {
+	w.unread = err
+	if err != nil {
 		return nil
 	}
+
 	return codec.Append([]byte{}, change(state, w.as))
 }
 
@@ -170,24 +176,29 @@ func (registerMap) open(v *variable, c *contents) joiner {
 		json  string
 		count int // 2 while an entry is overwritten with the same value
 	}
+
 	migrated := map[[2]string]converted{}
 	add := func(key, value string, n int) {
 		if !v.types[1].IsEarlier([]byte(value)) {
 			c.add(v.entry(key, value), n)
 			return
 		}
+
 		stored := [2]string{key, value}
 		e, known := migrated[stored]
 		if !known {
 			e.json = v.entry(key, value)
 		}
+
 		c.add(e.json, n)
-		if e.count += n; e.count > 0 {
+		e.count += n
+		if e.count > 0 {
 			migrated[stored] = e
 		} else {
 			delete(migrated, stored)
 		}
 	}
+
 	return joining(v.mapCodec(v.keyCodec()), func(state, delta *crdt.RegisterMap[string, string]) {
 		state.JoinTrace(delta, func(key, value string) { add(key, value, +1) }, func(key, value string) { add(key, value, -1) })
 	})
@@ -197,9 +208,11 @@ func (registerMap) operation(w *write) []byte {
 	if w.members["update"] != nil {
 		w.fail(Wrong("update", "%s does not merge by field. Use put with the whole value, or declare a map with variable.MergeFields", w.id.Kind()))
 	}
+
 	if op := w.mapOp(); len(op.Set)+len(op.Remove) > 0 {
 		return crdt.AppendRegisterMapOp(nil, op, verbatim, verbatim)
 	}
+
 	return nil
 }
 
@@ -208,19 +221,23 @@ func (w *write) mapOp() (op crdt.RegisterMapOp[string, string]) {
 	for _, key := range w.withMask(deleted) {
 		op.Remove = append(op.Remove, crdt.RegisterMapRemove[string]{Key: key})
 	}
+
 	w.each("put", func(path string, json []byte) {
 		key, json := w.keyed(path, json)
 		value := w.encode(1, path+".value", json)
 		op.Set = append(op.Set, crdt.RegisterMapSet[string, string]{Key: key, Value: value})
 	})
+
 	checkPartial(w, w.mapCodec(verbatim), func(m *crdt.RegisterMap[string, string]) iter.Seq[string] {
 		return maps.Keys(maps.Collect(m.All()))
 	})
+
 	if len(op.Set) > 0 {
 		// A new value keeps the fields of other builds that the old one has (unknown.go), unless the same write deletes its
 		// key.
 		before, _ := replaced(w, w.types[1], w.mapCodec(w.keyCodec()))
 		slices.Sort(deleted)
+
 		for i, set := range op.Set {
 			_, anew := slices.BinarySearch(deleted, set.Key)
 			if old, has := before.Get(set.Key); has && !anew {
@@ -228,6 +245,7 @@ func (w *write) mapOp() (op crdt.RegisterMapOp[string, string]) {
 			}
 		}
 	}
+
 	return op
 }
 
@@ -265,9 +283,12 @@ func (boundedCounter) operation(w *write) []byte {
 	rights := crdt.NewBoundedCounter()
 	rights.Inc(1, op.Dec) // Made-up rights let the draft take the amount. The replica checks its real rights.
 	draft, err := op.Effect(crdt.NewDraft().Actor, rights)
-	if w.fail(err); err != nil || draft.IsEmpty() {
+	w.fail(err)
+
+	if err != nil || draft.IsEmpty() {
 		return nil
 	}
+
 	return draft.Append(nil)
 }
 
@@ -292,6 +313,7 @@ func (w *write) registerValue() string {
 		old, _ := before.Get()
 		value = succeed(w.types[0], value, old)
 	}
+
 	return value
 }
 
@@ -309,6 +331,7 @@ func (v *variable) distinct(elements iter.Seq[string]) []byte {
 			texts = append(texts, json)
 		}
 	}
+
 	slices.Sort(texts)
 	return array(slices.Compact(texts))
 }

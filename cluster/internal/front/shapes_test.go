@@ -13,22 +13,27 @@ import (
 
 func TestAMigratedEntryLeavesAsItCame(t *testing.T) {
 	t.Parallel()
+
 	const typ = "crdt.Map[string, string]"
 	table := transcode.New(&wire.Schema{
 		Package: "test",
 		Kinds:   []wire.KindSchema{{Name: "notes", Is: wire.IsVariable, Parts: []wire.PartSchema{{Is: wire.IsValue, Types: []string{typ, typ}}}}},
 		Types:   map[string]wire.TypeSchema{typ: {Class: "Map", Of: []string{"string", "string"}}},
 	})
-	text, calls := wire.StringCodec[string](), 0
+
+	text := wire.StringCodec[string]()
+	calls := 0
 	encoded := func(s string) string { return string(text.Append(nil, s)) }
 	migration := &wire.VariableValues{Recode: func([]byte) ([]byte, error) { // It has another result at each call.
 		calls++
 		return wire.Layered(2, text.Append(nil, fmt.Sprint(calls))), nil
 	}}
+
 	c := newContents()
 	join := Map.open(&variable{types: table.Kind("notes").Value.Through(migration).Of}, &c)
 
-	m, key := crdt.NewRegisterMap(verbatim, verbatim), encoded("k")
+	m := crdt.NewRegisterMap(verbatim, verbatim)
+	key := encoded("k")
 	for _, step := range []struct {
 		delta *crdt.RegisterMap[string, string]
 		want  string

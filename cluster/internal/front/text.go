@@ -38,9 +38,12 @@ func (textForm) parse(w *write, path string, json []byte) (text string) {
 		text, err = transcode.Text(json)
 		w.fail(editProblem(path, err))
 	}
-	if w.note(text); !utf8.ValidString(text) {
+
+	w.note(text)
+	if !utf8.ValidString(text) {
 		w.fail(Wrong(path, "the text has half of a surrogate pair. Send whole characters"))
 	}
+
 	return text
 }
 
@@ -55,8 +58,10 @@ func (f textForm) edits(w *write) (all []edit[*crdt.Text]) {
 	if json := w.take("set"); json != nil && string(json) != null {
 		all = append(all, replacing(f.parse(w, "set", json)))
 	}
+
 	w.objects("splices", func(path string, part *write) {
-		span, insert := part.span(path), f.parse(part, "insert", part.take("insert"))
+		span := part.span(path)
+		insert := f.parse(part, "insert", part.take("insert"))
 		all = append(all, func(t *crdt.Text, as *crdt.Minter) (*crdt.Text, error) {
 			from, to, outside := span.within(t.LenUTF16())
 			from, badFrom := t.FromUTF16(from)
@@ -64,10 +69,12 @@ func (f textForm) edits(w *write) (all []edit[*crdt.Text]) {
 			if err := cmp.Or(outside, editProblem(path, cmp.Or(badFrom, badTo))); err != nil {
 				return nil, err
 			}
+
 			delta, err := t.Splice(as, from, to-from, insert)
 			return delta, editProblem(path, err)
 		})
 	})
+
 	return all
 }
 
@@ -75,13 +82,18 @@ func (f textForm) edits(w *write) (all []edit[*crdt.Text]) {
 // in common.
 func replacing(text string) edit[*crdt.Text] {
 	return func(t *crdt.Text, as *crdt.Minter) (*crdt.Text, error) {
-		old, now, at := []rune(t.Value()), []rune(text), 0
+		old := []rune(t.Value())
+		now := []rune(text)
+		at := 0
 		for at < min(len(old), len(now)) && old[at] == now[at] {
 			at++
 		}
+
 		for at < min(len(old), len(now)) && old[len(old)-1] == now[len(now)-1] {
-			old, now = old[:len(old)-1], now[:len(now)-1]
+			old = old[:len(old)-1]
+			now = now[:len(now)-1]
 		}
+
 		delta, err := t.Splice(as, at, len(old)-at, string(now[at:]))
 		return delta, editProblem("set", err)
 	}
@@ -105,27 +117,35 @@ func (s sketch) lacks(text crdt.Shape[string]) (lacking crdt.Shape[string], sum 
 	var hashes []uint64
 	add := func(fact string) {
 		hash := s.hash(fact)
-		hashes, sum = append(hashes, hash), sum^hash
+		hashes = append(hashes, hash)
+		sum = sum ^ hash
 		s.toggle(hash)
 	}
+
 	run := func(r crdt.Run) string { return idText(r.Actor, r.From) + "," + decimal(r.To-r.From+1) }
 	for _, p := range text.Places {
 		add("p" + run(p.Run) + "," + idText(p.Parent.Actor, p.Parent.Counter) + "," + strconv.FormatBool(p.Left))
 	}
+
 	for _, c := range text.Contents {
 		add("c" + idText(c.ID.Actor, c.ID.Counter) + "," + c.Value)
 	}
+
 	for _, r := range text.Deleted {
 		add("d" + run(r))
 	}
+
 	differing, ok := s.peel()
 	isShared := func() (shared bool) { // of the next fact
-		shared, hashes = !differing[hashes[0]], hashes[1:]
+		shared = !differing[hashes[0]]
+		hashes = hashes[1:]
 		return shared
 	}
+
 	lacking.Places = without(text.Places, isShared)
 	lacking.Contents = without(text.Contents, isShared)
 	lacking.Deleted = without(text.Deleted, isShared)
+
 	return lacking, sum, ok
 }
 
@@ -136,22 +156,28 @@ func without[E any](all []E, drop func() bool) (rest []E) {
 			rest = append(rest, e)
 		}
 	}
+
 	return rest
 }
 
 // cutFacts cuts characters before each counter that is a multiple of factLength.
 func cutFacts(contents []crdt.Content[string]) (facts []crdt.Content[string]) {
 	for _, c := range contents {
-		from, next := 0, c.ID
+		from := 0
+		next := c.ID
 		for at := range c.Value {
 			if at > 0 && next.Counter%factLength == 0 {
 				facts = append(facts, crdt.Content[string]{ID: c.ID, Value: c.Value[from:at]})
-				from, c.ID = at, next
+				from = at
+				c.ID = next
 			}
+
 			next.Counter++
 		}
+
 		facts = append(facts, crdt.Content[string]{ID: c.ID, Value: c.Value[from:]})
 	}
+
 	return facts
 }
 
@@ -162,6 +188,7 @@ func (s sketch) hash(fact string) uint64 {
 		high = stir(high ^ uint32(c))
 		low = stir(low + high)
 	}
+
 	return uint64(high)<<32 | uint64(low)
 }
 
@@ -184,6 +211,7 @@ func (s sketch) toggle(hash uint64) (cells [sketchRows]int) {
 		binary.BigEndian.PutUint64(cell, binary.BigEndian.Uint64(cell)^hash)
 		binary.BigEndian.PutUint32(cell[8:], binary.BigEndian.Uint32(cell[8:])^spread(hash, sketchRows))
 	}
+
 	return cells
 }
 
@@ -194,6 +222,7 @@ func (s sketch) peel() (found map[uint64]bool, ok bool) {
 	for at := saltBytes; at < len(s); at += cellBytes {
 		open = append(open, at)
 	}
+
 	for found = map[uint64]bool{}; len(open) > 0 && len(found) < len(s)/cellBytes; open = open[1:] {
 		cell := s[open[0]:]
 		if hash := binary.BigEndian.Uint64(cell); hash != 0 && !found[hash] && binary.BigEndian.Uint32(cell[8:]) == spread(hash, sketchRows) {
@@ -202,5 +231,6 @@ func (s sketch) peel() (found map[uint64]bool, ok bool) {
 			open = append(open, cells[:]...)
 		}
 	}
+
 	return found, !slices.ContainsFunc(s[saltBytes:], func(b byte) bool { return b != 0 })
 }

@@ -28,6 +28,7 @@ func keepsUnknown(value any) bool {
 		keeps = hasUnknown(t, map[reflect.Type]bool{})
 		keeping.Store(t, keeps)
 	}
+
 	return keeps.(bool)
 }
 
@@ -35,7 +36,9 @@ func hasUnknown(t reflect.Type, seen map[reflect.Type]bool) bool {
 	if t == nil || seen[t] {
 		return false
 	}
-	switch seen[t] = true; t.Kind() {
+
+	seen[t] = true
+	switch t.Kind() {
 	case reflect.Pointer, reflect.Slice, reflect.Array, reflect.Map:
 		return hasUnknown(t.Elem(), seen)
 	case reflect.Func: // An MVRegister, and a state that holds encodings, have their types only in their codecs.
@@ -47,6 +50,7 @@ func hasUnknown(t reflect.Type, seen map[reflect.Type]bool) bool {
 			}
 		}
 	}
+
 	return t == reflect.TypeFor[wire.Unknown]()
 }
 
@@ -72,6 +76,7 @@ func replaced[L any](w *write, value *transcode.Type, codec crdt.Codec[L]) (stat
 	if !hasFields(value) || w.check() != nil || !w.keepsUnknown() {
 		return state, false
 	}
+
 	state, err := stateBefore(w, codec)
 	w.failUnlessBlind(err)
 	return state, err == nil
@@ -83,6 +88,7 @@ func (v *variable) succeeding(value string, replaced iter.Seq[string]) string {
 	if len(old) == 0 || !v.keepsUnknown() {
 		return value
 	}
+
 	shown := v.element(value)
 	chosen := slices.IndexFunc(old, func(o string) bool { return v.element(o) == shown })
 	return succeed(v.types[0], value, old[max(chosen, 0)])
@@ -95,12 +101,14 @@ func succeed(t *transcode.Type, value, old string) string {
 	if err != nil {
 		return value
 	}
+
 	before, _ := t.Present([]byte(old))
 	before = wire.UpTo(before, 1)
 	stored, err := t.Stored([]byte(inherit(t, string(own), string(before))))
 	if err != nil {
 		return value
 	}
+
 	return string(stored)
 }
 
@@ -109,6 +117,7 @@ func (v *variable) keyCodec() crdt.Codec[string] {
 	if !hasFields(v.types[0]) {
 		return verbatim
 	}
+
 	return crdt.Codec[string]{
 		Append: verbatim.Append,
 		Decode: func(b []byte) (string, error) { return inherit(v.types[0], string(b), ""), nil },
@@ -128,10 +137,12 @@ func inherit(t *transcode.Type, value, old string) string {
 	if !hasFields(t) {
 		return value
 	}
+
 	declared := t.Fields
 	if t.Class != transcode.Struct {
 		declared = []transcode.Field{{Number: 1, Type: t}}
 	}
+
 	var out []byte
 	own, others := split(value), split(old)
 	for _, f := range declared {
@@ -145,6 +156,7 @@ func inherit(t *transcode.Type, value, old string) string {
 			if f.Type.Class == transcode.Pointer {
 				count = min(1, len(ours))
 			}
+
 			for i := range count {
 				out = protowire.AppendTag(out, number, protowire.BytesType)
 				out = protowire.AppendString(out, inherit(f.Type.Of[0], ours.content(i), theirs.content(i)))
@@ -153,6 +165,7 @@ func inherit(t *transcode.Type, value, old string) string {
 			out = append(out, slices.Concat(ours...)...)
 		}
 	}
+
 	return string(append(out, slices.Concat(others...)...))
 }
 
@@ -165,7 +178,9 @@ func split(message string) (all fields) {
 		if size < 0 {
 			return all
 		}
-		all, rest = append(all, rest[:size]), rest[size:]
+
+		all = append(all, rest[:size])
+		rest = rest[size:]
 	}
 }
 
@@ -178,6 +193,7 @@ func (all *fields) take(number protowire.Number) (taken fields) {
 		}
 		return n == number
 	})
+
 	return taken
 }
 
@@ -186,6 +202,7 @@ func (all fields) content(i int) string {
 	if i >= len(all) {
 		return ""
 	}
+
 	_, _, tag := protowire.ConsumeTag(all[i])
 	message, _ := protowire.ConsumeString(all[i][tag:])
 	return message

@@ -17,7 +17,8 @@ var noRecord = Class{"NoRecord", 404}
 
 // updater is the lattice of a map.
 type updater interface {
-	BeginUpdates(ctx context.Context, e wire.Engine, id wire.ID, keys []string, fields []uint32) (updates []crdt.RegisterMapUpdate[string], values []string, err error)
+	BeginUpdates(ctx context.Context, e wire.Engine, id wire.ID, keys []string,
+		fields []uint32) (updates []crdt.RegisterMapUpdate[string], values []string, err error)
 }
 
 // fieldUpdate writes some fields of one record. key and value are encoded.
@@ -60,9 +61,11 @@ func (m mergingMap) operation(w *write) []byte {
 	if len(updates) == 0 {
 		return whole
 	}
+
 	if whole != nil {
 		w.fail(Wrong("update", "a write cannot combine update with put or delete. Send two writes"))
 	}
+
 	return w.updateOp(updates)
 }
 
@@ -75,21 +78,27 @@ func (w *write) updates() (all []fieldUpdate) {
 		if seen[key] {
 			w.fail(Wrong(path+".key", "the key comes twice. Give all its fields in one update"))
 		}
-		if seen[key] = true; w.err != nil {
+
+		seen[key] = true
+		if w.err != nil {
 			return
 		}
+
 		record := w.types[1]
 		_ = transcode.Members(json, func(name string, _ []byte) error { // encode has checked the JSON and its names.
 			u.fields = append(u.fields, record.Fields[record.FieldIndex(name)].Number)
 			return nil
 		})
+
 		// The encoding omits a zero, so only the numbers tell it from an absent field.
 		slices.Sort(u.fields)
 		for _, number := range u.fields {
 			w.content = wire.AppendUint(w.content, 3, number)
 		}
+
 		all = append(all, u)
 	})
+
 	return all
 }
 
@@ -115,31 +124,42 @@ func (w *write) updateOp(all []fieldUpdate) []byte {
 	if w.check() != nil {
 		return nil
 	}
+
 	keys := make([]string, len(all))
 	for i, u := range all {
 		keys[i] = u.key
 	}
+
 	inheriting := w.inheritingFields(all)
 	begun, before, err := w.lattice.(updater).BeginUpdates(w.ctx, w.Engine, w.id, keys, inheriting)
-	if w.unread = err; err != nil {
+	w.unread = err
+
+	if err != nil {
 		return nil
 	}
+
 	var op crdt.RegisterMapOp[string, string]
 	for i, u := range all {
 		if begun[i].Record == (crdt.RecordID{}) {
 			p := Refuse(noRecord, "%s has no record with the key %.100s. It may have been removed. Use put to create it", w.id.Kind(), w.element(u.key))
-			p.Field, w.unread = u.path+".key", p
+			p.Field = u.path + ".key"
+			w.unread = p
 			return nil
 		}
+
 		if len(inheriting) > 0 {
 			u.value = succeed(w.types[1], u.value, before[i])
 		}
-		if begun[i].Fields = crdt.PickFields([]byte(u.value), u.fields); len(u.fields) > 0 {
+
+		begun[i].Fields = crdt.PickFields([]byte(u.value), u.fields)
+		if len(u.fields) > 0 {
 			op.Update = append(op.Update, begun[i])
 		}
 	}
+
 	if len(op.Update) == 0 {
 		return nil
 	}
+
 	return crdt.AppendRegisterMapOp(nil, op, verbatim, verbatim)
 }

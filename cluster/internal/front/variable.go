@@ -29,14 +29,17 @@ func (d *Data) variable(r *Request) (*variable, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	shape := d.Shapes[k.Value.Lattice]
 	if k.Value.MergesFields {
 		shape = d.Shapes["MergingMap"]
 	}
+
 	hosted, _ := d.Engine.Hosted(k.Name)
 	if shape == nil || hosted.Variable() == nil {
 		return nil, Refuse(Unsupported, "this node cannot show variable %s. Ask a silo", k.Name)
 	}
+
 	types := k.Value.Through(hosted.Variable().Values).Of
 	return &variable{d, wire.NewID(k.Name, r.Key), shape, hosted.Variable().Lattice, k.Value.Lattice, types, k.Value.MergesFields}, CheckKey(k, r.Key)
 }
@@ -55,9 +58,11 @@ func (v *variable) element(encoded string) string {
 // entry is element for a map.
 func (v *variable) entry(key, value string) string {
 	json, err := v.types[1].ToJSON(nil, []byte(value))
-	if key = v.element(key); key == "" || err != nil {
+	key = v.element(key)
+	if key == "" || err != nil {
 		return ""
 	}
+
 	return string(Object{}.Raw("key", []byte(key)).Raw("value", json).End())
 }
 
@@ -77,6 +82,7 @@ func (v *variable) read(ctx context.Context) (json []byte, err error) {
 	if err != nil {
 		return nil, err
 	}
+
 	return json, nil
 }
 
@@ -86,15 +92,18 @@ func (v *variable) watch(ctx context.Context, emit Emit) error {
 		return err
 	}
 	defer w.close()
+
 	for ; err == nil; err = w.wait(ctx, nil) {
 		update, changed, err := w.next(ctx, nil)
 		if err == nil && changed {
 			err = emit(update)
 		}
+
 		if err != nil {
 			return err
 		}
 	}
+
 	return err
 }
 
@@ -119,13 +128,16 @@ func (w *watcher) next(ctx context.Context, whole *Update) (update Update, chang
 	err = w.Next(func(f copies.Form, changes []any, complete bool) {
 		c := f.(*jsonCopy)
 		update = c.since(changes, complete)
-		if changed = (len(changes) > 0 || !complete) && update.Position != w.position; whole != nil {
+		changed = (len(changes) > 0 || !complete) && update.Position != w.position
+
+		if whole != nil {
 			*whole = c.wholeUpdate()
 		}
 	})
 	if err == nil && (changed || whole != nil) {
 		err = w.check(ctx)
 	}
+
 	w.position = update.Position
 	return update, changed, err
 }
@@ -160,8 +172,10 @@ func (c *jsonCopy) Weigh(size int, state []byte) (int, error) {
 func (c *jsonCopy) Join(delta []byte, replace bool) error {
 	if replace || c.join == nil { // A device has taken a change back, or renamed it.
 		c.clear()
-		c.join, c.removed = c.of.shape.open(c.of, &c.contents), copies.Tombstones{}
+		c.join = c.of.shape.open(c.of, &c.contents)
+		c.removed = copies.Tombstones{}
 	}
+
 	c.cached = Update{}
 	c.removed.Note(c.of.class, delta)
 	return c.join(delta)
@@ -199,20 +213,25 @@ func (c *jsonCopy) since(changes []any, complete bool) Update {
 	if len(changes) == 1 {
 		return changes[0].(*change).update
 	}
+
 	var splices []string
 	net := map[string]int{}
 	for _, one := range changes {
 		one := one.(*change)
 		splices = append(splices, one.splices...)
+
 		for _, e := range one.added {
 			net[e]++
 		}
+
 		for _, e := range one.removed {
 			net[e]--
 		}
 	}
+
 	if c.sequence != nil {
 		return c.spliced(splices).update
 	}
+
 	return netChange(net).encoded(c.sum).update
 }

@@ -40,8 +40,10 @@ type edgeNode interface {
 func (d *Data) view(k *transcode.Kind, r *Request) (*view, error) {
 	if node, ok := d.Engine.(edgeNode); ok && r.Local {
 		d = new(*d)
-		d.Engine, d.Follow = node.LocalEngine(), nil
+		d.Engine = node.LocalEngine()
+		d.Follow = nil
 	}
+
 	v := &view{Data: d, kind: k}
 	if r.Group == nil {
 		return v, nil
@@ -49,6 +51,7 @@ func (d *Data) view(k *transcode.Kind, r *Request) (*view, error) {
 	if k.Value.Class != transcode.Entry {
 		return nil, Wrong("group", "view %s has no groups, because its elements are no entries", k.Name)
 	}
+
 	key, err := k.Value.Of[0].FromJSON(nil, r.Group, transcode.Options{Path: "group", MaxSize: maxGroup})
 	v.first = entry(key, zero(k.Value.Of[1]))
 	return v, err
@@ -86,13 +89,16 @@ func (v *view) follow(ctx context.Context, changed func(Change) bool) error {
 	if v.Follow != nil {
 		return v.Follow(ctx, name, changed)
 	}
+
 	if v.first != nil {
 		ctx = wire.WithGroup(ctx, name)
 	}
+
 	followed, err := v.Engine.Follow(ctx, v.kind.Name)
 	if err != nil {
 		return err
 	}
+
 	hosted, _ := v.Engine.Hosted(v.kind.Name)
 	encode := func(elements any) (all []string) {
 		for e := range hosted.Node().Encode(elements) {
@@ -100,23 +106,28 @@ func (v *view) follow(ctx context.Context, changed func(Change) bool) error {
 				all = append(all, string(e))
 			}
 		}
+
 		return all
 	}
+
 	whole, more := true, true
 	err = followed.Watch(ctx, func(born, died any, _ bool) bool {
 		more = changed(Change{encode(born), encode(died), whole})
 		whole = false
 		return more
 	})
+
 	if !more {
 		return nil
 	}
+
 	return err
 }
 
 // show returns elements as JSON. A group shows the values of its entries.
 func (v *view) show(elements []string) ([]string, error) {
-	texts, entries := make([]string, len(elements)), flow.EntryCodec(verbatim, verbatim)
+	texts := make([]string, len(elements))
+	entries := flow.EntryCodec(verbatim, verbatim)
 	for i, e := range elements {
 		of := v.kind.Value
 		if v.first != nil {
@@ -124,14 +135,19 @@ func (v *view) show(elements []string) ([]string, error) {
 			if err != nil {
 				return nil, err
 			}
-			of, e = of.Of[1], entry.Value
+
+			of = of.Of[1]
+			e = entry.Value
 		}
+
 		json, err := of.ToJSON(nil, []byte(e))
 		if err != nil {
 			return nil, fmt.Errorf("an element of view %s: %v", v.kind.Name, err) // The request is not at fault.
 		}
+
 		texts[i] = string(json)
 	}
+
 	return texts, nil
 }
 
@@ -144,6 +160,7 @@ func (v *view) read(ctx context.Context) ([]byte, error) {
 	if err == nil {
 		all, err = v.show(all)
 	}
+
 	slices.Sort(all)
 	return array(slices.Compact(all)), err
 }
@@ -157,6 +174,7 @@ func (v *view) each(ctx context.Context, changed func(Change) error) error {
 		}
 		return failed == nil
 	})
+
 	return cmp.Or(failed, err)
 }
 
@@ -166,6 +184,7 @@ func (d *Data) FollowView(ctx context.Context, k *transcode.Kind, r *Request, ch
 	if err != nil {
 		return err
 	}
+
 	return v.each(ctx, func(Change) error {
 		changed()
 		return nil
@@ -177,20 +196,25 @@ func (v *view) watch(ctx context.Context, emit Emit) error {
 	if v.kind.Value.HidesFields() || viewKeepsUnknown(hosted.Node()) {
 		return v.watchCounting(ctx, emit)
 	}
+
 	var sum digest
 	return v.each(ctx, func(c Change) error {
 		added, err := v.show(c.Born)
 		if err != nil {
 			return err
 		}
-		if slices.Sort(added); c.Whole {
+
+		slices.Sort(added)
+		if c.Whole {
 			sum = digestOf(added...)
 			return emit(sum.whole(array(added)))
 		}
+
 		removed, err := v.show(c.Died)
 		if err != nil {
 			return err
 		}
+
 		sum += digestOf(added...) - digestOf(removed...)
 		return emit(sum.change(added, removed))
 	})
@@ -200,29 +224,36 @@ func (v *view) watch(ctx context.Context, emit Emit) error {
 func (v *view) watchCounting(ctx context.Context, emit Emit) error {
 	shown := newContents()
 	defer func() { shown.release() }()
+
 	return v.each(ctx, func(c Change) error {
 		texts, err := v.show(slices.Concat(c.Born, c.Died))
 		if err != nil {
 			return err
 		}
+
 		if c.Whole {
 			shown.clear()
 		}
+
 		for _, text := range texts[:len(c.Born)] {
 			shown.add(text, +1)
 		}
+
 		for _, text := range texts[len(c.Born):] {
 			shown.add(text, -1)
 		}
+
 		if err := shown.charge(v.Data); err != nil {
 			return err
 		}
+
 		switch flushed := shown.flush(); {
 		case c.Whole:
 			return emit(shown.whole())
 		case flushed != nil:
 			return emit(flushed.update)
 		}
+
 		return nil
 	})
 }
@@ -249,6 +280,7 @@ func (d *Data) page(k *transcode.Kind, r *Request) (*page, error) {
 	case r.After == "":
 		return &page{v, wire.Query{From: v.first, Size: int(r.Size)}}, nil
 	}
+
 	// A cursor is a letter that says whether it is encrypted, and the last row of the page before. It comes from the client,
 	// so the row must decode, and be of this group.
 	last, err := base64.RawURLEncoding.DecodeString(r.After[1:])
@@ -257,16 +289,21 @@ func (d *Data) page(k *transcode.Kind, r *Request) (*page, error) {
 		if d.Sealer == nil {
 			return nil, Refuse(Unsupported, "this node cannot read the next of a silo's page. Ask a silo, or start again with the first page")
 		}
-		if last, readable, err = d.Sealer.Unseal(k.Name, last); err != nil {
+
+		last, readable, err = d.Sealer.Unseal(k.Name, last)
+		if err != nil {
 			return nil, err
 		}
 	}
+
 	if err == nil {
 		_, err = v.show([]string{string(last)})
 	}
+
 	if err != nil || !readable || !v.has(last) {
 		return nil, Wrong("after", "this is not the next of a page of this group. Start again with the first page")
 	}
+
 	return &page{v, wire.Query{From: last, After: true, Size: int(r.Size)}}, nil
 }
 
@@ -275,14 +312,17 @@ func (p *page) read(ctx context.Context) ([]byte, error) {
 	if _, err := p.Engine.Follow(wire.WithQuery(ctx, &q), p.kind.Name); err != nil {
 		return nil, err
 	}
+
 	next, err := p.next(q)
 	if err != nil {
 		return nil, err
 	}
+
 	entries := make([]string, len(q.Entries))
 	for i, e := range q.Entries {
 		entries[i] = string(e)
 	}
+
 	items, err := p.show(entries)
 	return Object{}.Raw("items", array(items)).Int("total", int64(q.Total)).Text("next", next).End(), err
 }
@@ -292,11 +332,14 @@ func (p *page) next(q wire.Query) (_ string, err error) {
 	if !q.More || len(q.Entries) == 0 {
 		return "", nil
 	}
-	prefix, last := nextPrefix, q.Entries[len(q.Entries)-1]
+
+	prefix := nextPrefix
+	last := q.Entries[len(q.Entries)-1]
 	if p.Sealer != nil && p.kind.Value.HidesFields() {
 		prefix = sealedPrefix
 		last, err = p.Sealer.Seal(p.kind.Name, last)
 	}
+
 	return prefix + base64.RawURLEncoding.EncodeToString(last), err
 }
 
@@ -309,6 +352,7 @@ func (p *page) watch(ctx context.Context, emit Emit) error {
 		if err != nil || now == shown {
 			return err
 		}
+
 		shown = now
 		return emit(now.whole(json))
 	})

@@ -42,12 +42,15 @@ func (v *variable) write(ctx context.Context, r *Request) error {
 		}
 		defer release()
 	}
+
 	w := &write{variable: v, ctx: ctx, as: crdt.NewDraft()}
 	w.members = w.object("", r.Body)
 	op := v.shape.operation(w)
+
 	// Only the engine knows whether a key has been used. So a request that may be a repetition goes there with its refusal,
 	// and gets the first request's answer if there was one. If the state was unread, it goes without an operation.
-	refusal, mayRepeat := cmp.Or(w.unread, w.unclear), r.Once != "" && v.KeepsKeys
+	refusal := cmp.Or(w.unread, w.unclear)
+	mayRepeat := r.Once != "" && v.KeepsKeys
 	switch err := w.check(); {
 	case err != nil:
 		return err
@@ -58,6 +61,7 @@ func (v *variable) write(ctx context.Context, r *Request) error {
 	case op == nil:
 		return nil
 	}
+
 	return v.Engine.Mutate(WithOnce(ctx, Once{r.Once, w.content, w.effect, refusal}), v.id, op)
 }
 
@@ -84,6 +88,7 @@ func (w *write) object(path string, json []byte) map[string][]byte {
 	if err != nil {
 		w.fail(Wrong(cmp.Or(path, "body"), "%v", err))
 	}
+
 	return members
 }
 
@@ -109,6 +114,7 @@ func (w *write) encode(of int, path string, json []byte) string {
 	if err != nil && string(json) == null {
 		err = Wrong(path, "expected a value of the type %s, found null", w.types[of].Name)
 	}
+
 	w.fail(err)
 	w.note(string(b))
 	return string(b)
@@ -116,15 +122,19 @@ func (w *write) encode(of int, path string, json []byte) string {
 
 // each visits the elements of a member, which may be missing.
 func (w *write) each(name string, visit func(path string, json []byte)) {
-	list, i := w.take(name), 0
+	list := w.take(name)
+	i := 0
 	if list == nil || string(list) == null {
 		return
 	}
+
 	err := transcode.Elements(list, func(json []byte) error {
 		visit(name+"["+strconv.Itoa(i)+"]", json)
-		if i++; w.MaxSize > 0 && len(w.content) > 2*w.MaxSize { // A short text may stand for a large element.
+		i++
+		if w.MaxSize > 0 && len(w.content) > 2*w.MaxSize { // A short text may stand for a large element.
 			w.fail(Refuse(TooLarge, "the write is too large. Send fewer elements at a time"))
 		}
+
 		return w.err
 	})
 	if err != nil {
@@ -141,6 +151,7 @@ func (w *write) elements(name string, present bool) (all []string) {
 		}
 		all = append(all, e)
 	})
+
 	return all
 }
 
@@ -152,19 +163,23 @@ func (w *write) keyed(path string, json []byte) (key string, value []byte) {
 			w.fail(Wrong(path+"."+name, "an entry has no such field. Use key and value"))
 		}
 	}
+
 	if len(members) < 2 {
 		w.fail(Wrong(path, "an entry requires a key and a value"))
 	}
+
 	return w.encode(0, path+".key", members["key"]), members["value"]
 }
 
 func (w *write) integer(name string) (n int64) {
 	if json := w.take(name); json != nil && string(json) != null {
 		var err error
-		if n, err = transcode.Integer(json); err != nil {
+		n, err = transcode.Integer(json)
+		if err != nil {
 			w.fail(Wrong(name, "%v", err))
 		}
 	}
+
 	w.note(strconv.FormatInt(n, 10))
 	return n
 }
@@ -188,8 +203,10 @@ func (w *write) assigned() []byte {
 
 func (w *write) enables() bool {
 	json := string(w.assigned())
-	if w.note(json); json != "true" && json != "false" {
+	w.note(json)
+	if json != "true" && json != "false" {
 		w.fail(Wrong("set", "write true or false"))
 	}
+
 	return json == "true"
 }

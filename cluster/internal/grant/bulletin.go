@@ -62,6 +62,7 @@ func (b Bulletin) Revoke(s Subject, now int64) Bulletin {
 		}
 		b.Revocations = slices.DeleteFunc(b.Revocations, func(r Revocation) bool { return r.Serial == b.Floor })
 	}
+
 	b.Revocations = slices.Insert(b.Revocations, b.find(s), Revocation{s, b.Serial})
 	return b
 }

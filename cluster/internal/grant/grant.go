@@ -138,6 +138,7 @@ func (c *Credentials) Check(proof, binding []byte, now int64) (Certificate, erro
 	if !Sealed(c.Scheme, c.Authority, OfCertificate, signed) {
 		return Certificate{}, ErrForged
 	}
+
 	who, err := DecodeCertificate(Body(signed))
 	switch {
 	case err != nil:
@@ -149,6 +150,7 @@ func (c *Credentials) Check(proof, binding []byte, now int64) (Certificate, erro
 	case c.Bulletin.Revokes(OfPrincipal(c.Scheme, who.Principal), who.Serial):
 		return Certificate{}, ErrRevoked
 	}
+
 	return who, nil
 }
 

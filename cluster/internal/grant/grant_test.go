@@ -20,9 +20,12 @@ func TestGoldenBytes(t *testing.T) {
 
 func TestProofsOfConnections(t *testing.T) {
 	t.Parallel()
-	secret, binding := []byte("secret"), []byte("this connection")
+
+	secret := []byte("secret")
+	binding := []byte("this connection")
 	silos := signing.NewAuthority(secret, "one")
-	alice, bob := signing.Credentials(silos, "alice", 10), signing.Credentials(silos, "bob", 10)
+	alice := signing.Credentials(silos, "alice", 10)
+	bob := signing.Credentials(silos, "bob", 10)
 	bob.Bulletin = bob.Bulletin.Revoke(grant.OfPrincipal(bob.Scheme, "carol"), 1)
 	who, err := bob.Check(alice.Prove(binding), binding, 5)
 	require.NoError(t, err)
@@ -30,6 +33,7 @@ func TestProofsOfConnections(t *testing.T) {
 
 	borrowed := *bob
 	borrowed.Certificate = alice.Certificate
+
 	for name, c := range map[string]struct {
 		proof []byte
 		want  error
@@ -49,15 +53,18 @@ func TestProofsOfConnections(t *testing.T) {
 
 func TestAFullBulletinStillRevokesAll(t *testing.T) {
 	t.Parallel()
+
 	const n = grant.MaxRevocations + 10
 	var b grant.Bulletin
 	for i := range grant.Subject(n) {
 		b = b.Revoke(n-i, 0)
 	}
+
 	require.Len(t, b.Revocations, grant.MaxRevocations)
 	for i := range grant.Subject(n) {
 		require.True(t, b.Revokes(n-i, int64(i)))
 		require.False(t, b.Revokes(n-i, b.Serial))
 	}
+
 	require.Len(t, b.Revoke(1, 2*int64(grant.MaxTime)).Revocations, 1, "what has expired is not listed")
 }

@@ -21,28 +21,38 @@ func (g *Guard) logs(ctx context.Context, err error) bool {
 }
 
 func (g *Guard) logAccess(a wire.Access, byRules bool, err error) {
-	r, about := activity.Request{Op: "call", Method: a.Method, Principal: a.Principal, Rules: "Refused by a hook: Config.Authorize or Config.AuthorizeRead."}, a.Grain
+	r := activity.Request{Op: "call", Method: a.Method, Principal: a.Principal, Rules: "Refused by a hook: Config.Authorize or Config.AuthorizeRead."}
+	about := a.Grain
 	if !a.Variable.IsZero() {
-		r.Op, about = "write", a.Variable
+		r.Op = "write"
+		about = a.Variable
 	}
+
 	if byRules {
 		r.Rules = g.Rules.ExplainAccess(a)
 	}
+
 	g.logDenial(r, about, err)
 }
 
 func (g *Guard) logRead(reading wire.Reading, byRules bool, err error) {
-	r, about := activity.Request{Op: "read", Principal: reading.Principal, Rules: "Refused by the hook Config.AuthorizeRead."}, reading.Variable
+	r := activity.Request{Op: "read", Principal: reading.Principal, Rules: "Refused by the hook Config.AuthorizeRead."}
+	about := reading.Variable
 	if reading.View != "" {
 		about = wire.NewID(reading.View, "")
 	}
 	if byRules {
 		r.Rules = g.Rules.ExplainRead(reading)
 	}
+
 	g.logDenial(r, about, err)
 }
 
 func (g *Guard) logDenial(r activity.Request, about wire.ID, err error) {
-	r.At, r.Kind, r.Key, r.Result, r.Error = time.Now(), about.Kind(), about.Key(), activity.Denied, err.Error()
+	r.At = time.Now()
+	r.Kind = about.Kind()
+	r.Key = about.Key()
+	r.Result = activity.Denied
+	r.Error = err.Error()
 	g.Activity.Add(r)
 }

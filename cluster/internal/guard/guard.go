@@ -58,13 +58,16 @@ type round struct {
 func (g *Guard) join() *round {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	if g.next == nil {
 		g.next = &round{done: make(chan struct{})}
 	}
+
 	if !g.asking {
 		g.asking = true
 		go g.makeRounds()
 	}
+
 	return g.next
 }
 
@@ -72,11 +75,14 @@ func (g *Guard) makeRounds() {
 	for {
 		g.mu.Lock()
 		r := g.next
-		g.next, g.asking = nil, r != nil
+		g.next = nil
+		g.asking = r != nil
 		g.mu.Unlock()
+
 		if r == nil {
 			return
 		}
+
 		ctx, cancel := context.WithTimeout(g.Life, catchUpTime)
 		r.pos, r.err = g.CatchUp(ctx)
 		cancel()
@@ -93,6 +99,7 @@ func (g *Guard) Hooks() (write func(context.Context, wire.Access) error, read fu
 	if g.Rules != nil || g.ReadHook != nil {
 		read = g.mayRead
 	}
+
 	return write, read
 }
 
@@ -102,6 +109,7 @@ func (g *Guard) hasRooms() bool {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -117,20 +125,25 @@ func (g *Guard) mayAccess(ctx context.Context, access wire.Access) error {
 		if g.Rules != nil && !a.Judged {
 			err = g.Rules.MayAccess(ctx, access)
 		}
-		if byRules = err != nil; a.Early { // hooks expect to be asked once, and about the whole request
+
+		byRules = err != nil
+		if a.Early { // hooks expect to be asked once, and about the whole request
 			return err
 		}
+
 		if err == nil && g.WriteHook != nil {
 			err = g.WriteHook(ctx, access)
 		}
 		if err == nil && g.isReading(a.Kind, access.Method) {
 			err = g.ReadHook(ctx, wire.Reading{Principal: access.Principal, Variable: access.Grain})
 		}
+
 		return err
 	})
 	if g.logs(ctx, err) {
 		g.logAccess(access, byRules, err)
 	}
+
 	return err
 }
 
@@ -141,14 +154,18 @@ func (g *Guard) mayRead(ctx context.Context, r wire.Reading) error {
 		if g.Rules != nil {
 			err = g.Rules.MayRead(ctx, r)
 		}
-		if byRules = err != nil; !byRules && g.ReadHook != nil {
+
+		byRules = err != nil
+		if !byRules && g.ReadHook != nil {
 			err = g.askReadHook(ctx, r)
 		}
+
 		return err
 	})
 	if g.logs(ctx, err) {
 		g.logRead(r, byRules, err)
 	}
+
 	return err
 }
 
@@ -158,10 +175,12 @@ func (g *Guard) askReadHook(ctx context.Context, r wire.Reading) error {
 	if isRange := r.Keys && r.Variable.Key() != ""; !isRange || g.Ranges {
 		return g.ReadHook(ctx, r)
 	}
+
 	r.Variable = wire.NewID(r.Variable.Kind(), "")
 	if err := g.ReadHook(ctx, r); err != nil {
 		return fmt.Errorf("%w (a range requires the right to list all keys, unless the silos set Config.AuthorizeRanges)", err)
 	}
+
 	return nil
 }
 
@@ -179,6 +198,7 @@ func (g *Guard) Grant(ctx context.Context, principal string, hook func(context.C
 	if errors.Is(err, errNoWrite) && !errors.Is(err, errUnsure) {
 		return false, nil
 	}
+
 	return err == nil, err
 }
 
@@ -192,20 +212,26 @@ func (g *Guard) ask(ctx context.Context, principal string, decide func(context.C
 		a = &wire.Asked{Origin: wire.Origin{Principal: principal, Client: true, Direct: true}}
 		ctx = wire.Asking(ctx, a)
 	}
+
 	a.Place = &hookEngine{Engine: g.Engine, guard: g, asked: a}
 	admits := a.Admits
 	a.Admits = nil // What the nearest replica lacks is not lost: another may have it.
 	err := decide(ctx, a)
+
 	// The first answer stands if it allows, has read no replica, or is no refusal but a failure to decide.
-	if a.Admits = admits; err == nil || !a.Doubt.Load() || rules.Undecided(err) || ctx.Err() != nil {
+	a.Admits = admits
+	if err == nil || !a.Doubt.Load() || rules.Undecided(err) || ctx.Err() != nil {
 		return err
 	}
+
 	fresh := &hookEngine{Engine: g.Engine, guard: g, asked: a, fresh: true}
 	fresh.catchUp(ctx)
 	a.Place = fresh
-	if err = decide(ctx, a); err != nil && fresh.unsure.Load() {
+	err = decide(ctx, a)
+	if err != nil && fresh.unsure.Load() {
 		return fmt.Errorf("%w; %w", err, errUnsure)
 	}
+
 	return err
 }
 
@@ -235,6 +261,7 @@ func (p *hookEngine) catchUp(ctx context.Context) {
 			}
 		case <-ctx.Done():
 		}
+
 		p.unsure.Store(true)
 	})
 }
@@ -247,25 +274,31 @@ func (p *hookEngine) Read(ctx context.Context, id wire.ID, use func(wire.Object)
 	if a.Reads != nil {
 		a.Reads(id)
 	}
+
 	fresh := p.fresh || a.Written.Has(id)
 	var before [][]byte
 	if a.Before != nil {
 		before = a.Before(id)
 	}
+
 	k, _ := p.Hosted(id.Kind())
 	if len(before) == 0 || k.Variable() == nil {
 		return p.read(ctx, id, fresh, use)
 	}
+
 	l, ok := k.Variable().Lattice.(wire.LateLattice)
 	if !ok {
 		return p.read(ctx, id, fresh, use)
 	}
+
 	var wrong error
 	err := p.read(wire.WithQuestion(ctx, nil), id, fresh, func(o wire.Object) { // a replica's answer would lack the changes
-		if o, wrong = l.With(o, before); wrong == nil {
+		o, wrong = l.With(o, before)
+		if wrong == nil {
 			use(o)
 		}
 	})
+
 	return errors.Join(err, wrong)
 }
 
@@ -292,14 +325,17 @@ func (p *hookEngine) read(ctx context.Context, id wire.ID, fresh bool, use func(
 	if len(earlier[id]) == 0 {
 		return p.readReplica(ctx, id, fresh, use)
 	}
+
 	var state wire.Object
 	err := p.readReplica(wire.WithQuestion(ctx, nil), id, fresh, func(o wire.Object) { state = o.(wire.Copyable).Clone() })
 	for i := 0; err == nil && i < len(earlier[id]); i++ {
 		_, err = state.Join(earlier[id][i])
 	}
+
 	if err == nil {
 		use(state)
 	}
+
 	return err
 }
 
@@ -315,14 +351,17 @@ func (p *hookEngine) readReplica(ctx context.Context, id wire.ID, fresh bool, us
 		if err != nil || at < p.pos {
 			p.unsure.Store(true)
 		}
+
 		if err == nil {
 			return nil
 		}
 	}
+
 	_, err := p.guard.ReadAt(ctx, id, 0, use)
 	if errors.Is(err, wire.ErrUnknown) { // a read has no effect
 		err = fmt.Errorf("%s: %w", wire.WithoutFate(err.Error()), wire.ErrNotExecuted)
 	}
+
 	return err
 }
 

@@ -80,10 +80,12 @@ const (
 // Decode reads the value at Key, which is empty if there is none.
 func Decode(b []byte) (h History, err error) {
 	if len(b) > 0 {
-		if err = json.Unmarshal(b, &h); err != nil {
+		err = json.Unmarshal(b, &h)
+		if err != nil {
 			return History{}, fmt.Errorf("the ledger's record of its past: %w", err)
 		}
 	}
+
 	return h, nil
 }
 
@@ -123,10 +125,13 @@ func (h History) Begin(after uint64, now time.Time, random uint64) History {
 	if len(h.Eras) > 0 {
 		at = max(at, h.Eras[len(h.Eras)-1].ID>>randomBits+1)
 	}
+
 	h.Eras = append(slices.Clip(h.Eras), Era{at<<randomBits | random%(1<<randomBits), after})
 	if more := len(h.Eras) - maxEras; more > 0 {
-		h.Eras, h.Dropped = h.Eras[more:], true
+		h.Eras = h.Eras[more:]
+		h.Dropped = true
 	}
+
 	return h
 }
 
@@ -148,6 +153,7 @@ func (h History) Mark(position uint64) Mark {
 			return Mark{e.ID, position}
 		}
 	}
+
 	return Mark{Position: position}
 }
 
@@ -160,20 +166,25 @@ func (h History) Judge(own string, position uint64, cluster string, m Mark) Verd
 				return Verdict{Restored, r.Position}
 			}
 		}
+
 		return Verdict{Relation: Stranger}
 	}
+
 	// The ledger has the mark if it knows the mark's era, and that era reaches the mark's position here. An era ends where
 	// the next begins, and the last at the present position. The zero Verdict is Same.
 	next := slices.IndexFunc(h.Eras, func(e Era) bool { return e.ID > m.Era })
 	if next == 0 && h.Dropped {
 		return Verdict{}
 	}
+
 	if next >= 0 {
 		position = h.Eras[next].After
 	}
+
 	known := m.Era == 0 || slices.ContainsFunc(h.Eras, func(e Era) bool { return e.ID == m.Era })
 	if known && m.Position <= position {
 		return Verdict{}
 	}
+
 	return Verdict{WentBack, min(position, m.Position)}
 }

@@ -11,11 +11,13 @@ import (
 
 func TestAMarkIsJudgedByItsEra(t *testing.T) {
 	t.Parallel()
+
 	now := time.Unix(1e9, 0)
 	copied := History{}.Begin(10, now, 1)
 	lost := copied.Begin(30, now, 2)
 	h := copied.Begin(20, now.Add(time.Hour), 3).Begin(50, now, 4) // from a copy at 20, and once more with a late clock
 	h.Origins = []Restore{{From: "first", Position: 3}, {From: "second", Position: 7}}
+
 	for name, c := range map[string]struct {
 		cluster string
 		mark    Mark
@@ -39,17 +41,21 @@ func TestAMarkIsJudgedByItsEra(t *testing.T) {
 
 func TestOldErasAreDropped(t *testing.T) {
 	t.Parallel()
+
 	h := History{}.Begin(0, time.Unix(1e9, 0), 0)
 	old := h.Mark(5)
+
 	for i := range uint64(maxEras) {
 		h = h.Begin(10+i, time.Unix(1e9, 0), i)
 	}
+
 	require.Len(t, h.Eras, maxEras)
 	require.Equal(t, Same, h.Judge("own", 5000, "own", old).Relation)
 }
 
 func TestAnEraIsOneEntry(t *testing.T) {
 	t.Parallel()
+
 	l := commit.NewLedger(commit.Config{})
 	h := History{}.Begin(0, time.Unix(1e9, 0), 0)
 	entry := h.Entry(commit.Attempt{}, l.NextClient())
@@ -59,6 +65,7 @@ func TestAnEraIsOneEntry(t *testing.T) {
 	got, err := Decode(value)
 	require.NoError(t, err)
 	require.Equal(t, h, got)
+
 	live, _ := l.Knows(1)
 	require.False(t, live)
 }

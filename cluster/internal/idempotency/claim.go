@@ -76,7 +76,9 @@ type Claim struct {
 // Claim claims a key until the deadline of ctx. It waits while another try runs. A refusal says that no try has run. With an
 // err, it is not known whether one has.
 func (s *Store) Claim(ctx context.Context, r Request) (c *Claim, refusal, err error) {
-	name, try := hash(r.Principal, r.Key), rand.Uint64()|1
+	name := hash(r.Principal, r.Key)
+	try := rand.Uint64() | 1
+
 	// current says that the replica has caught up during this call. Only then is a refusal final.
 	for pause, current := 2*time.Millisecond, false; ; pause = backoff.Next(pause, 200*time.Millisecond) {
 		record := s.read(keyOf(recordOf(name)))
@@ -84,6 +86,7 @@ func (s *Store) Claim(ctx context.Context, r Request) (c *Claim, refusal, err er
 			c, refusal = s.claim(ctx, b, &r, name, try)
 			return c != nil && c.Answer == nil
 		})
+
 		switch {
 		case err != nil:
 			return nil, nil, err
@@ -93,17 +96,22 @@ func (s *Store) Claim(ctx context.Context, r Request) (c *Claim, refusal, err er
 		case refusal != nil && current:
 			return nil, refusal, nil
 		case refusal != nil: // This silo's replica may be behind.
-			if current, err = true, s.ledger.CatchUp(ctx); err != nil {
+			current = true
+			err = s.ledger.CatchUp(ctx)
+			if err != nil {
 				return nil, nil, err
 			}
+
 			continue
 		}
+
 		select {
 		case <-time.After(pause):
 			continue
 		case <-ctx.Done():
 		case <-r.Gone:
 		}
+
 		return nil, nil, errors.New("an earlier try is still running")
 	}
 }
@@ -116,6 +124,7 @@ func (s *Store) MayHave(ctx context.Context, principal, key string) bool {
 		b.expire()
 		return err != nil || b.find(name) != nil
 	}
+
 	return has() || s.ledger.CatchUp(ctx) != nil || has()
 }
 
@@ -124,6 +133,7 @@ func (s *Store) claim(ctx context.Context, b *bucket, r *Request, name string, t
 	owner, request := hash(r.Principal), hash(r.Content...)
 	e := b.find(name)
 	again := e != nil
+
 	switch {
 	case e == nil:
 		own, all := s.usage(owner)
@@ -133,10 +143,12 @@ func (s *Store) claim(ctx context.Context, b *bucket, r *Request, name string, t
 		if !b.fits(owner, entryBytes) {
 			return nil, errCrowded
 		}
+
 		b.entries = append(b.entries, entry{
 			name: []byte(name), owner: []byte(owner), request: []byte(request), expires: time.Now().Add(r.Keep).UnixMilli(),
 			client: r.ID.Client, seq: r.ID.Seq, callee: []byte(calleeOf(r.To)),
 		})
+
 		e = b.find(name)
 	case string(e.request) != request:
 		return nil, ErrReused
@@ -145,9 +157,12 @@ func (s *Store) claim(ctx context.Context, b *bucket, r *Request, name string, t
 	case s.runs(e):
 		return nil, nil
 	}
+
 	deadline, _ := ctx.Deadline()
 	e.try, e.until = try, deadline.Add(settleTime).UnixMilli()
-	e.silo, e.incarnation = string(s.ledger.Self.ID), s.ledger.Self.Incarnation
+	e.silo = string(s.ledger.Self.ID)
+	e.incarnation = s.ledger.Self.Incarnation
+
 	return &Claim{ID: wire.BlockID{Client: e.client, Seq: e.seq}, Again: again, store: s, name: name, try: try}, nil
 }
 
@@ -174,9 +189,11 @@ func (s *Store) read(key commit.StateKey) known {
 func (s *Store) change(ctx context.Context, record *known, f func(*bucket) bool) error {
 	for ; ; *record = s.read(record.Key) {
 		b, err := decodeBucket(record.value)
-		if b.expire(); err != nil || !f(&b) {
+		b.expire()
+		if err != nil || !f(&b) {
 			return err
 		}
+
 		b.expire() // an entry that f has released
 		record.value = b.append(make([]byte, 0, len(record.value)+2*entryBytes))
 		record.Version, err = s.ledger.Blocks.Write(ctx, []commit.Read{record.Read}, []commit.Write{{Key: record.Key, Value: record.value}})
@@ -226,16 +243,20 @@ func (c *Claim) Leave() {
 func (c *Claim) end(change func(*bucket, *entry)) error {
 	ctx, cancel := context.WithTimeout(c.store.life, settleTime)
 	defer cancel()
+
 	held := false
 	err := c.store.change(ctx, &c.record, func(b *bucket) bool {
 		e := b.find(c.name)
-		if held = e != nil && e.try == c.try; held {
+		held = e != nil && e.try == c.try
+		if held {
 			change(b, e)
 		}
+
 		return held
 	})
 	if err == nil && !held {
 		return errOvertaken
 	}
+
 	return err
 }

@@ -28,6 +28,7 @@ func hash(parts ...string) string {
 	for _, part := range parts {
 		b = wire.AppendText(b, part)
 	}
+
 	sum := sha256.Sum256(b)
 	return string(sum[:16])
 }
@@ -75,7 +76,8 @@ func (b *bucket) find(name string) *entry {
 
 // expire removes the entries whose time is over.
 func (b *bucket) expire() (some bool) {
-	now, before := time.Now().UnixMilli(), len(b.entries)
+	now := time.Now().UnixMilli()
+	before := len(b.entries)
 	b.entries = slices.DeleteFunc(b.entries, func(e entry) bool { return max(e.expires, e.until) <= now })
 	return len(b.entries) < before
 }
@@ -89,9 +91,11 @@ func (b *bucket) fits(owner string, more int64) bool {
 	own, free := more, bucketBytes-more
 	for i := range b.entries {
 		e := &b.entries[i]
-		if free -= e.size(); string(e.owner) == owner {
+		free -= e.size()
+		if string(e.owner) == owner {
 			own += e.size()
 		}
 	}
+
 	return own <= free
 }

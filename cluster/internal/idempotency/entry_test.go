@@ -17,9 +17,12 @@ func TestNamesAreTheSameInAllBuilds(t *testing.T) {
 
 func TestALostAnswerStillSaysWhetherItHasFailed(t *testing.T) {
 	t.Parallel()
-	done, failed := Answer{Body: []byte("7")}, Answer{true, wire.AppendError(nil, ErrReused, nil)}
+
+	done := Answer{Body: []byte("7")}
+	failed := Answer{true, wire.AppendError(nil, ErrReused, nil)}
 	for range 2 { // it is too large, and then erased
-		done, failed = Answer{true, done.lost("it is gone")}, Answer{true, failed.lost("it is gone")}
+		done = Answer{true, done.lost("it is gone")}
+		failed = Answer{true, failed.lost("it is gone")}
 		require.ErrorIs(t, wire.DecodeError(done.Body, nil), wire.ErrReplyLost)
 		require.NotErrorIs(t, wire.DecodeError(failed.Body, nil), wire.ErrReplyLost)
 	}
@@ -27,21 +30,26 @@ func TestALostAnswerStillSaysWhetherItHasFailed(t *testing.T) {
 
 func TestAnswersAreBounded(t *testing.T) {
 	t.Parallel()
+
 	var b bucket
 	keeps := func(owner string, size int) bool {
 		b.entries = append(b.entries, entry{owner: []byte(owner)})
 		e := &b.entries[len(b.entries)-1]
 		Answer{Body: make([]byte, size)}.store(&b, e)
 		require.True(t, e.answered, "a repetition would run again")
+
 		if e.failed {
 			require.ErrorIs(t, wire.DecodeError(e.body, nil), wire.ErrReplyLost)
 		}
+
 		return !e.failed
 	}
 	require.False(t, keeps("alice", maxAnswer+1))
+
 	for range 3 {
 		require.True(t, keeps("alice", maxAnswer))
 	}
+
 	require.False(t, keeps("alice", maxAnswer), "one owner takes more than half of a record")
 	require.True(t, keeps("bob", maxAnswer))
 }

@@ -22,31 +22,40 @@ func Erase(ctx context.Context, d host.Directory, grains []wire.ID) error {
 				record = b.append(nil)
 			}
 		}
+
 		return record
 	}
+
 	var keys []commit.StateKey
 	d.Ledger.Records(func(w commit.Write) {
 		if w.Key.Grain.Kind() == recordsKind && !bytes.Equal(w.Value, erased(w.Value)) {
 			keys = append(keys, w.Key)
 		}
 	})
+
 	for one := range slices.Chunk(keys, 1) {
-		if err := d.Change(ctx, one, func(values [][]byte) error { values[0] = erased(values[0]); return nil }); err != nil {
+		if err := d.Change(ctx, one, func(values [][]byte) error {
+			values[0] = erased(values[0])
+			return nil
+		}); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
 // Keeps says whether a replica has an answer of one of some grains, or a try that may still store one.
 func Keeps(l *commit.Ledger, grains []wire.ID) (keeps bool) {
-	callees, now := calleesOf(grains), time.Now().UnixMilli()
+	callees := calleesOf(grains)
+	now := time.Now().UnixMilli()
 	l.Records(func(w commit.Write) {
 		if !keeps && w.Key.Grain.Kind() == recordsKind {
 			b, _ := decodeBucket(w.Value) // A claim reports a record that cannot be read.
 			keeps = slices.ContainsFunc(b.entries, func(e entry) bool { return callees[string(e.callee)] && (len(e.body) > 0 || now < e.until) })
 		}
 	})
+
 	return keeps
 }
 

@@ -13,14 +13,17 @@ import (
 func (s *Store) Secret(ctx context.Context) (secret [64]byte, err error) {
 	ctx, cancel := link.Bounded(ctx)
 	defer cancel()
+
 	key := commit.StateKey{Grain: wire.NewID("martinelli.api", "secret"), State: wire.PlaceState}
 	err = s.ledger.Change(ctx, []commit.StateKey{key}, func(values [][]byte) error {
 		if len(values[0]) == 0 {
 			values[0] = make([]byte, len(secret))
 			_, _ = rand.Read(values[0]) // It cannot fail.
 		}
+
 		copy(secret[:], values[0])
 		return nil
 	})
+
 	return secret, err
 }

@@ -58,6 +58,7 @@ func (s *Store) Start() {
 	s.starting.Do(func() {
 		unwatch := s.ledger.Ledger.WatchWrites(s.written)
 		s.written(nil)
+
 		s.running.Go(func() {
 			defer unwatch()
 			for backoff.Sleep(s.life, sweepEvery+rand.N(sweepEvery)) { // Silos sweep at different times.
@@ -82,6 +83,7 @@ func (s *Store) Close() {
 func (s *Store) written(writes []commit.Write) {
 	s.newsMu.Lock()
 	defer s.newsMu.Unlock()
+
 	s.restored = s.restored || writes == nil
 	for i := range writes {
 		if key := &writes[i].Key; key.State == wire.PlaceState && key.Grain.Kind() == recordsKind {
@@ -95,12 +97,16 @@ func (s *Store) written(writes []commit.Write) {
 func (s *Store) lock() {
 	s.mu.Lock()
 	s.newsMu.Lock()
-	news, restored := s.news, s.restored
-	s.news, s.restored = map[int]struct{}{}, false
+	news := s.news
+	restored := s.restored
+	s.news = map[int]struct{}{}
+	s.restored = false
 	s.newsMu.Unlock()
+
 	for n := 0; restored && n < records; n++ {
 		s.load(n)
 	}
+
 	for n := range news {
 		s.load(n)
 	}
@@ -109,7 +115,9 @@ func (s *Store) lock() {
 func (s *Store) load(record int) {
 	_, value, _ := s.ledger.Ledger.Get(keyOf(record))
 	s.count(s.values[record], -1)
-	if delete(s.values, record); len(value) > 0 {
+	delete(s.values, record)
+
+	if len(value) > 0 {
 		s.values[record] = value
 		s.count(value, +1)
 	}
@@ -120,7 +128,9 @@ func (s *Store) count(value []byte, sign int64) {
 	for i := range b.entries {
 		owner, size := string(b.entries[i].owner), sign*b.entries[i].size()
 		s.bytes += size
-		if s.owned[owner] += size; s.owned[owner] == 0 {
+		s.owned[owner] += size
+
+		if s.owned[owner] == 0 {
 			delete(s.owned, owner)
 		}
 	}
@@ -137,31 +147,38 @@ func (s *Store) sweep() error {
 	s.lock()
 	values := maps.Clone(s.values)
 	s.mu.Unlock()
+
 	var due []commit.StateKey
 	size := 0
 	for record, value := range values {
 		if b, err := decodeBucket(value); err == nil && b.expire() {
-			due, size = append(due, keyOf(record)), size+len(value)
+			due = append(due, keyOf(record))
+			size = size + len(value)
 		}
+
 		if len(due) == sweptRecords || size > sweptBytes {
 			if err := s.expire(due); err != nil {
 				return err
 			}
-			due, size = nil, 0
+			due = nil
+			size = 0
 		}
 	}
+
 	return s.expire(due)
 }
 
 func (s *Store) expire(keys []commit.StateKey) error {
 	ctx, cancel := link.Bounded(s.life)
 	defer cancel()
+
 	return s.ledger.Change(ctx, keys, func(values [][]byte) error {
 		for i, value := range values {
 			if b, err := decodeBucket(value); err == nil && b.expire() {
 				values[i] = b.append(nil)
 			}
 		}
+
 		return nil
 	})
 }
@@ -171,6 +188,7 @@ func (s *Store) Examine(f *wire.Findings) {
 	s.sweeping.Report(f, wire.Trouble{
 		Area: wire.AreaSilo, Name: "idempotency keys", What: "expired keys cannot be removed", Next: "Check that a majority of the silos is up",
 	})
+
 	if _, all := s.usage(""); all > 0 {
 		f.Figure("martinelli_api_idempotency_bytes", "Size of the cluster's idempotency keys and their answers.", float64(all))
 	}

@@ -72,6 +72,7 @@ func (c *Clock) load() state {
 			return *s
 		}
 	}
+
 	return state{}
 }
 
@@ -129,9 +130,11 @@ func (c *Clock) AwaitBeat(done <-chan struct{}) {
 func (c *Clock) Begun() <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.next == nil {
 		c.next = make(chan struct{})
 	}
+
 	return c.next
 }
 
@@ -140,14 +143,18 @@ func (c *Clock) Stir(d time.Duration) {
 	if c == nil {
 		return
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if until := time.Now().Add(d); until.After(c.awake) {
 		c.awake = until
 	}
+
 	if p := c.load().current; p != nil && !p.stirred {
 		p.stirred = true
 		close(p.ending)
+
 		time.AfterFunc(lead, func() {
 			c.mu.Lock()
 			defer c.mu.Unlock()
@@ -189,14 +196,17 @@ func (c *Clock) Pass(d time.Duration) {
 			length = AfterWrite
 			continue
 		}
+
 		select {
 		case <-p.ending:
 		case <-time.After(min(length, time.Until(end)-Moment)):
 			c.Stir(Moment)
 			length = min(4*length, Longest)
 		}
+
 		time.Sleep(min(Moment, time.Until(end)))
 	}
+
 	time.Sleep(time.Until(end))
 }
 
@@ -204,9 +214,12 @@ func (c *Clock) Pass(d time.Duration) {
 func (c *Clock) begin() (p *period, awake time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if awake = time.Until(c.awake); awake > 0 {
+
+	awake = time.Until(c.awake)
+	if awake > 0 {
 		return nil, awake
 	}
+
 	s := c.load()
 	if s.current == nil { // else two goroutines let time pass
 		s.current = &period{began: time.Now(), ending: make(chan struct{}), over: make(chan time.Time)}
@@ -214,8 +227,10 @@ func (c *Clock) begin() (p *period, awake time.Duration) {
 		if c.next == nil {
 			c.next = make(chan struct{})
 		}
+
 		close(c.next)
 	}
+
 	return s.current, 0
 }
 

@@ -15,6 +15,7 @@ func rounds(t *testing.T, l *Clock) *atomic.Int64 {
 	go func() {
 		tick := time.NewTicker(time.Second)
 		defer tick.Stop()
+
 		for {
 			l.Await(t.Context().Done())
 			select {
@@ -25,6 +26,7 @@ func rounds(t *testing.T, l *Clock) *atomic.Int64 {
 			}
 		}
 	}()
+
 	return &n
 }
 
@@ -46,7 +48,8 @@ func TestPassSkipsAllButWhatFollowsAStir(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		l := new(Clock)
-		n, start := rounds(t, l), time.Now()
+		n := rounds(t, l)
+		start := time.Now()
 		time.AfterFunc(time.Hour, l.Disturb)
 		l.Pass(24 * time.Hour)
 		require.Equal(t, 24*time.Hour, time.Since(start))

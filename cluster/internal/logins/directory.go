@@ -93,6 +93,7 @@ func (e entry) all(tag string) (values []string) {
 			values = append(values, value)
 		}
 	}
+
 	return values
 }
 
@@ -122,6 +123,7 @@ func (d *Directory) add(ctx context.Context, principal, element string, remove .
 	if err := builtin.Change(ctx, d.Place, idOf(principal), []string{element}, remove); !errors.Is(err, wire.ErrDeleted) {
 		return err
 	}
+
 	return nil
 }
 
@@ -146,6 +148,7 @@ func (d *Directory) Open(ctx context.Context) (s Shared, err error) {
 	if err := d.Region.AwaitGlobal(ctx); err != nil {
 		return s, err
 	}
+
 	s.Directory = d
 	s.header, err = d.read(ctx, "")
 	if keys := s.header.all(keyTag); len(keys) > 0 {
@@ -153,6 +156,7 @@ func (d *Directory) Open(ctx context.Context) (s Shared, err error) {
 	} else if len(d.Secrets) > 0 {
 		s.key = hex.EncodeToString(sign(slices.Min(d.Secrets), builtin.Logins))
 	}
+
 	return s, err
 }
 
@@ -190,8 +194,10 @@ func (s Shared) Offer(ctx context.Context, subject string) (principal string, er
 	if s.key == "" {
 		return "", 0, nil
 	}
+
 	ctx = variable.WithLevel(ctx, variable.Majority)
 	principal, e, err := s.current(ctx, subject)
+
 	// A deletion can arrive before the time of its erasure: a state transfer has its own order, and a log replaces the earlier
 	// changes of a deleted variable by the deletion. Even within one entry of the ledger, deletions take effect first.
 	if err == nil && principal != s.next(subject) && e.after() == 0 {
@@ -200,9 +206,11 @@ func (s Shared) Offer(ctx context.Context, subject string) (principal string, er
 		}
 		principal, e, err = s.current(ctx, subject) // the transfer may have ended just now
 	}
+
 	if others := slices.DeleteFunc(s.aliases(e), func(one string) bool { return one == principal }); len(others) > 0 {
 		principal = others[0]
 	}
+
 	return principal, e.after(), err
 }
 
@@ -216,19 +224,23 @@ func (s Shared) Publish(ctx context.Context, subject, principal string) (others 
 	if slices.Contains(aliases, principal) {
 		return slices.DeleteFunc(aliases, func(one string) bool { return one == principal }), nil
 	}
+
 	// The way back comes first, so that an erasure finds each alias that is offered.
 	if principal != derived {
 		var own entry
-		if own, err = s.read(ctx, principal); err == nil {
+		own, err = s.read(ctx, principal)
+		if err == nil {
 			stale := slices.DeleteFunc(own, func(element string) bool {
 				return !strings.HasPrefix(element, derivedTag) || element == derivedTag+derived
 			})
 			err = s.add(ctx, principal, derivedTag+derived, stale...)
 		}
 	}
+
 	if err != nil {
 		return nil, err
 	}
+
 	return aliases, s.add(ctx, derived, aliasTag+principal)
 }
 
@@ -247,6 +259,7 @@ func (s Shared) Aliases(ctx context.Context, principal string) ([]string, error)
 	if err != nil {
 		return nil, err
 	}
+
 	e, err := s.read(ctx, derived)
 	return s.aliases(e), err
 }
@@ -258,9 +271,11 @@ func (s Shared) HasEnded(ctx context.Context, principal string) (bool, error) {
 	if err != nil || !s.IsErased(derived) {
 		return false, err
 	}
+
 	if !s.IsErased(principal) && s.Region.MayShare(builtin.Logins) == nil {
 		err = s.Delete(ctx, idOf(principal))
 	}
+
 	return true, err
 }
 
@@ -269,16 +284,20 @@ func (s Shared) HasEnded(ctx context.Context, principal string) (bool, error) {
 func (s Shared) Erase(ctx context.Context, principal string, now int64) (at int64, _ error) {
 	derived, err := s.derivedOf(ctx, principal)
 	if err == nil && !s.IsErased(derived) {
-		if err = s.add(ctx, s.next(derived), afterTag+strconv.FormatInt(now, 10)); err == nil {
+		err = s.add(ctx, s.next(derived), afterTag+strconv.FormatInt(now, 10))
+		if err == nil {
 			err = s.Delete(ctx, idOf(derived))
 		}
 	}
+
 	if err == nil && principal != derived {
 		err = s.Delete(ctx, idOf(principal))
 	}
+
 	if err != nil {
 		return 0, err
 	}
+
 	e, err := s.read(ctx, s.next(derived))
 	return e.after(), err
 }
@@ -318,6 +337,7 @@ func (s Shared) HasPublished(region string) bool {
 				return false
 			}
 		}
+
 		return true
 	})
 }

@@ -44,6 +44,7 @@ func (l lagging) Read(ctx context.Context, id wire.ID, use func(wire.Object)) er
 			return err
 		}
 	}
+
 	use(state)
 	return nil
 }

@@ -43,9 +43,11 @@ func Checked(c wire.Claims) (*wire.Claims, error) {
 	for _, role := range c.Roles {
 		size += len(role)
 	}
+
 	if len(c.Roles) > wire.MaxRoles || size > wire.MaxClaimBytes {
 		return nil, fmt.Errorf("the claims of the login have %d roles and %d bytes, of %d and %d at most. Give the user fewer roles, or a shorter name",
 			len(c.Roles), size, wire.MaxRoles, wire.MaxClaimBytes)
 	}
+
 	return &c, nil
 }

@@ -30,7 +30,9 @@ func (d *Directory) NoteActivity() (active []string) {
 	a := &d.activity
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	writes, changed := d.Region.Writes(builtin.Logins), map[string]time.Time{}
+
+	writes := d.Region.Writes(builtin.Logins)
+	changed := map[string]time.Time{}
 	for region, count := range writes {
 		changed[region] = a.changed[region]
 		if last, known := a.writes[region]; !known || last != count {
@@ -40,17 +42,22 @@ func (d *Directory) NoteActivity() (active []string) {
 			active = append(active, region)
 		}
 	}
-	a.writes, a.changed = writes, changed
+
+	a.writes = writes
+	a.changed = changed
 	slices.Sort(active)
+
 	return active
 }
 
 // AwaitOffer is Open and Offer for a first login. It waits while the person's principal may still arrive.
 func (d *Directory) AwaitOffer(ctx context.Context, subject string) (s Shared, principal string, erased int64, err error) {
 	for {
-		if s, err = d.Open(ctx); err == nil {
+		s, err = d.Open(ctx)
+		if err == nil {
 			principal, erased, err = s.Offer(ctx, subject)
 		}
+
 		publishing := slices.DeleteFunc(d.NoteActivity(), s.HasPublished)
 		if err != nil || len(publishing) == 0 || principal != s.next(subject) { // Any other offer is an alias, or follows an erasure.
 			return s, principal, erased, err

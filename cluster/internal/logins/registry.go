@@ -47,8 +47,10 @@ func (r *Registry) Sources() []Source {
 	if r == nil {
 		return nil
 	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	return r.sources
 }
 

@@ -30,23 +30,28 @@ func Hold(name string) (release func(), err error) {
 	if err != nil {
 		return nil, &fs.PathError{Op: "create", Path: path, Err: err}
 	}
+
 	release = func() {
 		if keepsHolds.Load() {
 			return
 		}
+
 		_ = unix.Unlink(path)
 		if unix.Ftruncate(fd, 0) == nil { // or else the lock stays: somebody may have opened the file already
 			_ = unix.Close(fd)
 		}
 	}
+
 	stamp, err := lockForStamp(fd, name)
 	if err == nil {
 		_, err = unix.Write(fd, []byte(stamp))
 	}
+
 	if err != nil {
 		release()
 		return nil, &fs.PathError{Op: "lock", Path: path, Err: err}
 	}
+
 	return release, nil
 }
 
@@ -59,13 +64,16 @@ func DiedHolding(name string) bool {
 		return false
 	}
 	defer unix.Close(fd)
+
 	stamp, err := lockForStamp(fd, name)
 	if err != nil {
 		return false
 	}
+
 	_ = unix.Unlink(path)
 	found := make([]byte, len(stamp)+1)
 	n, err := unix.Read(fd, found)
+
 	return err == nil && string(found[:n]) == stamp
 }
 
@@ -80,5 +88,6 @@ func lockForStamp(fd int, name string) (string, error) {
 	if system.Type != unix.TMPFS_MAGIC || file.Uid != uint32(os.Geteuid()) {
 		return "", errors.New("it is not on tmpfs, or belongs to another account")
 	}
+
 	return fmt.Sprintf("%s %d %d %s", name, file.Dev, file.Ino, boot), unix.Flock(fd, unix.LOCK_EX|unix.LOCK_NB)
 }

@@ -20,6 +20,7 @@ func TestOnlyAKilledHolderHasDied(t *testing.T) {
 		_, _ = io.ReadAll(os.Stdin)
 		return
 	}
+
 	name := rand.Text()
 	holder := exec.CommandContext(t.Context(), os.Args[0], "-test.run", t.Name())
 	holder.Env = append(os.Environ(), variable+"="+name)
@@ -28,6 +29,7 @@ func TestOnlyAKilledHolderHasDied(t *testing.T) {
 	out, err := holder.StdoutPipe()
 	require.NoError(t, err)
 	require.NoError(t, holder.Start())
+
 	said, _ := io.ReadAll(out)
 	require.Empty(t, string(said))
 
@@ -48,8 +50,10 @@ func TestAHolderThatKeepsItsHoldsDiesWithThem(t *testing.T) {
 		require.NoError(t, err)
 		release()
 		require.False(t, DiedHolding(name), "it lives")
+
 		return
 	}
+
 	name := rand.Text()
 	holder := exec.CommandContext(t.Context(), os.Args[0], "-test.run", t.Name())
 	holder.Env = append(os.Environ(), variable+"="+name)

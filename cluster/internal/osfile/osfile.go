@@ -17,10 +17,12 @@ func Lock(path string) (io.Closer, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	held, err := lock(f)
 	if err != nil {
 		return nil, errors.Join(&fs.PathError{Op: "lock", Path: path, Err: err}, f.Close())
 	}
+
 	return held, nil
 }
 

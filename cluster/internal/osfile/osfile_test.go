@@ -28,6 +28,7 @@ func TestOneHasTheLockAtATime(t *testing.T) {
 
 func TestSyncDir(t *testing.T) {
 	t.Parallel()
+
 	dir := t.TempDir()
 	if err := SyncDir(dir); err != nil {
 		t.Fatal(err)

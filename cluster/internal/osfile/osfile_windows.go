@@ -16,6 +16,7 @@ func lock(f *os.File) (io.Closer, error) {
 	if errors.Is(err, windows.ERROR_LOCK_VIOLATION) {
 		err = ErrLocked
 	}
+
 	return locked{f}, err
 }
 
@@ -32,17 +33,22 @@ func syncDir(dir string) error {
 	if err != nil {
 		return &fs.PathError{Op: "open", Path: dir, Err: err}
 	}
+
 	const shared = windows.FILE_SHARE_READ | windows.FILE_SHARE_WRITE | windows.FILE_SHARE_DELETE
 	d, err := windows.CreateFile(name, windows.GENERIC_WRITE, shared, nil, windows.OPEN_EXISTING, windows.FILE_FLAG_BACKUP_SEMANTICS, 0)
 	if err != nil {
 		return &fs.PathError{Op: "open", Path: dir, Err: err}
 	}
+
 	err = windows.FlushFileBuffers(d)
 	if errors.Is(err, windows.ERROR_INVALID_FUNCTION) || errors.Is(err, errors.ErrUnsupported) {
 		err = nil // a network share cannot flush a directory
 	}
-	if err = errors.Join(err, windows.CloseHandle(d)); err != nil {
+
+	err = errors.Join(err, windows.CloseHandle(d))
+	if err != nil {
 		return &fs.PathError{Op: "sync", Path: dir, Err: err}
 	}
+
 	return nil
 }

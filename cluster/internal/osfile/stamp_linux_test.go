@@ -19,6 +19,7 @@ func leftBehind(t *testing.T) (name, stamp string) {
 	t.Cleanup(func() { _ = os.Remove(f.Name()) })
 	stamp, err = lockForStamp(int(f.Fd()), name)
 	require.NoError(t, err)
+
 	_, err = f.WriteString(stamp)
 	require.NoError(t, err)
 	require.NoError(t, f.Close())

@@ -27,6 +27,7 @@ func (b *Bucket) Take(cost, size time.Duration, now time.Time) (wait time.Durati
 	if owed > 0 && owed+cost > size {
 		return min(owed, owed+cost-size)
 	}
+
 	b.full = now.Add(owed + cost)
 	return 0
 }

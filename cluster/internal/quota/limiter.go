@@ -79,6 +79,7 @@ func (p *Place) leave() {
 	default:
 		p.limiter.taken--
 	}
+
 	p.left = true
 	p.limiter.admit()
 }
@@ -88,6 +89,7 @@ func (p *Place) Served(took time.Duration, waited bool, now time.Time) {
 	logarithm := math.Log(float64(max(took, time.Microsecond)))
 	p.book.mu.Lock()
 	defer p.book.mu.Unlock()
+
 	p.limiter.needed = p.limiter.needed && !waited
 	p.limiter.note(logarithm, now)
 	p.leave()
@@ -99,16 +101,21 @@ func (l *limiter) note(took float64, now time.Time) {
 	if l.ended == 0 {
 		l.since = now
 	}
+
 	l.sum += took
-	if l.ended++; l.ended < windowRequests || now.Sub(l.since) < windowTime {
+	l.ended++
+	if l.ended < windowRequests || now.Sub(l.since) < windowTime {
 		return
 	}
+
 	mean, factor := l.sum/float64(l.ended), 1+l.boost
+
 	// Without a boost, the mean is taken as the usual time, and the boost begins if a request has waited for a place. With
 	// one, the factor is halved if requests take a quarter longer than usual, and otherwise grows while requests wait.
 	switch growth := math.Exp(mean - l.usual); {
 	case l.boost == 0:
-		if l.usual = mean; l.needed {
+		l.usual = mean
+		if l.needed {
 			factor = 1.5
 		}
 	case growth < 0.5: // these are other requests
@@ -118,6 +125,8 @@ func (l *limiter) note(took float64, now time.Time) {
 	case l.needed:
 		factor *= 1.5
 	}
-	l.usual, l.boost = min(l.usual, mean), min(max(factor, 1), maxBoost)-1
+
+	l.usual = min(l.usual, mean)
+	l.boost = min(max(factor, 1), maxBoost) - 1
 	l.sum, l.ended, l.needed = 0, 0, l.waiting.Len() > 0
 }

@@ -62,31 +62,39 @@ func (a *Account) count(now time.Time) {
 func (a *Account) Begin(r Resource, bytes int64, now time.Time) (*Place, *wire.OverQuota) {
 	a.book.mu.Lock()
 	defer a.book.mu.Unlock()
+
 	if over := a.take(r, 1); over != nil {
 		return nil, over
 	}
+
 	over := a.take(Bytes, bytes)
 	if over == nil {
-		if over = a.spend(Rate, 1, now); over != nil {
+		over = a.spend(Rate, 1, now)
+		if over != nil {
 			a.use(Bytes, a.used[Bytes]-bytes)
 		}
 	}
+
 	if over != nil {
 		a.use(r, a.used[r]-1)
 		return nil, over
 	}
+
 	a.count(now)
 	if !a.competes(now) {
 		a.charge(&a.asked, Unit, now)
 		return nil, nil
 	}
+
 	if a.limiters[r-Calls] == nil {
 		a.limiters[r-Calls] = new(limiter)
 	}
+
 	p := &Place{Time: placeTime, book: a.book, limiter: a.limiters[r-Calls]}
 	if r == Readers {
 		p.Time = readerTime
 	}
+
 	// There are enough places to reach the principal's Rate even if each request keeps its place for all of placeTime.
 	p.limiter.places = int(max(min(a.limits[Rate]/int64(time.Second/placeTime), 1<<20), a.book.Places, 1))
 	p.limiter.enter(p)
@@ -105,15 +113,19 @@ func (a *Account) End(r Resource, bytes int64) {
 func (a *Account) Notified(work int64, now time.Time) Turn {
 	a.book.mu.Lock()
 	defer a.book.mu.Unlock()
+
 	a.count(now)
 	turn := a.charge(&a.asked, work, now)
+
 	// Under a strict Rate the request overdraws that bucket, spent[0], and its turn waits until the debt has refilled.
 	if limit, period := a.limits[Rate], rules[Rate].wait; limit > 0 {
 		mostDebt := time.Duration(max(a.used[Sessions], 1)) * sessionDebt
 		if pause := a.spent[0].overdraw(timeOf(1, limit, period), period, mostDebt, now); pause > 0 {
-			turn.account, turn.earliest = a, now.Add(pause)
+			turn.account = a
+			turn.earliest = now.Add(pause)
 		}
 	}
+
 	return turn
 }
 

@@ -119,6 +119,7 @@ func (b *Book) Open(principal string, limits Amounts, now time.Time) (*Account, 
 	k := key(sum[:len(key{})])
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	a := b.accounts[k]
 	if a == nil {
 		if b.accounts == nil {
@@ -127,18 +128,22 @@ func (b *Book) Open(principal string, limits Amounts, now time.Time) (*Account, 
 		a = &Account{book: b, key: k, pace: pace{seen: b.requests, looked: now, contested: b.contested}}
 		b.accounts[k] = a
 	}
+
 	a.limits = limits
 	over := a.take(Sessions, 1)
+
 	// Drop the accounts that have held nothing for longest, until one still has debts. With too many, drop those too.
 	for b.idle.Len() > 0 {
 		oldest := b.idle.Front().Value.(*Account)
 		if b.idle.Len() < maxIdle && oldest.owes(now) {
 			break
 		}
+
 		b.idle.Remove(oldest.idle)
 		oldest.idle = nil
 		delete(b.accounts, oldest.key)
 	}
+
 	return a, over
 }
 
@@ -153,10 +158,12 @@ func (b *Book) Len() int {
 func (b *Book) Refused() map[string]uint64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	all := map[string]uint64{}
 	for r, n := range b.refused {
 		all[Resource(r).String()] += n
 	}
+
 	return all
 }
 
@@ -167,6 +174,7 @@ func (a *Account) owes(now time.Time) bool {
 			return true
 		}
 	}
+
 	return a.owesWork(now)
 }
 
@@ -178,13 +186,16 @@ func (a *Account) Take(r Resource, n int64) *wire.OverQuota {
 }
 
 func (a *Account) take(r Resource, n int64) *wire.OverQuota {
-	b, want := a.book, a.used[r]+n
+	b := a.book
+	want := a.used[r] + n
+
 	// more is what the principal would borrow in addition. A strict limit refuses, and so does a spare that is used up.
 	switch more := a.beyond(r, want) - a.borrowed[r]; {
 	case a.used[r] == 0: // see Take
 	case a.limits[r] > 0 && want > a.limits[r], more > 0 && b.borrowed[r]+more > b.Spare(r):
 		return a.refuse(r, rules[r].wait)
 	}
+
 	a.use(r, want)
 	return nil
 }
@@ -208,6 +219,7 @@ func (a *Account) use(r Resource, n int64) {
 	b, borrowed := a.book, a.beyond(r, n)
 	b.borrowed[r] += borrowed - a.borrowed[r]
 	a.used[r], a.borrowed[r] = n, borrowed
+
 	switch idle := a.used == [Devices]int64{}; {
 	case idle && a.idle == nil && b.accounts[a.key] == a: // a request may outlive its account
 		a.idle = b.idle.PushBack(a)
@@ -223,9 +235,11 @@ func (a *Account) use(r Resource, n int64) {
 func (a *Account) Fits(r Resource, n, bytes, bytesOfAll int64) *wire.OverQuota {
 	a.book.mu.Lock()
 	defer a.book.mu.Unlock()
+
 	if a.exceeds(r, n, bytes, bytesOfAll) {
 		return a.refuse(r, rules[r].wait)
 	}
+
 	return nil
 }
 
@@ -263,15 +277,18 @@ func (a *Account) Affords(r Resource, n int64, now time.Time) *wire.OverQuota {
 }
 
 func (a *Account) affords(r Resource, n int64, now time.Time) *wire.OverQuota {
-	cost, trial := a.cost(r, n), a.spent[r-Rate]
+	cost := a.cost(r, n)
+	trial := a.spent[r-Rate]
 	if cost == 0 {
 		return nil
 	}
+
 	wait := trial.Take(cost, rules[r].wait, now)
 	// Without a strict limit, a principal that has spent its share borrows while there is a spare.
 	if wait == 0 || a.limits[r] == 0 && a.book.Spare(r) > 0 {
 		return nil
 	}
+
 	return a.refuse(r, wait)
 }
 
@@ -305,9 +322,11 @@ func (a *Account) cost(r Resource, n int64) time.Duration {
 func (a *Account) Refuse(r Resource, wait time.Duration) *wire.OverQuota {
 	a.book.mu.Lock()
 	defer a.book.mu.Unlock()
+
 	if wait == 0 {
 		wait = rules[r].wait
 	}
+
 	return a.refuse(r, wait)
 }
 
@@ -334,9 +353,11 @@ func (a *Account) Limit(r Resource) int64 {
 func (a *Account) Tokens(n int) chan struct{} {
 	a.book.mu.Lock()
 	defer a.book.mu.Unlock()
+
 	if a.tokens == nil {
 		a.tokens = make(chan struct{}, n)
 	}
+
 	return a.tokens
 }
 
@@ -344,9 +365,11 @@ func (a *Account) Tokens(n int) chan struct{} {
 func (a *Account) Report(now time.Time) bool {
 	a.book.mu.Lock()
 	defer a.book.mu.Unlock()
+
 	if now.Sub(a.reported) < time.Minute {
 		return false
 	}
+
 	a.reported = now
 	return true
 }

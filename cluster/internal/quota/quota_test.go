@@ -33,13 +33,16 @@ func takeAll(a *Account) (n int) {
 
 func TestSharesAreSafeFromBorrowers(t *testing.T) {
 	t.Parallel()
+
 	b := book(Amounts{Readers: 4}, Amounts{Readers: 10})
-	bob, ada := open(t, b, "bob", Amounts{}), open(t, b, "ada", Amounts{})
+	bob := open(t, b, "bob", Amounts{})
+	ada := open(t, b, "ada", Amounts{})
 	require.Equal(t, 14, takeAll(bob))
 	require.Equal(t, 4, takeAll(ada))
 	require.Equal(t, 2, takeAll(open(t, b, "strict", Amounts{Readers: 2})))
 	require.Equal(t, 30, takeAll(open(t, b, "more", Amounts{Readers: 30})))
 	require.Equal(t, 100, takeAll(open(t, b, "free", Amounts{Readers: -1})))
+
 	bob.Give(Readers, 3)
 	require.Equal(t, 3, takeAll(ada))
 	require.Equal(t, &wire.OverQuota{Quota: "Readers", Wait: time.Second}, bob.Take(Readers, 1))
@@ -69,6 +72,7 @@ func TestWhatIsSpentComesBack(t *testing.T) {
 
 func TestTheLedgerIsSharedOnlyWhenItIsFull(t *testing.T) {
 	t.Parallel()
+
 	a := open(t, book(Amounts{Devices: 2}, Amounts{Stored: 1000}), "bob", Amounts{})
 	require.Nil(t, a.Fits(Devices, 3, 249, 999))
 	require.NotNil(t, a.Fits(Devices, 3, 250, 250))
@@ -78,15 +82,18 @@ func TestTheLedgerIsSharedOnlyWhenItIsFull(t *testing.T) {
 
 func TestAccountsAreBounded(t *testing.T) {
 	t.Parallel()
+
 	b := book(Amounts{Entries: 1}, Amounts{})
 	busy := open(t, b, "busy", Amounts{Calls: 1})
 	require.Nil(t, busy.Take(Calls, 1))
+
 	busy.Give(Sessions, 1)
 	for i := range maxIdle + 100 {
 		a := open(t, b, strconv.Itoa(i), Amounts{})
 		require.Nil(t, a.Spend(Entries, 1, noon))
 		a.Give(Sessions, 1)
 	}
+
 	require.Equal(t, maxIdle+1, b.Len())
 	again, _ := b.Open("busy", Amounts{Calls: 1}, noon.Add(time.Minute))
 	require.NotNil(t, again.Take(Calls, 1), "its call still runs")
@@ -95,6 +102,7 @@ func TestAccountsAreBounded(t *testing.T) {
 
 func TestARefusedRequestTakesNothing(t *testing.T) {
 	t.Parallel()
+
 	a := open(t, book(Amounts{}, Amounts{}), "bob", Amounts{Bytes: 10, Rate: 2})
 	refusal := func(bytes int64) string {
 		if _, over := a.Begin(Calls, bytes, noon); over != nil {
@@ -103,6 +111,7 @@ func TestARefusedRequestTakesNothing(t *testing.T) {
 		return ""
 	}
 	require.Equal(t, []string{"", "Bytes", "", "Rate"}, []string{refusal(6), refusal(6), refusal(1), refusal(1)})
+
 	a.End(Calls, 6)
 	a.End(Calls, 1)
 	require.Equal(t, [Devices]int64{Sessions: 1}, a.used)
@@ -111,29 +120,38 @@ func TestARefusedRequestTakesNothing(t *testing.T) {
 
 func TestPacingLastsWhileOthersCompete(t *testing.T) {
 	t.Parallel()
+
 	b := book(Amounts{}, Amounts{})
-	bob, ada := open(t, b, "bob", Amounts{}), open(t, b, "ada", Amounts{})
-	more, free := open(t, b, "more", Amounts{Rate: 5000}), open(t, b, "free", Amounts{Rate: -1})
+	bob := open(t, b, "bob", Amounts{})
+	ada := open(t, b, "ada", Amounts{})
+	more := open(t, b, "more", Amounts{Rate: 5000})
+	free := open(t, b, "free", Amounts{Rate: -1})
+
 	places := func(a *Account, after time.Duration) int {
 		p, over := a.Begin(Calls, 0, noon.Add(after))
 		require.Nil(t, over)
 		if p == nil {
 			return 0
 		}
+
 		p.Leave()
 		return p.limiter.places
 	}
 	require.Zero(t, places(bob, 0))
 	require.Zero(t, bob.Work(1<<30, noon))
+
 	places(ada, 0)
 	require.Equal(t, 10, places(bob, rivalTime-1))
 	require.Zero(t, places(bob, rivalTime))
+
 	for range 1000 {
 		places(ada, time.Second)
 	}
+
 	now := noon.Add(time.Second)
 	require.Equal(t, 10, places(open(t, b, "new", Amounts{}), time.Second), "from its first request on")
 	require.False(t, bob.Work(1000*Unit, now).Waits(), "it has saved up")
+
 	turn := bob.Work(1<<40, now)
 	require.Greater(t, turn.Wait(now), time.Minute)
 	require.False(t, bob.Sends(Unit, now).Waits(), "what the silo sends has its own queue")
@@ -145,16 +163,20 @@ func TestPacingLastsWhileOthersCompete(t *testing.T) {
 // flood has bob ask for all that he gets for five seconds, beside rivals that each ask for so many units a second. It returns his
 // units in the last second. The silo is busy in each round in which all together have done more than its capacity.
 func flood(t *testing.T, capacity, rivals, each int) (units int) {
-	b, done := book(Amounts{}, Amounts{}), 0
+	b := book(Amounts{}, Amounts{})
+	done := 0
 	b.Busy = func() bool {
 		defer func() { done = 0 }()
 		return done > capacity/10
 	}
-	bob, turn := open(t, b, "bob", Amounts{}), Turn{}
+
+	bob := open(t, b, "bob", Amounts{})
+	turn := Turn{}
 	var others []*Account
 	for i := range rivals {
 		others = append(others, open(t, b, strconv.Itoa(i), Amounts{}))
 	}
+
 	for ms := range 5000 {
 		now := noon.Add(time.Duration(ms) * time.Millisecond)
 		for _, other := range others {
@@ -162,12 +184,15 @@ func flood(t *testing.T, capacity, rivals, each int) (units int) {
 				require.False(t, waits, "at %d ms", ms)
 			}
 		}
+
 		for done += rivals * each / 1000; turn.Wait(now) == 0; done++ {
-			if turn = bob.Work(Unit, now); ms >= 4000 {
+			turn = bob.Work(Unit, now)
+			if ms >= 4000 {
 				units++
 			}
 		}
 	}
+
 	return units
 }
 
@@ -180,22 +205,27 @@ func TestTheSpeedOfAPrincipalFollowsTheSilo(t *testing.T) {
 
 func TestAnAnswerCountsAheadOnlyWhileItsRequestRuns(t *testing.T) {
 	t.Parallel()
+
 	b := book(Amounts{}, Amounts{})
-	bob, ada := open(t, b, "bob", Amounts{}), open(t, b, "ada", Amounts{})
+	bob := open(t, b, "bob", Amounts{})
+	ada := open(t, b, "ada", Amounts{})
 	now := noon
 	pass := func(d time.Duration) {
 		for end := now.Add(d); now.Before(end); now = now.Add(10 * time.Millisecond) {
 			ada.Notified(0, now)
 		}
 	}
+
 	pass(time.Second)
 	bob.Answered(10_000*Unit, 0, now)
 	pass(2 * time.Second)
+
 	for range 3 {
 		first, ahead := bob.Request(now)
 		require.Zero(t, first.Wait(now))
 		second := bob.Work(Unit, now)
 		require.Positive(t, second.Wait(now))
+
 		bob.Answered(0, ahead, now)
 		require.Zero(t, second.Wait(now))
 	}
@@ -203,22 +233,27 @@ func TestAnAnswerCountsAheadOnlyWhileItsRequestRuns(t *testing.T) {
 
 func TestALaneWidensOnlyForRequestsThatDoNotQueue(t *testing.T) {
 	t.Parallel()
+
 	widest := func(took func(running int) time.Duration) (most int) {
-		b, l := new(Book), &limiter{places: 10}
+		b := new(Book)
+		l := &limiter{places: 10}
 		var line []*Place
 		for now := noon; now.Before(noon.Add(5 * time.Second)); now = now.Add(time.Millisecond) {
 			for len(line) < 1000 {
 				line = append(line, &Place{book: b, limiter: l})
 				l.enter(line[len(line)-1])
 			}
+
 			most = max(most, l.taken)
 			line[0].Served(took(l.taken), false, now)
 			line = line[1:]
 		}
+
 		for _, p := range slices.Backward(line) {
 			p.Leave()
 			p.Leave()
 		}
+
 		require.Zero(t, l.taken+l.waiting.Len())
 		return most
 	}

@@ -62,13 +62,16 @@ func (t Turn) Wait(now time.Time) time.Duration {
 	if a == nil {
 		return 0
 	}
+
 	wait := max(t.earliest.Sub(now), 0)
 	a.book.mu.Lock()
 	defer a.book.mu.Unlock()
+
 	if q := t.queue; q != nil && a.advance(q, now) && q.done < t.after {
 		a.speed.waited = true
 		wait = max(wait, time.Duration((t.after-q.done)/a.speed.limit*float64(time.Second))+time.Microsecond)
 	}
+
 	return wait
 }
 
@@ -78,9 +81,11 @@ func (t Turn) Waits() bool { return t.account != nil }
 // charge adds work to a queue, and returns its turn.
 func (a *Account) charge(q *queue, work int64, now time.Time) Turn {
 	paced := a.advance(q, now)
-	if a.queueUp(q, work); !paced || q.given <= q.done {
+	a.queueUp(q, work)
+	if !paced || q.given <= q.done {
 		return Turn{}
 	}
+
 	a.speed.waited = true
 	return Turn{account: a, queue: q, after: q.given}
 }
@@ -98,12 +103,16 @@ func (a *Account) advance(q *queue, now time.Time) (paced bool) {
 		a.speed.adapt(l, a, paced, now)
 		l.now.principals++
 	}
+
 	most := q.given + a.speed.limit*workBurst.Seconds()
 	if elapsed := now.Sub(q.at); !paced {
-		q.done, q.at = most, now
+		q.done = most
+		q.at = now
 	} else if elapsed >= 0 {
-		q.done, q.at = min(q.done+a.speed.limit*elapsed.Seconds(), most), now
+		q.done = min(q.done+a.speed.limit*elapsed.Seconds(), most)
+		q.at = now
 	}
+
 	return paced
 }
 
@@ -114,6 +123,7 @@ func (b *Book) roll(now time.Time) *load {
 		l.round, l.began, l.lastLasted, l.last, l.now = l.round+1, now, lasted, l.now, tally{}
 		l.busy = b.Busy != nil && b.Busy()
 	}
+
 	return l
 }
 
@@ -122,28 +132,36 @@ func (b *Book) roll(now time.Time) *load {
 // silo the limit is halved, unless the principal has used little and has not waited. Otherwise it grows if the principal has
 // waited.
 func (s *speed) adapt(l *load, a *Account, paced bool, now time.Time) {
-	others, least := l.last, float64(max(a.book.Pace, a.limits[Rate]))*Unit
+	others := l.last
+	least := float64(max(a.book.Pace, a.limits[Rate])) * Unit
 	var used float64
 	if s.round == l.round-1 {
-		used, others = s.work/l.lastLasted.Seconds(), tally{others.work - s.work, others.principals - 1}
+		used = s.work / l.lastLasted.Seconds()
+		others = tally{others.work - s.work, others.principals - 1}
 	}
+
 	if others.principals > 0 {
 		least = max(least, 2*others.work/float64(others.principals)/l.lastLasted.Seconds())
 	}
+
 	calm := now.Sub(s.slowed) >= calmTime
 	switch {
 	case !paced:
 		s.limit = used
 	case l.busy && (used > least || s.waited):
-		s.limit, s.slowed, calm = min(s.limit, used)/2, now, false
+		s.limit = min(s.limit, used) / 2
+		s.slowed = now
+		calm = false
 	case s.waited && calm:
 		s.limit *= 2
 	case s.waited:
 		s.limit *= 1.125
 	}
+
 	if calm {
 		least = max(least, calmPace*float64(a.book.Pace*Unit))
 	}
+
 	*s = speed{limit: max(s.limit, least), round: l.round, slowed: s.slowed}
 }
 

@@ -40,5 +40,6 @@ func (a DeletedAccount) WaitsFor() string {
 	case a.Due.After(time.Now()):
 		return "the next batch, at " + a.Due.UTC().Format(time.RFC3339)
 	}
+
 	return "the running batch"
 }

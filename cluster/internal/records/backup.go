@@ -32,10 +32,13 @@ type Backup struct {
 
 // OpenBackup verifies a backup, and reads its schemas.
 func OpenBackup(dir string) (_ *Backup, err error) {
-	b, schemas := &Backup{dir: dir}, map[commit.StateKey][]byte{}
-	if b.chain, err = backup.Open(dir); err != nil {
+	b := &Backup{dir: dir}
+	schemas := map[commit.StateKey][]byte{}
+	b.chain, err = backup.Open(dir)
+	if err != nil {
 		return nil, err
 	}
+
 	b.Manifest = b.chain.Manifest
 	err = b.states(func(w commit.Write) bool {
 		if kind, elsewhere := blocks.HomeOf(w); elsewhere {
@@ -43,11 +46,13 @@ func OpenBackup(dir string) (_ *Backup, err error) {
 		} else if w.Key.Grain.Kind() == builds.Key.Grain.Kind() {
 			schemas[w.Key] = w.Value
 		}
+
 		return true
 	})
 	if err != nil {
 		return nil, err
 	}
+
 	known, err := builds.Read(func(k commit.StateKey) (commit.Attempt, []byte, bool) { return commit.Attempt{}, schemas[k], true })
 	b.Catalog = NewCatalog(known)
 	return b, err
@@ -73,6 +78,7 @@ func (b *Backup) records(wanted func(kind string) bool, show func(wire.ID, [][]b
 			}
 			return more
 		}
+
 		err := b.states(func(w commit.Write) bool { return !wanted(w.Key.Grain.Kind()) || each(b.Catalog.Show(w.Key, w.Value)) })
 		if err == nil && more {
 			err = b.variables(wanted, func(id wire.ID, states [][]byte) bool {
@@ -81,9 +87,11 @@ func (b *Backup) records(wanted func(kind string) bool, show func(wire.ID, [][]b
 					yield(Record{}, err)
 					more = false
 				}
+
 				return each(all)
 			})
 		}
+
 		if err != nil && more {
 			yield(Record{}, err)
 		}
@@ -97,9 +105,11 @@ func (b *Backup) read(name string, f func(*bufio.Reader) error) error {
 		return err
 	}
 	defer file.Close()
+
 	if err := f(bufio.NewReaderSize(file, 64<<10)); err != nil {
 		return fmt.Errorf("%s: %w", filepath.Join(b.dir, name), err)
 	}
+
 	return nil
 }
 
@@ -120,33 +130,41 @@ func (b *Backup) variables(wanted func(kind string) bool, each func(wire.ID, [][
 	if err != nil {
 		return err
 	}
+
 	var id wire.ID
 	var states [][]byte
 	more := true
 	flush := func() {
-		if states = append(states, late[id]...); more && len(states) > 0 {
+		states = append(states, late[id]...)
+		if more && len(states) > 0 {
 			more = each(id, states)
 		}
+
 		delete(late, id)
 		states = nil
 	}
+
 	err = b.pieces(func(r *backup.Record, inOrder bool) bool {
 		if inOrder && r.ID != id {
 			flush()
 			id = r.ID
 		}
+
 		if inOrder && wanted(id.Kind()) {
 			states = append(states, r.State)
 		}
+
 		return more && inOrder
 	})
 	if err != nil {
 		return err
 	}
+
 	flush()
 	for _, id = range slices.SortedFunc(maps.Keys(late), func(a, b wire.ID) int { return strings.Compare(a.String(), b.String()) }) {
 		flush()
 	}
+
 	return nil
 }
 
@@ -161,7 +179,9 @@ func (b *Backup) pieces(each func(r *backup.Record, inOrder bool) bool) error {
 			if err != nil {
 				return err
 			}
-			if last, inOrder = r, inOrder && (last == nil || !r.Before(last)); !each(r, inOrder) {
+
+			last, inOrder = r, inOrder && (last == nil || !r.Before(last))
+			if !each(r, inOrder) {
 				return nil
 			}
 		}

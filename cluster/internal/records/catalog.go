@@ -49,12 +49,15 @@ func NewCatalog(known builds.Known) *Catalog {
 				gone = append(gone, known.Schemas[id])
 			}
 		}
+
 		if all := append(gone, running...); len(all) > 0 {
 			c.kinds[name] = NewKind(all...)
 			described, _ := marshal(all) // they were read from JSON
-			c.kinds[name].shownBy, c.kinds[name].running = TagOf(described), len(running) > 0
+			c.kinds[name].shownBy = TagOf(described)
+			c.kinds[name].running = len(running) > 0
 		}
 	}
+
 	return c
 }
 
@@ -74,7 +77,10 @@ func NewKind(schemas ...schema.Kind) *Kind {
 				p = &Part{types: map[uint32]*transcode.Type{}}
 				k.Parts = append(k.Parts, p)
 			}
-			p.PartSchema, p.hasMaps = described, p.hasMaps || hasMaps
+
+			p.PartSchema = described
+			p.hasMaps = p.hasMaps || hasMaps
+
 			for at, name := range described.Types {
 				if name != "" {
 					p.types[uint32(at+1)] = typeOf(types, described.Types[:at+1])
@@ -82,6 +88,7 @@ func NewKind(schemas ...schema.Kind) *Kind {
 			}
 		}
 	}
+
 	return k
 }
 
@@ -96,23 +103,29 @@ func unhidden(types map[string]wire.TypeSchema) map[string]wire.TypeSchema {
 		}
 		return name
 	}
+
 	all := map[string]wire.TypeSchema{}
 	for name, t := range types {
 		t.Of, t.Fields = slices.Clone(t.Of), slices.Clone(t.Fields)
 		if t.Class == "reference" {
 			t.Class = transcode.ReferenceWithKind
 		}
+
 		for i := range t.Of {
 			t.Of[i] = plain(t.Of[i])
 		}
+
 		for i := range t.Fields {
 			f := &t.Fields[i]
-			if f.Type = plain(f.Type); f.JSON == transcode.Hidden {
+			f.Type = plain(f.Type)
+			if f.JSON == transcode.Hidden {
 				f.JSON = ""
 			}
 		}
+
 		all[plain(name)] = t
 	}
+
 	return all
 }
 
@@ -125,9 +138,11 @@ func typeOf(types map[string]wire.TypeSchema, versions []string) *transcode.Type
 		for at, of := range t.Of {
 			method.Args = append(method.Args, wire.FieldSchema{Number: uint32(at + 1), Name: fmt.Sprint(at + 1), Type: of})
 		}
+
 		s.Interfaces = []wire.InterfaceSchema{{Name: name, Ref: name, Methods: []wire.MethodSchema{method}}}
 		return transcode.New(s).Kind(name).Methods[0].Args
 	}
+
 	s.Kinds = []wire.KindSchema{{Name: name, Is: wire.IsVariable, Parts: []wire.PartSchema{{Is: wire.IsValue, Types: versions}}}}
 	return transcode.New(s).Kind(name).Value
 }
@@ -139,6 +154,7 @@ func (c *Catalog) Kinds() (all []*Kind) {
 			all = append(all, k)
 		}
 	}
+
 	return all
 }
 
@@ -147,6 +163,7 @@ func (c *Catalog) Find(name string) (*Kind, error) {
 	if k := c.kinds[name]; k != nil && (k.Schema.Is == wire.IsGrain || k.Schema.Is == wire.IsVariable) {
 		return k, nil
 	}
+
 	var found []*Kind
 	var names []string
 	for _, k := range c.Kinds() {
@@ -154,16 +171,20 @@ func (c *Catalog) Find(name string) (*Kind, error) {
 		if full == name {
 			return k, nil
 		}
+
 		if strings.EqualFold(name, full) || strings.EqualFold(name, full[strings.LastIndexAny(full, ".:")+1:]) {
-			found, names = append(found, k), append(names, full)
+			found = append(found, k)
+			names = append(names, full)
 		}
 	}
+
 	switch len(found) {
 	case 0:
 		return nil, c.unknown(name)
 	case 1:
 		return found[0], nil
 	}
+
 	return nil, fmt.Errorf("%q may be %s: give the whole name", name, strings.Join(names, " or "))
 }
 
@@ -185,13 +206,16 @@ func (c *Catalog) unknown(name string) error {
 	if c.hasView(name) {
 		return noSuchKind(fmt.Sprintf("%s is a view, which stores nothing: siloctl get shows it, and its variables can be changed", name))
 	}
+
 	for _, full := range slices.Sorted(maps.Keys(c.kinds)) {
 		if c.kinds[full].Schema.Is == wire.IsStream && strings.EqualFold(full, strings.TrimPrefix(name, StreamPrefix)) {
 			return noSuchKind(fmt.Sprintf("%s is a stream, and its events are not shown here. Read them with Topic.Events, see those that have failed with "+
 				"siloctl dead-letters, or delete them with siloctl erase %s%[1]s KEY", full, StreamPrefix))
 		}
 	}
-	return noSuchKind(fmt.Sprintf("no grain, variable or saga is called %.100q. siloctl list shows all whose generated code has a schema, and siloctl flow the views", name))
+
+	return noSuchKind(fmt.Sprintf("no grain, variable or saga is called %.100q. siloctl list shows all whose generated code has a schema, "+
+		"and siloctl flow the views", name))
 }
 
 // noSuchKind is a wire.ErrNoSuchKind with its own text.
@@ -222,21 +246,30 @@ func (k *Kind) State(name string) (*Part, error) {
 		}
 		return nil, fmt.Errorf("variable %s is no set, map or register, and only those can be put: change it with a method or a client", k.Schema.Name)
 	}
-	present := slices.DeleteFunc(k.States(), func(p *Part) bool { _, has := k.Schema.Part(p.PartSchema); return !has })
+
+	present := slices.DeleteFunc(k.States(), func(p *Part) bool {
+		_, has := k.Schema.Part(p.PartSchema)
+		return !has
+	})
+
 	if states := slices.DeleteFunc(slices.Clone(present), func(p *Part) bool { return p.Is == wire.IsJournal }); name == "" && len(states) == 1 {
 		return states[0], nil
 	}
+
 	var names []string
 	var like *Part
 	for _, p := range present {
 		if p.Name == name || name == "" && len(present) == 1 {
 			return p, nil
 		}
+
 		if slices.ContainsFunc(append([]string{p.Name}, p.Was...), func(other string) bool { return strings.EqualFold(name, other) }) {
 			like = p
 		}
+
 		names = append(names, p.Name)
 	}
+
 	switch {
 	case like != nil:
 		return like, nil
@@ -245,6 +278,7 @@ func (k *Kind) State(name string) (*Part, error) {
 	case name == "":
 		return nil, fmt.Errorf("%s has several states: name one of %s with --state", k.Schema.Name, strings.Join(names, ", "))
 	}
+
 	return nil, fmt.Errorf("%s has no state %.100q: name one of %s", k.Schema.Name, name, strings.Join(names, ", "))
 }
 
@@ -287,8 +321,10 @@ func columns(path []string, t *transcode.Type) (all []Column) {
 			all = append(all, columns(append(slices.Clip(path), f.Name), f.Type)...)
 		}
 	}
+
 	if len(all) == 0 {
 		return []Column{{path, typ}}
 	}
+
 	return all
 }

@@ -50,19 +50,23 @@ type change struct {
 // narrow turns the change of a stored record into an update of the fields that differ. Setting the whole record would discard the
 // edits of other fields that offline devices have yet to push.
 func (c *change) narrow(stored string) {
-	before, differing := map[string]string{}, front.Object{}
+	before := map[string]string{}
+	differing := front.Object{}
 	_ = transcode.Members([]byte(stored), func(name string, field []byte) error { // Both are JSON that this silo has written.
 		before[name] = string(field)
 		return nil
 	})
+
 	_ = transcode.Members([]byte(c.value), func(name string, field []byte) error {
 		if before[name] != string(field) {
 			differing = differing.Raw(name, field)
 		}
 		return nil
 	})
+
 	if len(differing) > 0 {
-		c.value, c.updates = string(differing.End()), true
+		c.value = string(differing.End())
+		c.updates = true
 	}
 }
 
@@ -75,8 +79,10 @@ func gatherUpdates(all []change) {
 		case c.updates:
 			return 1
 		}
+
 		return 0
 	}
+
 	slices.SortStableFunc(all, func(a, b change) int { return rank(a) - rank(b) })
 }
 
@@ -96,18 +102,24 @@ func (h *Hosted) measure(own *transcode.Type, c *change) error {
 		if json == "" {
 			continue
 		}
+
 		encoded, err := own.Of[i].FromJSON(nil, []byte(json), transcode.Options{MaxSize: MostJSON, MaxDepth: 4000})
 		if err != nil {
 			return err
 		}
+
 		c.size += len(encoded)
 	}
+
 	if h.global && c.size > maxGlobalWrite {
-		return fmt.Errorf("the entry %.50s has %d bytes, and the limit for a global variable is %d. Shorten it: %w", c.key, c.size, maxGlobalWrite, wire.ErrTooLarge)
+		return fmt.Errorf("the entry %.50s has %d bytes, and the limit for a global variable is %d. Shorten it: %w",
+			c.key, c.size, maxGlobalWrite, wire.ErrTooLarge)
 	}
 	if limit := wire.MaxChangeOf(h.data.Engine); c.size > limit+writeSlack {
-		return fmt.Errorf("the entry %.50s has %d bytes, and the limit is %d. Shorten it, or raise the silos' Config.MaxMessage: %w", c.key, c.size, limit, wire.ErrTooLarge)
+		return fmt.Errorf("the entry %.50s has %d bytes, and the limit is %d. Shorten it, or raise the silos' Config.MaxMessage: %w",
+			c.key, c.size, limit, wire.ErrTooLarge)
 	}
+
 	return nil
 }
 
@@ -116,15 +128,18 @@ func (h *Hosted) measure(own *transcode.Type, c *change) error {
 func (h *Hosted) Correct(ctx context.Context, key string, c Correction) (written, tried int, err error) {
 	most := wire.MaxChangeOf(h.data.Engine) + writeSlack
 	for written < len(c.changes) {
-		size, updates := c.changes[written].size, c.changes[written].updates
+		size := c.changes[written].size
+		updates := c.changes[written].updates
 		for tried = written + 1; tried < len(c.changes) && c.changes[tried].updates == updates && size+c.changes[tried].size <= most; tried++ {
 			size += c.changes[tried].size
 		}
+
 		err = h.data.Write(ctx, &front.Request{Name: h.Schema.Name, Key: key, Body: bodyOf(h.typeOf(h.Version()).Lattice, c.changes[written:tried])})
 		if err == nil {
 			written = tried
 			continue
 		}
+
 		switch problem := front.Explain(err); {
 		case problem.Fate != front.NotRun:
 			return written, tried, err
@@ -134,6 +149,7 @@ func (h *Hosted) Correct(ctx context.Context, key string, c Correction) (written
 			return written, tried, err
 		}
 	}
+
 	return written, tried, nil
 }
 
@@ -150,6 +166,7 @@ func bodyOf(lattice string, changes []change) []byte {
 			come = append(come, []byte(c.key))
 		}
 	}
+
 	switch lattice {
 	case "Map":
 		if changes[0].updates {
@@ -161,5 +178,6 @@ func bodyOf(lattice string, changes []change) []byte {
 	case "GSet":
 		return front.Object{}.Raw("add", array(come)).End()
 	}
+
 	return front.Object{}.Raw("set", come[0]).End()
 }

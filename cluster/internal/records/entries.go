@@ -42,6 +42,7 @@ func (k *Kind) entriesType() (*transcode.Type, error) {
 			return t, nil
 		}
 	}
+
 	return nil, fmt.Errorf("%s is no map or set, so it has no entries: leave out --entries", k.Schema.Name)
 }
 
@@ -51,20 +52,24 @@ func (k *Kind) EntryColumns() (all []EntryColumn, err error) {
 	if err != nil {
 		return nil, err
 	}
+
 	for i, name := range []string{"key", "value"}[2-len(t.Of):] {
 		for _, c := range columns([]string{name}, t.Of[i]) {
 			of := t.Of[i]
 			for _, field := range c.Path[1:] {
 				of = of.Fields[of.FieldIndex(field)].Type
 			}
+
 			column := EntryColumn{Column: c}
 			if to := pointedTo(of); to != of && to.Class != transcode.Struct {
 				column.Type = columns(nil, to)[0].Type
 				column.Optional = column.Type != JSON
 			}
+
 			all = append(all, column)
 		}
 	}
+
 	return all, nil
 }
 
@@ -77,17 +82,32 @@ func (k *Kind) Entries(r Record) (all []Record, err error) {
 	if r.Problem != "" {
 		return nil, fmt.Errorf("%s/%.100s is incomplete: %s", r.Kind, r.Key, r.Problem)
 	}
+
 	err = transcode.Elements(r.Value, func(element []byte) (err error) {
-		entry, value := front.Object{}, element
+		entry := front.Object{}
+		value := element
 		if t.Lattice == "Map" {
-			if element, value, err = splitEntry("value", element); err != nil {
+			element, value, err = splitEntry("value", element)
+			if err != nil {
 				return err
 			}
-			entry, value = entry.Raw("key", element), sorted(t.Of[1], value)
+
+			entry = entry.Raw("key", element)
+			value = sorted(t.Of[1], value)
 		}
-		all = append(all, Record{Kind: r.Kind, Key: r.Key, Is: IsEntry, Version: r.Version, Tag: entryTag(t, string(value)), Value: entry.Raw("value", value).End()})
+
+		all = append(all, Record{
+			Kind:    r.Kind,
+			Key:     r.Key,
+			Is:      IsEntry,
+			Version: r.Version,
+			Tag:     entryTag(t, string(value)),
+			Value:   entry.Raw("value", value).End(),
+		})
+
 		return nil
 	})
+
 	return all, err
 }
 
@@ -105,17 +125,22 @@ func (k *Kind) readEntry(given, own *transcode.Type, r Record) (e entry, err err
 	if isTag := strings.HasPrefix(r.Tag, entryTagPrefix) && len(r.Tag) == len(TagOf(nil)); !isTag && r.Tag != "" && r.Tag != Absent && r.Tag != Doubted {
 		return e, fmt.Errorf("tag: %.50q is not from an export with --entries. A field with the name tag has the column value.tag", r.Tag)
 	}
+
 	var c contents
 	if given.Lattice == "Map" {
 		key, value, err := splitEntry("value", r.Value)
 		if err != nil {
 			return e, err
 		}
-		if e.key, err = c.rewrite(given.Of[0], own.Of[0], "key", key); err == nil {
+
+		e.key, err = c.rewrite(given.Of[0], own.Of[0], "key", key)
+		if err == nil {
 			e.value, err = c.rewrite(given.Of[1], own.Of[1], "value", value)
 		}
+
 		return entry{e.change, c.lacks}, err
 	}
+
 	err = transcode.Members(r.Value, func(name string, element []byte) (err error) {
 		if name != "value" || e.key != "" {
 			return errElement
@@ -126,6 +151,7 @@ func (k *Kind) readEntry(given, own *transcode.Type, r Record) (e entry, err err
 	if err == nil && e.key == "" {
 		err = errElement
 	}
+
 	return entry{e.change, c.lacks}, err
 }
 
@@ -138,17 +164,20 @@ func (h *Hosted) JudgeEntries(rule Rule, entries []Record, state []byte) (all []
 	if err != nil {
 		return nil, c, err
 	}
+
 	own = own.Through(h.values)
 	held, err := decodeEntries(own, state)
 	if err != nil {
 		return nil, c, err
 	}
+
 	stored := map[string]string{} // encoded values by the JSON of their keys, which leaves out the fields of other builds
 	for key, value := range held {
 		if shown, err := own.Of[0].ToJSON(nil, []byte(key)); err == nil {
 			stored[string(shown)] = value
 		}
 	}
+
 	all = make([]Done, len(entries))
 	for i, r := range entries {
 		e, err := h.judgeEntry(rule, own, r, stored, &all[i])
@@ -159,6 +188,7 @@ func (h *Hosted) JudgeEntries(rule Rule, entries []Record, state []byte) (all []
 			c.changes = append(c.changes, e.change)
 		}
 	}
+
 	gatherUpdates(c.changes)
 	return all, c, nil
 }
@@ -173,6 +203,7 @@ func (h *Hosted) JudgeRemoval(r Record, state []byte) (c Correction, err error) 
 	if r.Is != IsEntry || h.typeOf(h.Version()).Lattice == "GSet" {
 		return c, errors.New("only an entry of a map, or of a set other than a GSet, can be removed")
 	}
+
 	done, _, err := h.JudgeEntries(Rule{Strict: true}, []Record{r}, state)
 	switch {
 	case err != nil:
@@ -182,6 +213,7 @@ func (h *Hosted) JudgeRemoval(r Record, state []byte) (c Correction, err error) 
 	case done[0].Outcome != Unchanged:
 		return Correction{Outcome: Kept, Tag: done[0].Tag}, nil
 	}
+
 	return Correction{Outcome: Replaced, Tag: r.Tag, changes: []change{{key: checked.Entry, removes: true, size: len(checked.Entry)}}}, nil
 }
 
@@ -191,9 +223,12 @@ func (h *Hosted) judgeEntry(rule Rule, own *transcode.Type, r Record, stored map
 	if err != nil {
 		return e, err
 	}
-	if e, err = h.readEntry(h.typeOf(checked.version).Through(h.values), own, r); err != nil {
+
+	e, err = h.readEntry(h.typeOf(checked.version).Through(h.values), own, r)
+	if err != nil {
 		return e, err
 	}
+
 	tag := entryTag(own, cmp.Or(e.value, e.key))
 	value, found := stored[e.key]
 	switch {
@@ -211,12 +246,15 @@ func (h *Hosted) judgeEntry(rule Rule, own *transcode.Type, r Record, stored map
 			done.Tag = TagOf([]byte(value))
 		}
 	}
-	if done.Outcome, err = rule.judge(checked, r.Tag, done.Tag, done.Tag == tag); done.Outcome != Created && done.Outcome != Replaced {
+
+	done.Outcome, err = rule.judge(checked, r.Tag, done.Tag, done.Tag == tag)
+	if done.Outcome != Created && done.Outcome != Replaced {
 		return e, err
 	}
 	if found && !rule.DropUnknown && h.hides([]byte(value)) {
 		return e, errHidden
 	}
+
 	done.Tag = tag
 	err = h.measure(own, &e.change)
 	return e, err
@@ -241,6 +279,7 @@ func decodeEntries(t *transcode.Type, state []byte) (iter.Seq2[string, string], 
 		}
 		return m.All(), nil
 	}
+
 	return func(yield func(string, string) bool) {
 		for element := range set.All() {
 			if !yield(element, "") {

@@ -107,9 +107,11 @@ func (c *Catalog) Erasable(name string) (*Kind, error) {
 		}
 		return k, nil
 	}
+
 	if k := c.kinds[strings.TrimPrefix(name, StreamPrefix)]; k != nil && k.Schema.Is == wire.IsStream {
 		return k, nil
 	}
+
 	return c.Find(name)
 }
 
@@ -121,7 +123,9 @@ func IsUnfinished(run []byte) (is bool) {
 		} else if f.Number == 36 {
 			is = true
 		}
+
 		return nil
 	})
+
 	return is
 }

@@ -86,18 +86,22 @@ func OpenFeed(ctx context.Context, ask Ask, kinds []string, after string) (*Feed
 	if after != "" && (json.Unmarshal([]byte(after), &p) != nil || p.Cluster == "") {
 		return nil, ErrPosition
 	}
+
 	f := &Feed{ask: ask, cluster: p.Cluster, kinds: p.Kinds, begun: after != ""}
 	if err := f.readSchemas(ctx); err != nil {
 		return nil, err
 	}
+
 	if !f.begun {
 		f.why = "this is the first copy"
 	} else if len(p.Marks) != len(f.backlogs) {
 		return nil, ErrPosition
 	}
+
 	for i, mark := range p.Marks {
 		f.backlogs[i] = backlog{passedOn: mark, read: mark}
 	}
+
 	for _, name := range kinds {
 		k, err := f.Catalog.Find(name)
 		if err != nil {
@@ -106,8 +110,10 @@ func OpenFeed(ctx context.Context, ask Ask, kinds []string, after string) (*Feed
 		if k.Schema.Is == wire.IsVariable {
 			return nil, fmt.Errorf("%w: %s is a variable, and a feed has only grains and sagas. Use siloctl export for it", wire.ErrNoSuchKind, k.Schema.Name)
 		}
+
 		f.selected = append(f.selected, k.Schema.Name)
 	}
+
 	return f, nil
 }
 
@@ -129,33 +135,44 @@ func (f *Feed) Next(ctx context.Context) (b Batch, err error) {
 	case f.why == "" && len(f.pages) > 0 && (f.copyFor.IsZero() || time.Now().Before(f.copyFor)):
 		err = f.copyPage(ctx)
 	default:
-		if err = f.advance(ctx); err == nil {
+		err = f.advance(ctx)
+		if err == nil {
 			b.Drop, b.Why = f.planCopies()
 		}
 	}
+
 	if errors.Is(err, errLost) {
 		f.begun, f.why, f.writes = false, errLost.Error(), nil
-		if err = f.advance(ctx); err == nil {
+		err = f.advance(ctx)
+		if err == nil {
 			b.Drop, b.Why = f.planCopies()
 		}
 	}
+
 	if err != nil {
 		return Batch{}, err
 	}
+
 	for room := FeedPage; room > 0 && len(f.writes) > 0 && len(b.Changes) < fresh; f.writes = f.writes[1:] {
 		w := f.writes[0]
 		c := Change{Kind: w.Kind, Key: string(w.Key), Place: w.Number}
 		if !w.Deleted {
 			c.Records = f.Catalog.Show(w.StateKey(), w.Value)
 		}
-		b.Changes, room = append(b.Changes, c), room-w.Size()
+
+		b.Changes = append(b.Changes, c)
+		room = room - w.Size()
 	}
+
 	b.Changes = slices.DeleteFunc(b.Changes, func(c Change) bool { return IsInternalToSaga(c.Kind, c.Place) })
+
 	// The reader gets a position only when it has exactly the states of a cut: nothing waits, and no page has followed the
 	// cut.
 	if len(f.writes)+len(f.pages) == 0 && !f.asOf.IsZero() {
-		b.Position, b.AsOf = f.position(), f.asOf
+		b.Position = f.position()
+		b.AsOf = f.asOf
 	}
+
 	return b, nil
 }
 
@@ -168,6 +185,7 @@ func (f *Feed) readAgain(ctx context.Context) (n int, _ error) {
 		if err != nil {
 			return 0, err
 		}
+
 		for _, e := range reply.Feed.Entries {
 			for ; n < len(f.writes) && f.writes[n].ledger == q.Ledger && f.writes[n].pos == e.Pos; n++ {
 				w := &f.writes[n]
@@ -177,11 +195,14 @@ func (f *Feed) readAgain(ctx context.Context) (n int, _ error) {
 				w.Stored = e.Steps[w.step].Writes[w.write]
 			}
 		}
+
 		q.After = reply.Feed.Reached
 	}
+
 	if n == 0 {
 		return 0, errLost
 	}
+
 	return n, nil
 }
 
@@ -190,6 +211,7 @@ func (f *Feed) position() string {
 	for _, b := range f.backlogs {
 		p.Marks = append(p.Marks, b.passedOn)
 	}
+
 	text, _ := json.Marshal(p) // numbers and texts
 	return string(text)
 }
@@ -203,30 +225,40 @@ func (f *Feed) advance(ctx context.Context) error {
 	for i, b := range f.backlogs {
 		f.backlogs[i] = backlog{passedOn: b.passedOn, read: b.passedOn, leader: b.leader}
 	}
+
 	if !f.begun {
 		if err := f.readAll(ctx, FeedRequest{Op: FeedBegin}); err != nil {
 			return err
 		}
-		f.begun, f.outdated = true, true
+		f.begun = true
+		f.outdated = true
 	}
+
 	if err := f.readAll(ctx, FeedRequest{Op: FeedRead, Kinds: f.selected}); err != nil {
 		return err
 	}
+
 	var least []commit.Point
 	for _, b := range f.backlogs {
 		least = append(least, b.read)
 	}
+
 	if len(f.backlogs) > 1 {
 		if err := f.readAll(ctx, FeedRequest{Op: FeedRead, Kinds: f.selected, Settled: true}); err != nil {
 			return err
 		}
 	}
+
 	if f.outdated || slices.ContainsFunc(f.backlogs[0].entries, func(e Entry) bool { return e.Schemas }) {
 		if err := f.readSchemas(ctx); err != nil {
 			return err
 		}
 	}
-	f.writes, f.asOf, f.copyFor = cut(f.backlogs, least), began, time.Time{}
+
+	f.writes = cut(f.backlogs, least)
+	f.asOf = began
+	f.copyFor = time.Time{}
+
 	return nil
 }
 
@@ -235,24 +267,29 @@ func (f *Feed) readAll(ctx context.Context, first FeedRequest) error {
 	reads, ctx := errgroup.WithContext(ctx)
 	for i := range f.backlogs {
 		reads.Go(func() error {
-			b, q := &f.backlogs[i], first
+			b := &f.backlogs[i]
+			q := first
 			for q.Ledger = i; ; {
 				q.After = b.read
 				reply, err := f.request(ctx, b.leader, q)
 				if err != nil {
 					return err
 				}
+
 				got := reply.Feed
 				if q.Op == FeedBegin {
 					*b = backlog{passedOn: got.Reached}
 				}
+
 				b.entries, b.read, b.leader = append(b.entries, got.Entries...), got.Reached, got.Leader
-				if q.Until = got.Until; b.read.Pos >= q.Until {
+				q.Until = got.Until
+				if b.read.Pos >= q.Until {
 					return nil
 				}
 			}
 		})
 	}
+
 	return reads.Wait()
 }
 
@@ -263,42 +300,55 @@ func (f *Feed) planCopies() (drop []string, why string) {
 	for _, k := range f.Kinds() {
 		now[k.Schema.Name] = k.shownBy
 	}
+
 	all := maps.Clone(now)
 	maps.Copy(all, f.kinds)
 	isKept := func(kind string) bool { return f.why == "" && now[kind] != "" && now[kind] == f.kinds[kind] }
 	f.pages = slices.DeleteFunc(f.pages, func(q FeedRequest) bool { return !isKept(q.From.Kind) })
 	f.writes = slices.DeleteFunc(f.writes, func(w pendingWrite) bool { return !isKept(w.Kind) }) // pages will have them
+
 	drop = slices.DeleteFunc(slices.Sorted(maps.Keys(all)), isKept)
 	for _, kind := range drop {
 		for ledger := 0; now[kind] != "" && ledger < len(f.backlogs); ledger++ {
 			f.pages = append(f.pages, FeedRequest{Op: FeedCopy, Ledger: ledger, From: Stored{Kind: kind}})
 		}
 	}
-	if why = f.why; why == "" && len(drop) > 0 {
+
+	why = f.why
+	if why == "" && len(drop) > 0 {
 		why = "these kinds are new, changed or gone"
 	}
-	f.kinds, f.why = now, ""
+
+	f.kinds = now
+	f.why = ""
 	return drop, why
 }
 
 func (f *Feed) copyPage(ctx context.Context) error {
 	q := &f.pages[0]
 	b := f.backlogs[q.Ledger]
-	if q.After = b.read; f.copyFor.IsZero() {
+	q.After = b.read
+
+	if f.copyFor.IsZero() {
 		f.copyFor = time.Now().Add(copyTime)
 	}
+
 	reply, err := f.request(ctx, b.leader, *q)
 	if err != nil {
 		return err
 	}
+
 	for _, state := range reply.Feed.States {
 		f.writes = append(f.writes, pendingWrite{Stored: state}) // a page fits into one batch
 	}
-	if f.asOf = (time.Time{}); reply.Feed.Next != nil {
+
+	f.asOf = (time.Time{})
+	if reply.Feed.Next != nil {
 		q.From = *reply.Feed.Next
 	} else {
 		f.pages = f.pages[1:]
 	}
+
 	return nil
 }
 
@@ -307,14 +357,21 @@ func (f *Feed) readSchemas(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	known, err := builds.Decode(reply.Known)
 	if err != nil {
 		return fmt.Errorf("cluster: the schemas: %w", err)
 	}
+
 	if f.backlogs == nil {
-		f.cluster, f.backlogs = reply.Feed.Cluster, make([]backlog, 1+reply.Ledgers)
+		f.cluster = reply.Feed.Cluster
+		f.backlogs = make([]backlog, 1+reply.Ledgers)
 	}
-	f.Catalog, f.Provided, f.outdated = NewCatalog(known), reply.Feed.Provided, false
+
+	f.Catalog = NewCatalog(known)
+	f.Provided = reply.Feed.Provided
+	f.outdated = false
+
 	return nil
 }
 
@@ -329,6 +386,7 @@ func (f *Feed) request(ctx context.Context, first string, q FeedRequest) (Reply,
 	case reply.Feed.Lost:
 		err = errLost
 	}
+
 	return reply, err
 }
 
@@ -336,7 +394,8 @@ func (f *Feed) request(ctx context.Context, first string, q FeedRequest) (Reply,
 type otherCluster struct{ followed, found string }
 
 func (o otherCluster) Error() string {
-	return fmt.Sprintf("the feed is of cluster %s, and the silos are of cluster %s. Check their addresses. A restored cluster needs a fresh copy", o.followed, o.found)
+	return fmt.Sprintf("the feed is of cluster %s, and the silos are of cluster %s. Check their addresses. A restored cluster needs a fresh copy",
+		o.followed, o.found)
 }
 
 func (otherCluster) Unwrap() error { return wire.ErrOtherCluster }

@@ -39,7 +39,8 @@ func cut(all []backlog, least []commit.Point) (writes []pendingWrite) {
 	before := slices.Clone(all)
 	taken, decided := closure(all, least)
 	for i := range all {
-		b, after := &all[i], before[i].passedOn
+		b := &all[i]
+		after := before[i].passedOn
 		for at, e := range b.entries {
 			for s, step := range e.Steps {
 				if step.Stage == commit.StageAlone && at < taken[i] || decided[string(step.Block)] {
@@ -48,10 +49,13 @@ func cut(all []backlog, least []commit.Point) (writes []pendingWrite) {
 					}
 				}
 			}
+
 			after = e.Point
 		}
+
 		b.entries = slices.Clone(b.entries[taken[i]:])
 	}
+
 	return writes
 }
 
@@ -62,10 +66,12 @@ func closure(all []backlog, least []commit.Point) (taken []int, decided map[stri
 		block string
 		commit.Stage
 	}
+
 	type location struct {
 		ledger int
 		commit.Point
 	}
+
 	var needed []location
 	locations := map[stage][]location{}
 	for i, b := range all {
@@ -78,13 +84,18 @@ func closure(all []backlog, least []commit.Point) (taken []int, decided map[stri
 			}
 		}
 	}
-	taken, decided = make([]int, len(all)), map[string]bool{}
+
+	taken = make([]int, len(all))
+	decided = map[string]bool{}
 	for ; len(needed) > 0; needed = needed[1:] {
 		to := needed[0]
-		b, n := &all[to.ledger], &taken[to.ledger]
+		b := &all[to.ledger]
+		n := &taken[to.ledger]
+
 		if to.Pos > b.passedOn.Pos {
 			b.passedOn = to.Point
 		}
+
 		for ; *n < len(b.entries) && b.entries[*n].Pos <= to.Pos; *n++ {
 			for _, step := range b.entries[*n].Steps {
 				switch block := string(step.Block); step.Stage {
@@ -97,5 +108,6 @@ func closure(all []backlog, least []commit.Point) (taken []int, decided map[stri
 			}
 		}
 	}
+
 	return taken, decided
 }

@@ -95,5 +95,6 @@ func (e Entry) Size() int {
 			size += w.Size()
 		}
 	}
+
 	return size
 }

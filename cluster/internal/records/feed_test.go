@@ -24,13 +24,15 @@ func TestACutHasWholeBlocksWithTheirCauses(t *testing.T) {
 		"causes have causes":             {[]string{"x! |", "| y? y. x? x.", "| a y! b"}, "x! y. x. a y!", "b"},
 		"a finish was taken early":       {[]string{"|", "x. a |"}, "a", ""},
 	} {
-		all, least := make([]backlog, len(c.ledgers)), make([]commit.Point, len(c.ledgers))
+		all := make([]backlog, len(c.ledgers))
+		least := make([]commit.Point, len(c.ledgers))
 		for i, ledger := range c.ledgers {
 			for word := range strings.FieldsSeq(ledger) {
 				if word == "|" {
 					least[i] = all[i].read
 					continue
 				}
+
 				step := Step{Stage: stages[word[1:]]}
 				if step.Stage != commit.StageAlone {
 					step.Block = []byte(word[:1])
@@ -38,15 +40,18 @@ func TestACutHasWholeBlocksWithTheirCauses(t *testing.T) {
 				if step.Stage != commit.StagePrepared {
 					step.Writes = []Stored{{Kind: word}}
 				}
+
 				all[i].read.Pos++
 				all[i].entries = append(all[i].entries, Entry{Point: all[i].read, Steps: []Step{step}})
 			}
 		}
+
 		for _, want := range []string{c.first, c.rest, ""} {
 			var got []string
 			for _, w := range cut(all, least) {
 				got = append(got, w.Kind)
 			}
+
 			require.Equal(t, want, strings.Join(got, " "), name)
 			for i, b := range all {
 				require.EqualValues(t, len(b.entries), b.read.Pos-b.passedOn.Pos, name)

@@ -45,10 +45,13 @@ func FormOf(t *transcode.Type) Form { return Form{Columns: formColumns(nil, t), 
 
 // RowOf is FormOf for the rows of a set or a view, whose JSON is {"value": …}, and for those of a map, which also have a "key".
 func RowOf(of ...*transcode.Type) Form {
-	f, zero := Form{}, map[string]json.RawMessage{}
+	f := Form{}
+	zero := map[string]json.RawMessage{}
 	for i, name := range []string{"key", "value"}[2-len(of):] {
-		f.Columns, zero[name] = append(f.Columns, formColumns([]string{name}, of[i])...), zeroOf(of[i])
+		f.Columns = append(f.Columns, formColumns([]string{name}, of[i])...)
+		zero[name] = zeroOf(of[i])
 	}
+
 	f.Zero, _ = marshal(zero) // It consists of JSON.
 	return f
 }
@@ -76,20 +79,25 @@ func formColumns(path []string, t *transcode.Type) []FormColumn {
 				all = append(all, field.Columns...)
 			}
 		}
+
 		if len(all) > 0 || t.Class == transcode.Arguments {
 			return all
 		}
 	}
-	c, to := FormColumn{EntryColumn: EntryColumn{Column: Column{path, JSON}}}, pointedTo(t)
+
+	c := FormColumn{EntryColumn: EntryColumn{Column: Column{path, JSON}}}
+	to := pointedTo(t)
 	switch to.Class {
 	case transcode.Struct:
 		c.Example = zeroOf(to)
 	case transcode.Slice:
-		c.Example, c.HasWords = array([][]byte{zeroOf(to.Of[0])}), to.Of[0].Class == transcode.String
+		c.Example = array([][]byte{zeroOf(to.Of[0])})
+		c.HasWords = to.Of[0].Class == transcode.String
 	default:
 		c.Type, c.HasWords = columns(nil, to)[0].Type, to.Class == transcode.String
 		c.Optional = to != t && c.Type != JSON
 	}
+
 	return append(all, c)
 }
 
@@ -97,9 +105,11 @@ func zeroOf(t *transcode.Type) json.RawMessage {
 	if t.Class == transcode.Lattice {
 		return json.RawMessage("null")
 	}
+
 	zero, err := t.ToJSON(nil, nil)
 	if err != nil {
 		return json.RawMessage("null")
 	}
+
 	return zero
 }

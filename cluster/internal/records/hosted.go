@@ -35,12 +35,16 @@ func HostedAt(e wire.Engine, name string) *Hosted {
 	if !described || s.Is != wire.IsVariable && s.Is != wire.IsView {
 		return nil
 	}
+
 	table := transcode.New(&wire.Schema{Kinds: []wire.KindSchema{s.KindSchema}, Types: unhidden(s.Types)})
 	h := &Hosted{Kind: NewKind(s), data: front.Data{Engine: e, Table: table, Shapes: front.AllShapes(), MaxSize: MostJSON}}
 	h.data.Follow = h.follow
+
 	if v := kind.Variable(); v != nil {
-		h.values, h.global = v.Values, v.Global
+		h.values = v.Values
+		h.global = v.Global
 	}
+
 	return h
 }
 
@@ -61,8 +65,10 @@ func (h *Hosted) Convert(states ...[]byte) (shown []byte, problem string, err er
 			}
 			return converted, err
 		}
+
 		t = t.Through(&noting)
 	}
+
 	shown, err = front.Show(t, states...)
 	return shown, problem, err
 }
@@ -75,29 +81,38 @@ func (h *Hosted) Judge(rule Rule, r Record, state []byte) (c Correction, err err
 	if err != nil {
 		return c, err
 	}
+
 	shown, _, err := h.Convert(state)
 	if err != nil {
 		return c, err
 	}
+
 	own := h.typeOf(h.Version()).Through(h.values)
 	before, err := readContents(own, own, shown)
 	if err != nil {
 		return c, err
 	}
+
 	after, err := readContents(h.typeOf(e.version).Through(h.values), own, r.Value)
 	if err != nil {
 		return c, err
 	}
+
 	c.Tag = variableTag(shown)
-	if c.Outcome, err = rule.judge(e, r.Tag, c.Tag, maps.Equal(before.of, after.of)); c.Outcome != Created && c.Outcome != Replaced {
+	c.Outcome, err = rule.judge(e, r.Tag, c.Tag, maps.Equal(before.of, after.of))
+	if c.Outcome != Created && c.Outcome != Replaced {
 		return c, err
 	}
-	if c.changes, err = before.difference(own.Lattice, after); err != nil && !rule.Strict { // the file alone does not show it
+
+	c.changes, err = before.difference(own.Lattice, after)
+	if err != nil && !rule.Strict { // the file alone does not show it
 		return Correction{Outcome: Kept, Tag: c.Tag}, nil
 	}
+
 	if err == nil && !rule.DropUnknown && h.hidesSomething(state) {
 		err = errHidden
 	}
+
 	for i := 0; err == nil && i < len(c.changes); i++ {
 		one := &c.changes[i]
 		if stored, found := before.of[one.key]; found && !one.removes && rule.updatesFields(own) {
@@ -105,6 +120,7 @@ func (h *Hosted) Judge(rule Rule, r Record, state []byte) (c Correction, err err
 		}
 		err = h.measure(own, one)
 	}
+
 	gatherUpdates(c.changes)
 	return c, err
 }
@@ -117,10 +133,12 @@ func (h *Hosted) hidesSomething(state []byte) (hides bool) {
 	if h.values == nil {
 		return false
 	}
+
 	noting := &wire.VariableValues{Floats: true, Recode: func(stored []byte) ([]byte, error) { // Floats has each value pass through
 		hides = hides || h.hides(stored)
 		return stored, nil
 	}}
+
 	_, _ = front.Show(h.typeOf(h.Version()).Through(noting), state) // Judge has shown it before
 	return hides
 }
@@ -130,10 +148,12 @@ func (h *Hosted) hides(stored []byte) bool {
 	if h.values == nil {
 		return false
 	}
+
 	stored = wire.UpTo(stored, h.Version())
 	if _, err := h.values.Recode(stored); err != nil {
 		return true
 	}
+
 	of := h.typeOf(wire.VersionOf(stored)).Of
 	_, leftOut, _ := of[len(of)-1].ToJSONChecked(stored)
 	return leftOut
@@ -155,10 +175,12 @@ func (h *Hosted) Query(ctx context.Context, key string, query []byte) ([]byte, e
 func (h *Hosted) Rows(ctx context.Context, build wire.Build, key string, query []byte) ([]byte, error) {
 	ctx, drop := context.WithCancel(wire.WithBuild(ctx, build)) // the silo keeps the copy for a named build only until ctx ends
 	defer drop()
+
 	r := h.request(key, query)
 	if h.Schema.Paged && key != "" && query == nil {
 		return h.pages(ctx, r)
 	}
+
 	return h.data.Read(ctx, r)
 }
 
@@ -166,8 +188,10 @@ func (h *Hosted) Rows(ctx context.Context, build wire.Build, key string, query [
 func (h *Hosted) request(key string, query []byte) *front.Request {
 	r := &front.Request{Name: h.Schema.Name}
 	if query != nil {
-		r.Method, r.Body = front.QueryMethod, query
+		r.Method = front.QueryMethod
+		r.Body = query
 	}
+
 	switch t := h.typeOf(h.Version()); {
 	case h.Schema.Is != wire.IsView:
 		r.Key = key
@@ -177,6 +201,7 @@ func (h *Hosted) request(key string, query []byte) *front.Request {
 	default:
 		r.Group = []byte(key)
 	}
+
 	return r
 }
 
@@ -195,10 +220,12 @@ func (h *Hosted) follow(ctx context.Context, name string, changed func(front.Cha
 	if err != nil {
 		return err
 	}
+
 	inGroup := func(elements any) []string {
 		all, _ := elements.([]string)
 		return slices.DeleteFunc(slices.Clone(all), func(e string) bool { return key != nil && !bytes.Equal(wire.KeyOfEntry([]byte(e)), key) })
 	}
+
 	whole := true
 	return followed.Watch(ctx, func(born, died any, _ bool) bool {
 		c := front.Change{Born: inGroup(born), Died: inGroup(died), Whole: whole}
@@ -211,24 +238,32 @@ func (h *Hosted) follow(ctx context.Context, name string, changed func(front.Cha
 func (h *Hosted) pages(ctx context.Context, r *front.Request) ([]byte, error) {
 	var rows [][]byte
 	r.Size = dataflow.MaxPage
+
 	for size := 0; size <= MostJSON; {
 		var page struct {
 			Items []json.RawMessage
 			Next  string
 		}
+
 		b, err := h.data.Read(ctx, r)
 		if err == nil {
 			err = json.Unmarshal(b, &page)
 		}
+
 		if err != nil {
 			return nil, err
 		}
+
 		for _, row := range page.Items {
-			rows, size = append(rows, row), size+len(row)
+			rows = append(rows, row)
+			size = size + len(row)
 		}
-		if r.After = page.Next; r.After == "" {
+
+		r.After = page.Next
+		if r.After == "" {
 			return array(rows), nil
 		}
 	}
+
 	return nil, fmt.Errorf("the rows have over %d MiB of JSON, so read them in pages with a client: %w", MostJSON>>20, wire.ErrTooLarge)
 }

@@ -26,6 +26,7 @@ func eachPart(t *transcode.Type, value []byte, do func(name string, of *transcod
 			} else if at := t.FieldIndex(name); at >= 0 {
 				do(name, t.Fields[at].Type, member)
 			}
+
 			return nil
 		})
 	default:
@@ -33,8 +34,13 @@ func eachPart(t *transcode.Type, value []byte, do func(name string, of *transcod
 		if t.Class == transcode.Map {
 			element = &transcode.Type{Class: transcode.Entry, Fields: []transcode.Field{{Name: "key", Type: t.Of[0]}, {Name: "value", Type: t.Of[1]}}}
 		}
-		_ = transcode.Elements(value, func(value []byte) error { do("", element, value); return nil })
+
+		_ = transcode.Elements(value, func(value []byte) error {
+			do("", element, value)
+			return nil
+		})
 	}
+
 	return true
 }
 
@@ -60,9 +66,11 @@ func sorted(t *transcode.Type, value []byte) []byte {
 	}) {
 		return value
 	}
+
 	if t.Class == transcode.Map {
 		slices.SortFunc(parts, bytes.Compare)
 	}
+
 	return slices.Concat(value[:1], bytes.Join(parts, []byte(",")), value[len(value)-1:])
 }
 
@@ -80,27 +88,33 @@ func lacks(t *transcode.Type, value []byte) string {
 			more++
 		}
 	})
+
 	if more > 0 {
 		paths = append(paths, "and "+strconv.Itoa(more)+" more")
 	}
+
 	return strings.Join(paths, ", ")
 }
 
 // eachLacking calls found with the paths of those parts. at is the path of the value.
 func eachLacking(t *transcode.Type, value []byte, at string, found func(path string)) {
-	if value = bytes.TrimSpace(value); string(value) == "null" {
+	value = bytes.TrimSpace(value)
+	if string(value) == "null" {
 		if !t.Nullable() && t.Class != transcode.Slice && t.Class != transcode.Map && t.Class != transcode.Bytes {
 			found(at)
 		}
 		return
 	}
+
 	t = pointedTo(t)
-	given, n := map[int]bool{}, 0
+	given := map[int]bool{}
+	n := 0
 	hasParts := eachPart(t, value, func(name string, of *transcode.Type, part []byte) {
 		given[t.FieldIndex(name)] = true
 		eachLacking(of, part, at+"."+cmp.Or(name, strconv.Itoa(n)), found)
 		n++
 	})
+
 	for i, f := range t.Fields {
 		if hasParts && !given[i] {
 			found(at + "." + f.Name)

@@ -30,13 +30,17 @@ type Encoded struct {
 
 // Encode says why a record cannot be stored, or returns it as it would be.
 func (k *Kind) Encode(r Record) (e Encoded, err error) {
-	if e.Part, err = k.State(r.State); err != nil {
+	e.Part, err = k.State(r.State)
+	if err != nil {
 		return e, err
 	}
-	p, version := e.Part, r.Version
+
+	p := e.Part
+	version := r.Version
 	if version == 0 {
 		version = p.Version()
 	}
+
 	switch {
 	case p.Is == wire.IsJournal:
 		return e, fmt.Errorf("%s of %s is a journal: only its grain appends events", p.Name, k.Schema.Name)
@@ -47,29 +51,39 @@ func (k *Kind) Encode(r Record) (e Encoded, err error) {
 	case len(r.Value) > MostJSON:
 		return e, fmt.Errorf("the value has %d bytes of JSON, and the limit is %d. Export and import a large map or set with --entries", len(r.Value), MostJSON)
 	}
+
 	if err := k.CheckKey(r.Key); err != nil {
 		return e, err
 	}
+
 	t := p.types[version]
-	if e.version = version; r.Is == IsEntry {
+	e.version = version
+	if r.Is == IsEntry {
 		given, err := k.readEntry(t, t, r)
-		e.Entry, e.Lacks = given.key, given.lacks
+		e.Entry = given.key
+		e.Lacks = given.lacks
 		return e, err
 	}
+
 	if isValue(p) {
 		if r.Problem != "" {
 			return e, fmt.Errorf(`the record is incomplete, so storing it could lose data. To store it all the same, remove its "problem": %.400s`, r.Problem)
 		}
+
 		given, err := readContents(t, t, r.Value)
 		if err == nil && t.Lattice == "MVRegister" && len(given.of) > 1 {
 			err = errOneValue
 		}
+
 		e.Lacks = given.lacks
 		return e, err
 	}
-	if e.Value, err = t.FromJSON([]byte{}, r.Value, transcode.Options{MaxSize: MostJSON, MaxDepth: 4000}); err == nil {
+
+	e.Value, err = t.FromJSON([]byte{}, r.Value, transcode.Options{MaxSize: MostJSON, MaxDepth: 4000})
+	if err == nil {
 		e.Lacks = lacks(t, r.Value)
 	}
+
 	return e, err
 }
 
@@ -102,7 +116,8 @@ func (r Rule) updatesFields(t *transcode.Type) bool { return t.MergesFields && !
 // cleared the state since. So it is Unchanged or Kept.
 const Doubted = "doubted"
 
-var errDrops = errors.New("the stored value has fields that this silo's schema lacks, and they would be lost. Wait until all silos have the newest build. If the application has removed them, give --drop-unknown")
+var errDrops = errors.New("the stored value has fields that this silo's schema lacks, and they would be lost. " +
+	"Wait until all silos have the newest build. If the application has removed them, give --drop-unknown")
 
 // Judge says what becomes of e, whose record has the tag read. stored is the present value, and found says that there is
 // one.
@@ -111,12 +126,14 @@ func (r Rule) Judge(e Encoded, read string, stored []byte, found bool) (Outcome,
 	if found {
 		now = TagOf(stored)
 	}
+
 	outcome, err := r.judge(e, read, now, found && e.Part.same(stored, e.Value))
 	if outcome == Replaced && !r.DropUnknown {
 		if _, leftOut, _ := e.Part.checkedJSON(stored); leftOut { // one that cannot be read may be repaired
 			return "", errDrops
 		}
 	}
+
 	return outcome, err
 }
 
@@ -136,6 +153,7 @@ func (r Rule) judge(e Encoded, read, now string, same bool) (Outcome, error) {
 	case e.Lacks != "":
 		return "", fmt.Errorf("the JSON lacks %s, which would become zero: give all fields to replace a value, or all columns in a table", e.Lacks)
 	}
+
 	return Replaced, nil
 }
 

@@ -27,24 +27,32 @@ func (d Reader) Keys(ctx context.Context, kind, prefix, from string, limit int) 
 	if err != nil {
 		return nil, "", err
 	}
+
 	ledgers := d.Ledgers
 	list := List{Kind: k.Schema.Name, Variable: k.Schema.Is == wire.IsVariable, Prefix: []byte(prefix), From: []byte(from), Limit: limit + 1}
-	if list.Transactional = numbers(k, wire.IsTxnState); list.Variable {
+	list.Transactional = numbers(k, wire.IsTxnState)
+
+	if list.Variable {
 		ledgers = 0
 	}
+
 	for ; list.Ledger <= ledgers; list.Ledger++ {
 		reply, err := d.Ask(ctx, "list", list.Kind, "", Request{List: &list})
 		if err != nil {
 			return nil, "", err
 		}
+
 		for _, key := range reply.Keys {
 			keys = append(keys, string(key))
 		}
 	}
+
 	slices.Sort(keys)
-	if keys = slices.Compact(keys); len(keys) > limit {
+	keys = slices.Compact(keys)
+	if len(keys) > limit {
 		return keys[:limit], keys[limit], nil
 	}
+
 	return keys, "", nil
 }
 
@@ -55,6 +63,7 @@ func numbers(k *Kind, is wire.Sort) (all []uint32) {
 			all = append(all, p.Number)
 		}
 	}
+
 	return all
 }
 
@@ -69,14 +78,17 @@ func (d Reader) Get(ctx context.Context, kind, key string) iter.Seq2[Record, err
 			yield(Record{Kind: view, Key: key, Is: IsView, Value: reply.Shown}, err)
 			return
 		}
+
 		k, err := d.Catalog.Find(kind)
 		if err == nil {
 			err = k.CheckKey(key)
 		}
+
 		if err != nil {
 			yield(Record{}, err)
 			return
 		}
+
 		g := getting{Reader: d, id: wire.NewID(k.Schema.Name, key), group: k.Schema.Group, yield: yield}
 		switch k.Schema.Is {
 		case wire.IsVariable:
@@ -97,9 +109,11 @@ func (d Reader) Get(ctx context.Context, kind, key string) iter.Seq2[Record, err
 // and durable calls.
 func (d Reader) State(ctx context.Context, k *Kind, key string, number uint32) (all []Record, err error) {
 	g := getting{Reader: d, id: wire.NewID(k.Schema.Name, key), group: k.Schema.Group, yield: func(r Record, failure error) bool {
-		all, err = append(all, r), failure
+		all = append(all, r)
+		err = failure
 		return true
 	}}
+
 	g.load(ctx, Load{Numbers: []uint32{number}, Durable: slices.Contains(numbers(k, wire.IsState), number)})
 	return all, err
 }
@@ -147,12 +161,15 @@ func (d Reader) Query(ctx context.Context, kind, key, query string) ([]byte, err
 		if err != nil {
 			return nil, err
 		}
+
 		value := k.part(isValue)
 		if k.Schema.Is != wire.IsVariable || value == nil {
 			return nil, fmt.Errorf("a query reads a set, a map or a view. Declare a view of %s, and query that", k.Schema.Name)
 		}
+
 		s.Kind, s.Version = k.Schema.Name, value.Version()
 	}
+
 	reply, err := d.show(ctx, s)
 	return reply.Shown, err
 }
@@ -178,12 +195,14 @@ type getting struct {
 func (g *getting) loadJournal(ctx context.Context, journal uint32) {
 	var some []uint32
 	for segment := range wire.SegmentsOf(journal) {
-		if some = append(some, segment); len(some) < segmentsAtOnce {
+		some = append(some, segment)
+		if len(some) < segmentsAtOnce {
 			continue
 		}
 		if !g.load(ctx, Load{Numbers: some, Durable: true}) {
 			return
 		}
+
 		some = nil
 	}
 }
@@ -193,25 +212,30 @@ func (g *getting) load(ctx context.Context, l Load) bool {
 	if g.ended || !l.Variable && len(l.Numbers) == 0 {
 		return false
 	}
+
 	l.Kind, l.Key, l.Group = g.id.Kind(), []byte(g.id.Key()), g.group
 	reply, err := g.Ask(ctx, "get", g.id.String(), "", Request{Load: &l})
 	if err == nil && reply.Deleted {
 		err = fmt.Errorf("%.300v: %w", g.id, wire.ErrDeleted)
 	}
+
 	var all []Record
 	if err == nil && l.Variable && len(reply.Values) > 0 {
 		all, err = g.ShowVariable(ctx, g.id, reply.Values...)
 	}
+
 	if err != nil {
 		g.yield(Record{}, err)
 		g.ended = true
 		return false
 	}
+
 	for i, value := range reply.Values {
 		if value != nil && i < len(l.Numbers) {
 			all = append(all, g.Catalog.Show(commit.StateKey{Grain: g.id, State: l.Numbers[i]}, value)...)
 		}
 	}
+
 	g.ended = slices.ContainsFunc(all, func(r Record) bool { return !g.yield(r, nil) })
 	return !slices.ContainsFunc(reply.Values, func(value []byte) bool { return value == nil })
 }

@@ -57,8 +57,10 @@ func (t exactText) MarshalJSON() ([]byte, error) { return transcode.AppendText(n
 func (t *exactText) UnmarshalJSON(b []byte) error {
 	text, err := transcode.Text(b)
 	if _, notKey := wire.ParseInt64Key(string(b)); notKey == nil {
-		text, err = string(b), nil
+		text = string(b)
+		err = nil
 	}
+
 	*t = exactText(text)
 	return err
 }
@@ -81,15 +83,19 @@ func (r Record) MarshalJSON() ([]byte, error) {
 // UnmarshalJSON reads what MarshalJSON writes. It refuses other members, and a record without a key.
 func (r *Record) UnmarshalJSON(b []byte) error {
 	*r = Record{}
-	all, d := recordJSON{plainRecord: (*plainRecord)(r)}, json.NewDecoder(bytes.NewReader(b))
+	all := recordJSON{plainRecord: (*plainRecord)(r)}
+	d := json.NewDecoder(bytes.NewReader(b))
 	d.DisallowUnknownFields()
+
 	if err := d.Decode(&all); err != nil {
 		return err
 	}
 	if all.Key == nil {
 		return &transcode.Error{Reason: `the record has no "key"`}
 	}
-	r.Kind, r.Key = all.Kind, string(*all.Key)
+
+	r.Kind = all.Kind
+	r.Key = string(*all.Key)
 	return nil
 }
 
@@ -104,8 +110,12 @@ func marshal[T any](v T) ([]byte, error) {
 
 // with returns the record with a value, or else with the bytes that could not be shown.
 func (r Record) with(value []byte, err error, encoded []byte) Record {
-	if r.Value = value; err != nil {
-		r.Value, r.Problem, r.Encoded = nil, err.Error(), encoded
+	r.Value = value
+	if err != nil {
+		r.Value = nil
+		r.Problem = err.Error()
+		r.Encoded = encoded
 	}
+
 	return r
 }

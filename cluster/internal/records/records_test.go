@@ -19,6 +19,7 @@ func kindOf(name string, is wire.Sort, part wire.PartSchema, types map[string]wi
 
 func TestMapsAreShownInOneOrder(t *testing.T) {
 	t.Parallel()
+
 	k := kindOf("a.Shelf", wire.IsGrain, wire.PartSchema{Is: wire.IsTxnState, Number: 1, Name: "s", Types: []string{"S"}}, map[string]wire.TypeSchema{
 		"S":      {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "Z", Type: "list"}, {Number: 2, Name: "A", Type: "twice"}}},
 		"list":   {Class: "slice", Of: []string{"once"}},
@@ -27,6 +28,7 @@ func TestMapsAreShownInOneOrder(t *testing.T) {
 		"byText": {Class: "map", Of: []string{"string", "byBool"}},
 		"byBool": {Class: "map", Of: []string{"bool", "int64"}},
 	})
+
 	const mixed, ordered = `{"y":[{"key":true,"value":1},{"key":false,"value":2}],"x":[]}`, `{"x":[],"y":[{"key":false,"value":2},{"key":true,"value":1}]}`
 	e, err := k.Encode(Record{Value: []byte(`{"z":[` + mixed + `,{}],"a":[` + mixed + `]}`)})
 	require.NoError(t, err)
@@ -37,6 +39,7 @@ func TestMapsAreShownInOneOrder(t *testing.T) {
 
 func TestAValueWithoutASchemaKeepsItsBytes(t *testing.T) {
 	t.Parallel()
+
 	show := func(kind string, state uint32) []Record {
 		return new(Catalog).Show(commit.StateKey{Grain: wire.NewID(kind, "k"), State: state}, []byte{8, 1})
 	}
@@ -48,30 +51,37 @@ func TestAValueWithoutASchemaKeepsItsBytes(t *testing.T) {
 // Replicas differ while a backup is taken, and the ledger may have changes that none has.
 func TestThePiecesOfAVariableAreJoined(t *testing.T) {
 	t.Parallel()
+
 	dir := t.TempDir()
 	w, err := backup.Create(dir)
 	require.NoError(t, err)
 	snapshot := commit.NewLedger(commit.Config{}).Snapshot()
 	defer snapshot.Release()
+
 	require.NoError(t, w.Write(backup.Ledger, snapshot.Write))
 	require.NoError(t, w.Write(backup.Variables, func(to io.Writer) error {
 		var all []byte
 		for at, key := range []string{"b", "b", "c", "d", "b", "a", "d"} {
 			all = backup.AppendRecord(all, wire.NewID("n", key), new(crdt.Counter).Add(crdt.Actor(at+1), 1<<at).Append(nil))
 		}
+
 		_, err := to.Write(all)
 		return err
 	}))
+
 	require.NoError(t, w.Finish(backup.Manifest{}))
 
 	b, err := OpenBackup(dir)
 	require.NoError(t, err)
-	b.Catalog.kinds["n"] = kindOf("n", wire.IsVariable, wire.PartSchema{Is: wire.IsValue, Types: []string{"c"}}, map[string]wire.TypeSchema{"c": {Class: "Counter"}})
+	b.Catalog.kinds["n"] = kindOf("n", wire.IsVariable, wire.PartSchema{Is: wire.IsValue, Types: []string{"c"}},
+		map[string]wire.TypeSchema{"c": {Class: "Counter"}})
+
 	var got []string
 	for r, err := range b.Records(func(string) bool { return true }) {
 		require.NoError(t, err)
 		got = append(got, r.Key+"="+string(r.Value))
 	}
+
 	require.Equal(t, []string{"b=19", "c=4", "d=72", "a=32"}, got)
 }
 
@@ -123,11 +133,13 @@ func TestFieldsOfAnotherBuildAreNotLostUnasked(t *testing.T) {
 
 func TestAStreamIsNamedAsOne(t *testing.T) {
 	t.Parallel()
+
 	c := &Catalog{map[string]*Kind{"sales": kindOf("sales", wire.IsStream, wire.PartSchema{}, nil)}}
 	for _, name := range []string{"sales", "stream:sales", "Sales"} {
 		_, err := c.Find(name)
 		require.ErrorContains(t, err, "siloctl erase stream:sales KEY")
 	}
+
 	_, err := c.Erasable("sales")
 	require.NoError(t, err)
 }

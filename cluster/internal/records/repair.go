@@ -18,27 +18,33 @@ func (d Reader) EncodeRepair(ctx context.Context, saga, id, signal string, value
 	if err != nil {
 		return nil, err
 	}
+
 	p := k.part(isData)
 	if signal != "" {
 		p = k.signal(signal)
 	}
+
 	if p == nil {
 		return nil, fmt.Errorf("saga %s has no signal %.100q. Check the name", saga, signal)
 	}
+
 	load := Load{Kind: k.Schema.Name, Key: []byte(id), Group: k.Schema.Group, Numbers: []uint32{RunState}}
 	reply, err := d.Ask(ctx, "get", wire.NewID(load.Kind, id).String(), "", Request{Load: &load})
 	if err != nil {
 		return nil, err
 	}
+
 	t := p.types[p.Version()]
 	for _, run := range reply.Values {
 		if stored, found := valueInRun(run, signal); found {
 			t = p.types[max(wire.VersionOf(p.asRead(stored)), p.OldestRead())]
 		}
 	}
+
 	if t == nil {
 		return nil, errNoSchema
 	}
+
 	encoded, err := t.FromJSON([]byte{}, value, transcode.Options{MaxSize: MostJSON, MaxDepth: 4000})
 	if err != nil {
 		return nil, err
@@ -46,6 +52,7 @@ func (d Reader) EncodeRepair(ctx context.Context, saga, id, signal string, value
 	if missing := lacks(t, value); missing != "" {
 		return nil, fmt.Errorf("the JSON lacks %s, which would become zero. Give all fields, as siloctl get shows them", missing)
 	}
+
 	return encoded, nil
 }
 
@@ -58,7 +65,8 @@ func valueInRun(run []byte, signal string) (value []byte, found bool) {
 			value = b
 		} else if f.Number == 13 {
 			if sent, _ := readNamedValue(b); sent.name == signal {
-				value, found = sent.bytes, true
+				value = sent.bytes
+				found = true
 			}
 		}
 		return nil

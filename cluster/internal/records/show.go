@@ -29,7 +29,9 @@ func IsInternalToSaga(kind string, number uint32) bool {
 
 // Show returns what a record of the ledger holds. That may be nothing, or several events or reminders.
 func (c *Catalog) Show(key commit.StateKey, stored []byte) []Record {
-	r, k := Record{Kind: key.Grain.Kind(), Key: key.Grain.Key()}, c.kinds[key.Grain.Kind()]
+	r := Record{Kind: key.Grain.Kind(), Key: key.Grain.Key()}
+	k := c.kinds[key.Grain.Kind()]
+
 	// The silos' own records are not shown. They are under kinds of the framework, or under kinds that are neither grains
 	// nor sagas.
 	isOfSilos := k == nil && strings.HasPrefix(r.Kind, "martinelli.") || k != nil && k.Schema.Is != wire.IsGrain && k.Schema.Is != wire.IsSaga
@@ -43,18 +45,24 @@ func (c *Catalog) Show(key commit.StateKey, stored []byte) []Record {
 	case key.State == wire.ReminderState:
 		return c.showReminders(r, stored)
 	}
+
 	number, isSegment := wire.JournalOf(key.State)
 	if !isSegment {
 		number = key.State
 	}
+
 	var p *Part
 	if k != nil {
 		p = k.part(func(p *Part) bool { return schema.IsState(p.PartSchema) && p.Number == number })
 	}
+
 	if p == nil {
 		return unknown(r, fmt.Sprint("#", key.State), stored)
 	}
-	r.Is, r.State = string(p.Is), p.Name
+
+	r.Is = string(p.Is)
+	r.State = p.Name
+
 	// The value of a grains.State or a journal is wrapped in the ledger, and held is false if it was cleared. A txn.State is
 	// stored as it is.
 	value, held := blocks.Held(stored)
@@ -66,6 +74,7 @@ func (c *Catalog) Show(key commit.StateKey, stored []byte) []Record {
 	case p.Is == wire.IsJournal:
 		return p.showEvents(r, value)
 	}
+
 	r.Tag = TagOf(value)
 	return []Record{p.show(r, value)}
 }
@@ -73,9 +82,12 @@ func (c *Catalog) Show(key commit.StateKey, stored []byte) []Record {
 var errNoSchema = errors.New("the cluster has no schema of it: run go generate, and start a silo with that build")
 
 func unknown(r Record, state string, stored []byte) []Record {
-	if r.Is, r.State = IsUnknown, state; len(stored) == 0 {
+	r.Is = IsUnknown
+	r.State = state
+	if len(stored) == 0 {
 		return nil
 	}
+
 	return []Record{r.with(nil, errNoSchema, stored)}
 }
 
@@ -84,12 +96,15 @@ func (p *Part) asRead(value []byte) []byte {
 	if p == nil {
 		return value
 	}
+
 	if p.Is == wire.IsState {
 		value, _ = wire.CutExpiry(value)
 	}
+
 	if wire.VersionOf(value) <= p.Version() {
 		return value
 	}
+
 	return wire.UpTo(value, p.Version())
 }
 
@@ -98,8 +113,10 @@ func (p *Part) show(r Record, value []byte) Record {
 	r.Version = wire.VersionOf(p.asRead(value))
 	shown, leftOut, err := p.checkedJSON(value)
 	if leftOut {
-		r.Problem, r.Encoded = "the JSON leaves out stored fields that the schema lacks", value
+		r.Problem = "the JSON leaves out stored fields that the schema lacks"
+		r.Encoded = value
 	}
+
 	return r.with(shown, err, value)
 }
 
@@ -115,9 +132,12 @@ func (p *Part) checkedJSON(value []byte) (shown []byte, leftOut bool, err error)
 	if p == nil || p.types[version] == nil {
 		return nil, false, errNoSchema
 	}
-	if shown, leftOut, err = p.types[version].ToJSONChecked(value); err == nil && p.hasMaps {
+
+	shown, leftOut, err = p.types[version].ToJSONChecked(value)
+	if err == nil && p.hasMaps {
 		shown = sorted(p.types[version], shown)
 	}
+
 	return shown, leftOut, err
 }
 
@@ -126,10 +146,12 @@ func (p *Part) showEvents(r Record, segment []byte) (all []Record) {
 	if err != nil {
 		return []Record{r.with(nil, err, segment)}
 	}
+
 	for at, e := range events {
 		r.Event = before + uint64(at) + 1
 		all = append(all, p.show(r, e))
 	}
+
 	return all
 }
 
@@ -150,26 +172,39 @@ type reminderJSON struct {
 
 func (c *Catalog) showReminders(r Record, stored []byte) (all []Record) {
 	reminders, err := wire.ReminderCodec.Decode(stored)
-	if r.Is = IsReminder; err != nil {
+	r.Is = IsReminder
+	if err != nil {
 		return []Record{r.with(nil, err, stored)}
 	}
+
 	for _, one := range reminders {
-		when, to := one.Schedule, r.Kind
+		when := one.Schedule
+		to := r.Kind
 		v := reminderJSON{Set: one.Set.UTC(), Cron: when.Cron, Every: span(when.Period), At: when.At.UTC(), In: span(when.In), Tries: when.Tries}
-		if r.Is, r.State, err = IsReminder, one.Name, nil; !one.To.IsZero() {
-			to, v.ToKind, v.ToKey = one.To.Kind(), one.To.Kind(), exactText(one.To.Key())
+		r.Is = IsReminder
+		r.State = one.Name
+		err = nil
+
+		if !one.To.IsZero() {
+			to = one.To.Kind()
+			v.ToKind = one.To.Kind()
+			v.ToKey = exactText(one.To.Key())
 		}
+
 		if one.Post {
 			r.State, v.Name = one.SplitName()
 			r.Is, v.Tries = IsCall, 0 // a postponed call counts its failures there
 			v.Arguments, err = c.partOf(to, func(p *Part) bool { return !schema.IsState(p.PartSchema) && p.Number == one.Method }).toJSON(one.Args)
 		}
+
 		var shown []byte
 		if err == nil {
 			shown, err = marshal(v)
 		}
+
 		all = append(all, r.with(shown, err, one.Args))
 	}
+
 	return all
 }
 
@@ -235,10 +270,13 @@ func readNamedValue(message []byte) (v namedValue, err error) {
 		if n, b := f.Raw(); f.Number == 1 {
 			v.name = string(b)
 		} else if f.Number == 2 {
-			v.number, v.bytes = n, b
+			v.number = n
+			v.bytes = b
 		}
+
 		return nil
 	})
+
 	return v, err
 }
 
@@ -246,7 +284,11 @@ func readNamedValue(message []byte) (v namedValue, err error) {
 func (k *Kind) showRun(r Record, stored []byte) []Record {
 	var run runJSON
 	var data []byte
-	step := func(label []byte) string { _, name, _ := strings.Cut(string(label), " "); return name }
+	step := func(label []byte) string {
+		_, name, _ := strings.Cut(string(label), " ")
+		return name
+	}
+
 	err := wire.EachField(stored, func(f wire.Field) (err error) {
 		switch n, b := f.Raw(); f.Number {
 		case 1:
@@ -286,20 +328,27 @@ func (k *Kind) showRun(r Record, stored []byte) []Record {
 		case 37:
 			err = run.Children.read(b)
 		}
+
 		return err
 	})
 	if err == nil && run.Phase == 0 { // it is forgotten
 		return nil
 	}
+
 	part := k.part(isData)
-	if r.Is, r.Version = IsRun, wire.VersionOf(part.asRead(data)); err == nil {
+	r.Is = IsRun
+	r.Version = wire.VersionOf(part.asRead(data))
+
+	if err == nil {
 		run.Data, err = part.toJSON(data)
 	}
+
 	var shown []byte
 	if err == nil {
 		run.Started, run.Ended, run.Due = run.Started.UTC(), run.Ended.UTC(), run.Due.UTC()
 		shown, err = marshal(run)
 	}
+
 	return []Record{r.with(shown, err, stored)}
 }
 
@@ -309,9 +358,12 @@ func (k *Kind) showSignal(run *runJSON, message []byte) error {
 	if run.Signals == nil {
 		run.Signals = map[string]json.RawMessage{}
 	}
-	if run.Signals[signal.name] = nil; err == nil && run.Phase < txn.Completed {
+
+	run.Signals[signal.name] = nil
+	if err == nil && run.Phase < txn.Completed {
 		run.Signals[signal.name], err = k.signal(signal.name).toJSON(signal.bytes)
 	}
+
 	return err
 }
 
@@ -328,6 +380,7 @@ func (run *runJSON) readRound(message []byte) error {
 	if run.Rounds == nil {
 		run.Rounds = map[string]uint64{}
 	}
+
 	run.Rounds[round.name] = round.number
 	return err
 }
@@ -343,6 +396,7 @@ func (c *childrenJSON) read(message []byte) error {
 		case 3:
 			c.Running = append(c.Running, n)
 		}
+
 		return nil
 	})
 }

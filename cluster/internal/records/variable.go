@@ -24,29 +24,38 @@ func (c *Catalog) ShowVariable(id wire.ID, states ...[]byte) []Record {
 	p := c.partOf(id.Kind(), isValue)
 	shown, version, err := p.showVariable(states)
 	if err == nil {
-		if r = p.withVariable(r, shown, version); version < p.Version() {
-			r.Problem = fmt.Sprintf("only a silo converts values, so all are shown in version %d: export from a cluster that has the variable, or has restored the backup", version)
+		r = p.withVariable(r, shown, version)
+		if version < p.Version() {
+			r.Problem = fmt.Sprintf("only a silo converts values, so all are shown in version %d: "+
+				"export from a cluster that has the variable, or has restored the backup", version)
 		}
+
 		return []Record{r}
 	}
+
 	all := make([]Record, len(states)) // each state is shown by itself, because only the application's type can join them
 	for i, state := range states {
 		all[i] = r.with(nil, err, state)
 	}
+
 	return all
 }
 
 // ShowVariable is that of the catalog, but has a silo convert the values if they need it.
 func (d Reader) ShowVariable(ctx context.Context, id wire.ID, states ...[]byte) ([]Record, error) {
-	all, p := d.Catalog.ShowVariable(id, states...), d.Catalog.partOf(id.Kind(), isValue)
+	all := d.Catalog.ShowVariable(id, states...)
+	p := d.Catalog.partOf(id.Kind(), isValue)
+
 	// A record with both a value and a problem has values of an earlier version. A silo can convert those if its build has
 	// the kind.
 	if len(all) == 0 || all[0].Value == nil || all[0].Problem == "" || !d.Catalog.kinds[id.Kind()].running {
 		return all, nil
 	}
+
 	reply, err := d.show(ctx, Show{Kind: id.Kind(), Version: p.Version(), States: states})
 	all[0] = p.withVariable(all[0], reply.Shown, p.Version())
 	all[0].Problem = reply.Problem
+
 	return all, err
 }
 
@@ -58,25 +67,30 @@ func (p *Part) showVariable(states [][]byte) (shown []byte, version uint32, err 
 	if p == nil {
 		return nil, 0, errNoSchema
 	}
+
 	oldest := p.Version()
 	noting := &wire.VariableValues{Recode: func(stored []byte) ([]byte, error) {
 		oldest = min(oldest, wire.VersionOf(stored))
 		return stored, nil
 	}}
+
 	for version != oldest {
 		version = oldest
 		shown, err = front.Show(p.types[version].Through(noting), states...)
 	}
+
 	return shown, version, err
 }
 
 func (p *Part) withVariable(r Record, shown []byte, version uint32) Record {
-	if r.Value = shown; p.isCorrectable() {
+	r.Value = shown
+	if p.isCorrectable() {
 		r.Tag = variableTag(shown)
 	}
 	if r.Tag != "" || p.Version() > 1 {
 		r.Version = version
 	}
+
 	return r
 }
 
@@ -109,26 +123,35 @@ func readContents(given, own *transcode.Type, json []byte) (c contents, err erro
 		}
 		return c, err
 	}
+
 	n := 0
 	err = transcode.Elements(json, func(element []byte) (err error) {
 		path, value := fmt.Sprintf("value[%d]", n), ""
-		if n++; given.Lattice == "Map" {
+		n++
+		if given.Lattice == "Map" {
 			var ofValue []byte
-			if element, ofValue, err = splitEntry(path, element); err != nil {
+			element, ofValue, err = splitEntry(path, element)
+			if err != nil {
 				return err
 			}
-			if value, err = c.rewrite(given.Of[1], own.Of[1], path+".value", ofValue); err != nil {
+
+			value, err = c.rewrite(given.Of[1], own.Of[1], path+".value", ofValue)
+			if err != nil {
 				return err
 			}
+
 			path += ".key"
 		}
+
 		key, err := c.rewrite(given.Of[0], own.Of[0], path, element)
 		if _, twice := c.of[key]; twice && given.Lattice == "Map" {
 			return fmt.Errorf("%s: %.100s is there twice", path, key)
 		}
+
 		c.of[key] = value
 		return err
 	})
+
 	return c, err
 }
 
@@ -138,6 +161,7 @@ func (c *contents) rewrite(given, own *transcode.Type, path string, json []byte)
 	if err != nil {
 		return "", err
 	}
+
 	c.lacks = cmp.Or(c.lacks, lacks(given, json))
 	shown, err := own.ToJSON(nil, encoded)
 	return string(shown), err
@@ -146,16 +170,19 @@ func (c *contents) rewrite(given, own *transcode.Type, path string, json []byte)
 func splitEntry(path string, json []byte) (key, value []byte, err error) {
 	members := 0
 	err = transcode.Members(json, func(name string, member []byte) error {
-		if members++; name == "key" {
+		members++
+		if name == "key" {
 			key = member
 		} else if name == "value" {
 			value = member
 		}
+
 		return nil
 	})
 	if err != nil || members != 2 || key == nil || value == nil {
 		return nil, nil, fmt.Errorf(`%s: an entry of a map is {"key": …, "value": …}`, path)
 	}
+
 	return key, value, nil
 }
 
@@ -171,11 +198,13 @@ func (c contents) difference(lattice string, to contents) (all []change, _ error
 		key := slices.Collect(maps.Keys(to.of))[0]
 		return []change{{key: cmp.Or(key, to.of[key])}}, nil
 	}
+
 	for _, key := range slices.Sorted(maps.Keys(to.of)) {
 		if value, held := c.of[key]; !held || value != to.of[key] {
 			all = append(all, change{key: key, value: to.of[key]})
 		}
 	}
+
 	for _, key := range slices.Sorted(maps.Keys(c.of)) {
 		if _, stays := to.of[key]; stays {
 			continue
@@ -183,8 +212,10 @@ func (c contents) difference(lattice string, to contents) (all []change, _ error
 		if lattice == "GSet" {
 			return nil, fmt.Errorf("the set only grows, and the JSON lacks its element %.100s", key)
 		}
+
 		all = append(all, change{key: key, removes: true})
 	}
+
 	return all, nil
 }
 

@@ -13,7 +13,8 @@ import (
 // The directory of logins relies on this: a region that has a deletion knows whether it lacks the writes before it.
 func TestDeletionsFromATransferArePassedOnWithItsVector(t *testing.T) {
 	w := calmWorld(t, 30_000)
-	w.sender, w.readEvery = Sender{}, 0
+	w.sender = Sender{}
+	w.readEvery = 0
 	eu, us, asia := w.three()
 	w.requireRest()
 

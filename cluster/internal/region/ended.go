@@ -38,6 +38,7 @@ func marked(other commit.LinkedRegion, mark uint64) (all []crdt.Actor) {
 			all = append(all, s.Origin)
 		}
 	}
+
 	return all
 }
 
@@ -48,9 +49,11 @@ func (rec Record) reportEnded(r *commit.Region, batch *commit.Import) {
 	for _, o := range r.Origins {
 		ended = append(ended, o.ID)
 	}
+
 	for _, other := range r.Others {
 		ended = append(ended, marked(other, markEnded)...)
 	}
+
 	ended = slices.DeleteFunc(ended, func(origin crdt.Actor) bool { return slices.Contains(sources, origin) })
 	slices.Sort(ended)
 	ended = slices.Compact(ended)
@@ -58,10 +61,12 @@ func (rec Record) reportEnded(r *commit.Region, batch *commit.Import) {
 	if len(ended) == 0 || room <= 0 || !r.Serves() {
 		return
 	}
+
 	batch.Has, batch.Purged = r.Has(), slices.Clone(r.Purged)
 	for _, origin := range sources {
 		batch.Purged = append(batch.Purged, commit.Serial{Origin: origin, Era: markSource})
 	}
+
 	for _, origin := range ended[:min(room, len(ended))] {
 		batch.Purged = append(batch.Purged, commit.Serial{Origin: origin, Era: markEnded})
 	}
@@ -73,7 +78,9 @@ func NeverGets(r *commit.Region, wanted commit.Vector) bool {
 	if !r.Serves() || has.Covers(wanted) {
 		return false
 	}
-	sources, others := sourcesOf(r), linked(r)
+
+	sources := sourcesOf(r)
+	others := linked(r)
 	isUnknown := func(origin crdt.Actor) bool { return !slices.Contains(sources, origin) }
 	return slices.ContainsFunc(wanted, func(s commit.Serial) bool {
 		maySend := func(other commit.LinkedRegion) bool {

@@ -71,28 +71,37 @@ func (rec Record) Awaited(r *commit.Region) (names []string) {
 			}
 		}
 	}
+
 	return names
 }
 
 // review returns nil once the region has caught up, or has no other region left.
 func (j *Joining) review(f *Facts) *Joining {
 	next := *j
-	next.Answers, next.Era = nil, f.Era
-	others, waits := linked(&f.Region), false
+	next.Answers = nil
+	next.Era = f.Era
+	others := linked(&f.Region)
+	waits := false
 	for _, other := range others {
-		l, a := f.link(other.ID.Name), Answer{Region: other.ID.Name}
+		l := f.link(other.ID.Name)
+		a := Answer{Region: other.ID.Name}
 		if i := slices.IndexFunc(j.Answers, func(a Answer) bool { return a.Region == other.ID.Name }); i >= 0 {
 			a = j.Answers[i]
 		} else if !l.Answered {
 			waits = waits || l.Silence < AnswerTime
 			continue
 		}
+
 		if l.Heard && !a.Told {
-			a.Told, a.Has = true, l.Has
+			a.Told = true
+			a.Has = l.Has
 		}
+
 		a.Arrived = a.Arrived || a.Told && hasArrived(a.Has, l, f.Region.Has())
-		next.Answers, waits = append(next.Answers, a), waits || !a.Arrived
+		next.Answers = append(next.Answers, a)
+		waits = waits || !a.Arrived
 	}
+
 	switch {
 	case waits:
 	case len(next.Answers) > 0 || len(others) == 0:
@@ -100,6 +109,7 @@ func (j *Joining) review(f *Facts) *Joining {
 	default:
 		next.Serves = true
 	}
+
 	return &next
 }
 

@@ -78,14 +78,17 @@ func (l *link) advance() {
 	if l.pause == nil {
 		l.workedAt = m.now
 	}
+
 	// breaks counts only while this link's transfer stands still. Status.Stuck goes by it.
 	if stage := &m.region.Stage; stage.Sender != l.name || stage.Whole || stage.Transfer.Done != l.brokeAt {
 		l.breaks, l.brokeAt = 0, stage.Transfer.Done
 	}
+
 	patience := silence
 	if l.states {
 		patience = statesSilence
 	}
+
 	patience += TimeFor(l.coming)
 	if l.reading && m.now-l.readAt >= patience {
 		l.stop(commit.LinkUnreachable.Errorf("region %q has sent nothing for %v", l.name, patience))
@@ -99,8 +102,10 @@ func (l *link) advance() {
 	if l.isIdle() && m.now >= l.openAt && m.region.Serves() {
 		l.open()
 	}
+
 	if l.stream != 0 && !l.reading && l.queued < 2*proposalBytes {
-		l.reading, l.readAt = true, m.now
+		l.reading = true
+		l.readAt = m.now
 		m.out = append(m.out, Read{l.stream})
 	}
 }
@@ -109,11 +114,13 @@ func (l *link) open() {
 	m := l.links
 	l.states = (l.needsStates || l.wantsRepair()) && m.mayGetStates(l)
 	l.repair.asked = l.states && l.wantsRepair()
-	l.stream, l.brought = m.newID(), false
+	l.stream = m.newID()
+	l.brought = false
 	r := request{from: m.region.ID, to: l.name, has: m.region.Has()}
 	if l.states {
 		r.stream = l.stream
 	}
+
 	// A repair cannot continue an ordinary transfer, whose pieces lack its mark.
 	if stage := &m.region.Stage; l.states && stage.Sender == l.name && (!l.repair.asked || isRepair(stage.Transfer.Start)) {
 		r.staged = stage.Transfer
@@ -121,6 +128,7 @@ func (l *link) open() {
 	if l.repair.asked {
 		r.has, l.repair.began = commit.Vector{missingEntry}, r.staged.Done
 	}
+
 	m.out = append(m.out, Open{l.stream, l.name, r.body(nil)})
 }
 
@@ -129,7 +137,11 @@ func (l *link) close() {
 	if l.stream != 0 {
 		l.links.out = append(l.links.out, Close{l.stream})
 	}
-	l.stream, l.reading, l.coming, l.proves = 0, false, 0, false
+
+	l.stream = 0
+	l.reading = false
+	l.coming = 0
+	l.proves = false
 }
 
 // stop closes the stream for a reason, and sets the time of the next.
@@ -144,6 +156,7 @@ func (l *link) stop(why *commit.LinkError) {
 	default:
 		l.answered = true
 	}
+
 	l.pause, l.openAt = why, l.links.now+wait/2+time.Duration(l.links.config.Rand.Int64N(int64(wait)))
 }
 
@@ -152,6 +165,7 @@ func (l *link) closed(err error) {
 		faults.Probe("regions/transfer-interrupted")
 		l.breaks++
 	}
+
 	if refusal, ok := errors.AsType[*commit.LinkError](err); ok {
 		l.stop(refusal)
 	} else if err == nil {
@@ -163,7 +177,9 @@ func (l *link) closed(err error) {
 
 func (l *link) receive(b []byte) {
 	f, err := readFrame(b)
-	l.reading, l.coming = false, f.announces
+	l.reading = false
+	l.coming = f.announces
+
 	switch {
 	case err != nil:
 		l.stop(commit.LinkInvalid.Errorf("a frame of region %q cannot be read: %v. Run the same release in all regions", l.name, err))
@@ -178,7 +194,9 @@ func (l *link) receive(b []byte) {
 	case f.batch.From.Name != l.name:
 		l.stop(commit.LinkStranger.Errorf("the address of region %q leads to region %q. Correct the address", l.name, f.batch.From.Name))
 	default:
-		l.answered, l.heard, l.brought = true, true, true
+		l.answered = true
+		l.heard = true
+		l.brought = true
 		l.lag.hear(l.links.now, f.batch.Has)
 		l.enqueue(f, len(b))
 	}
@@ -186,25 +204,33 @@ func (l *link) receive(b []byte) {
 
 // enqueue takes a frame of the right region.
 func (l *link) enqueue(f frame, size int) {
-	lacks, cost := l.truncateAtLack(&f.batch), 0
+	lacks := l.truncateAtLack(&f.batch)
+	cost := 0
 	for _, e := range f.batch.Entries {
 		cost += commit.CostOf(e.Changes...)
 	}
+
 	if l.repair.asked {
 		l.takeRepair(&f.batch)
 	}
+
 	size = max(size, cost)
-	l.queue, l.queued = append(l.queue, queued{f.batch, size}), l.queued+size
+	l.queue = append(l.queue, queued{f.batch, size})
+	l.queued = l.queued + size
+
 	switch {
 	case lacks != nil:
 		l.stop(lacks)
 	case f.refusal != nil:
 		// The sender's log is trimmed. States are needed if that was so at the last try too, and no fewer entries are
 		// missing.
-		l.needsStates, l.missing = l.missing != 0 && f.missing >= l.missing, f.missing
+		l.needsStates = l.missing != 0 && f.missing >= l.missing
+		l.missing = f.missing
 		l.stop(f.refusal)
 	case f.batch.Piece == nil: // the sender's log serves this region, so no states are needed
-		l.states, l.needsStates, l.missing = false, false, 0
+		l.states = false
+		l.needsStates = false
+		l.missing = 0
 	case f.batch.Piece.Last:
 		l.close()
 	}
@@ -215,20 +241,25 @@ func (l *link) truncateAtLack(batch *commit.Import) *commit.LinkError {
 	if batch.Piece != nil {
 		err := l.check(batch.Piece.Changes)
 		if err != nil {
-			batch.Piece, batch.After = nil, nil
+			batch.Piece = nil
+			batch.After = nil
 		}
+
 		return err
 	}
+
 	has := l.links.region.Has()
 	for i, e := range batch.Entries {
 		if e.Number <= has.Of(e.Origin) {
 			continue
 		}
+
 		if err := l.check(e.Changes); err != nil {
 			batch.Entries = batch.Entries[:i]
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -238,11 +269,14 @@ func (l *link) check(changes []commit.GlobalChange) *commit.LinkError {
 		if c.IsDeletion() || m.isGone(c.Variable) {
 			continue
 		}
+
 		if err := m.config.Check(c.Variable, c.Delta); err != nil {
-			return commit.LinkLacks.Errorf("region %q cannot keep a change of variable %.100q: %v. Give all its silos the build of region %q, or drop the variable",
+			return commit.LinkLacks.Errorf("region %q cannot keep a change of variable %.100q: %v. "+
+				"Give all its silos the build of region %q, or drop the variable",
 				m.region.ID.Name, c.Variable.Kind(), err, l.name)
 		}
 	}
+
 	return nil
 }
 
@@ -255,17 +289,23 @@ func (l *link) propose() {
 		if !l.links.repair.Doubtful[l.name].Covers(l.doubtful(f.Import)) { // It waits until the record has them.
 			break
 		}
+
 		l.queued -= f.size
 		if batch := l.withoutKnown(f.Import); l.hasNews(batch) {
-			commands, size = append(commands, batch), size+f.size
+			commands = append(commands, batch)
+			size = size + f.size
+
 			// A frame of a closed stream does not show that the link works. Nor does piece 0, which only says where a
 			// transfer begins.
 			l.proves = l.stream != 0 && (batch.Piece == nil || batch.Piece.Number > 0)
 			l.repair.proposed = l.links.repair.repairedBy(batch)
 		}
 	}
-	if l.queue = slices.Delete(l.queue, 0, taken); len(commands) > 0 {
-		l.ticket, l.proposedAt = l.links.propose(commands...), l.links.now
+
+	l.queue = slices.Delete(l.queue, 0, taken)
+	if len(commands) > 0 {
+		l.ticket = l.links.propose(commands...)
+		l.proposedAt = l.links.now
 	}
 }
 
@@ -281,6 +321,7 @@ func (l *link) withoutKnown(batch commit.Import) commit.Import {
 		had = append(had, e.Serial)
 		return true
 	})
+
 	// The entries that stay build on those that were taken out.
 	batch.After = batch.After.With(had...)
 	hide := func(changes []commit.GlobalChange) {
@@ -290,12 +331,15 @@ func (l *link) withoutKnown(batch commit.Import) commit.Import {
 			}
 		}
 	}
+
 	for _, e := range batch.Entries {
 		hide(e.Changes)
 	}
+
 	if batch.Piece != nil {
 		hide(batch.Piece.Changes)
 	}
+
 	return batch
 }
 
@@ -312,6 +356,7 @@ func (l *link) hasNews(batch commit.Import) bool {
 	case l.pause != nil && l.stream != 0, slices.ContainsFunc(batch.Dropped, func(kind string) bool { return !m.region.IsDropped(kind) }):
 		return true
 	}
+
 	return m.now-l.proposedAt >= reportEvery && !(slices.Equal(batch.Has, known.Has) && slices.Equal(batch.Purged, known.Purged))
 }
 
@@ -323,13 +368,17 @@ func (l *link) applied(refusal *commit.LinkError) {
 	} else if l.repair.asked && refusal.Cause == commit.LinkTrimmed { // the transfer would begin again
 		l.repair.at = l.links.now + repairPause
 	}
+
 	switch {
 	case refusal != nil:
 		faults.Probe("regions/import-refused")
-		l.queue, l.queued = nil, 0
+		l.queue = nil
+		l.queued = 0
 		l.stop(refusal)
 	case l.states && l.links.region.Stage.Whole:
-		l.needsStates, l.missing, l.pause = false, 0, nil
+		l.needsStates = false
+		l.missing = 0
+		l.pause = nil
 	case l.proves:
 		l.pause = nil
 	}

@@ -115,6 +115,7 @@ func NewLinks(c Config, now time.Duration) *Links { return &Links{config: c, sta
 func (m *Links) Step(now time.Duration, in Input, out []Effect) []Effect {
 	m.now, m.region, m.out = now, m.config.Ledger.Region(), out
 	m.followLedger()
+
 	switch in := in.(type) {
 	case Tick:
 		rec, _ := ReadRecord(m.config.Ledger)
@@ -130,15 +131,19 @@ func (m *Links) Step(now time.Duration, in Input, out []Effect) []Effect {
 	case Applied:
 		m.applied(in)
 	}
+
 	for _, l := range m.all {
 		l.advance()
 	}
+
 	// A Tidy has the ledger do a bounded part of its pending work. Pressed says that some of that is urgent, such as joining
 	// a transfer or bounding the log. The region is not Founded between a restore and the command that sets it up again.
 	if m.tidying == 0 && now >= m.tidyAt && m.region.Founded && (m.region.Pressed() || m.isTimeToTrim(in)) {
 		m.tidying = m.propose(commit.Tidy{})
 	}
-	out, m.out = m.out, nil
+
+	out = m.out
+	m.out = nil
 	return out
 }
 
@@ -157,7 +162,9 @@ func (m *Links) followLedger() {
 		for _, serial := range other.Has {
 			confirmed += serial.Number
 		}
-		l, wanted := m.find(func(l *link) bool { return l.name == other.ID.Name }), m.region.Founded && !other.Removed
+
+		l := m.find(func(l *link) bool { return l.name == other.ID.Name })
+		wanted := m.region.Founded && !other.Removed
 		switch {
 		case l == nil && wanted:
 			m.all = append(m.all, &link{links: m, name: other.ID.Name, workedAt: m.now, lag: newLag(m.now, other.Has)})
@@ -166,11 +173,15 @@ func (m *Links) followLedger() {
 			m.all = slices.DeleteFunc(m.all, func(one *link) bool { return one == l })
 		}
 	}
+
 	if confirmed != m.confirmed {
-		m.confirmed, m.confirmedAt = confirmed, m.now
+		m.confirmed = confirmed
+		m.confirmedAt = m.now
 	}
+
 	if done := m.region.Stage.Transfer.Done; done != m.staged {
-		m.staged, m.stagedAt = done, m.now
+		m.staged = done
+		m.stagedAt = m.now
 	}
 }
 
@@ -184,7 +195,8 @@ func (m *Links) find(is func(*link) bool) *link {
 func (m *Links) applied(a Applied) {
 	refusal := refusalOf(a)
 	if a.Ticket == m.tidying {
-		if m.tidying = 0; refusal != nil {
+		m.tidying = 0
+		if refusal != nil {
 			m.tidyAt = m.now + retryTime
 		}
 	} else if l := m.find(func(l *link) bool { return l.ticket == a.Ticket }); l != nil {
@@ -198,14 +210,17 @@ func refusalOf(a Applied) *commit.LinkError {
 	if a.Err == nil {
 		results, a.Err = commit.DecodeResults(a.Result)
 	}
+
 	if a.Err != nil {
 		return commit.LinkUnreachable.Errorf("the ledger of this region takes no entries: %v", a.Err)
 	}
+
 	for _, r := range results {
 		if refusal := commit.LinkErrorOf(r); refusal != nil {
 			return refusal
 		}
 	}
+
 	return nil
 }
 

@@ -19,12 +19,14 @@ import (
 func calmWorld(t *testing.T, logLimit uint64) *world {
 	t.Parallel()
 	w := newWorld(t, sim.New(1, ocean))
-	w.logLimit, w.readEvery = logLimit, 1
+	w.logLimit = logLimit
+	w.readEvery = 1
 	return w
 }
 
 func (w *world) two() (eu, us *cluster) {
-	eu, us = w.add("eu", "us"), w.add("us", "eu")
+	eu = w.add("eu", "us")
+	us = w.add("us", "eu")
 	w.RunFor(2 * time.Second)
 	return eu, us
 }
@@ -53,17 +55,20 @@ func TestContinuousWritesShowWithinARoundTrip(t *testing.T) {
 	w.readEvery = 0
 	eu, us, _ := w.three()
 	w.RunFor(2 * time.Second)
+
 	var made, took []time.Duration
 	w.onApplied = func(c *cluster) {
 		for c == us && int64(len(took)) < us.counter.Value() {
 			took = append(took, w.Now()-made[len(took)])
 		}
 	}
+
 	for range 300 {
 		made = append(made, w.Now())
 		eu.do(eu.block("x", 1))
 		w.RunFor(3 * ms)
 	}
+
 	w.RunFor(time.Second)
 	slices.Sort(took)
 	require.Len(t, took, 300)
@@ -85,6 +90,7 @@ func TestStatusShowsTheLag(t *testing.T) {
 		require.LessOrEqual(t, s.Silence, heartbeat+TickEvery)
 		require.Equal(t, Status{Region: "eu", Heard: true, Has: s.Has, Answered: true, CaughtUp: true, Silence: s.Silence}, s)
 	}
+
 	works()
 	w.Cut(eu.node, us.node)
 	us.writeSome(3)
@@ -99,6 +105,7 @@ func TestStatusShowsTheLag(t *testing.T) {
 	w.RunFor(time.Minute)
 	require.EqualValues(t, 2, us.status(eu).Behind)
 	require.InDelta(t, 2*time.Minute, us.status(eu).Lag, float64(2*heartbeat))
+
 	us.lacks = ""
 	w.requireRest()
 	w.RunFor(2 * heartbeat)
@@ -115,16 +122,20 @@ func TestAVariableThatABuildLacksPausesTheLink(t *testing.T) {
 			eu.do(eu.block("", -5))
 			eu.writeSome(5)
 			w.RunFor(10 * time.Second)
+
 			for range 20 {
 				w.RunFor(time.Second)
 				us.requirePause(eu, commit.LinkLacks, `"sets": its build is old`)
 			}
+
 			if r := us.leader.Region(); logLimit == 0 {
 				require.EqualValues(t, 2, r.Has()[0].Number, "it has the entries before")
 			}
+
 			us.write("a")
 			w.RunFor(time.Second)
 			require.Contains(t, eu.look().Sets["a"], 5, "the other direction goes on")
+
 			us.lacks = ""
 			w.requireRest()
 		})
@@ -193,6 +204,7 @@ func TestWrongRequestsAndFramesAreRefused(t *testing.T) {
 		require.ErrorContains(t, Serve(Sender{Ledger: eu.leader, Host: &host, Caller: "us"}, b), text)
 		require.ErrorContains(t, host.last.refusal, text)
 	}
+
 	for text, b := range map[string][]byte{
 		`leads to region "asia"`: (&frame{batch: commit.Import{From: asia.leader.Region().ID}}).body(nil),
 		"cannot be read":         {0xff},
@@ -212,11 +224,13 @@ func TestALinkStopsReadingWhileTheLedgerIsSlow(t *testing.T) {
 	batch, _, err := eu.leader.Export(us.leader.Region().ID, nil, 1)
 	require.NoError(t, err)
 	m := NewLinks(us.links.config, 0)
-	stream, frames := m.Step(0, Tick{}, nil)[0].(Open).Stream, 0
+	stream := m.Step(0, Tick{}, nil)[0].(Open).Stream
+	frames := 0
 	for slices.Contains(m.Step(0, Received{stream, (&frame{batch: batch}).body(nil)}, nil), Effect(Read{stream})) {
 		frames++
 		require.Less(t, frames, 20)
 	}
+
 	require.Empty(t, m.Step(time.Hour, Tick{}, nil), "the sender is not the silent one")
 }
 
@@ -240,9 +254,11 @@ func TestARegionThatHasGoneBackIsNoticed(t *testing.T) {
 			eu.requirePause(us, commit.LinkWentBack, `region "eu" has lost writes`)
 			require.Len(t, eu.look().Blocks(), 2+c.writes)
 			require.Len(t, us.look().Blocks(), 6)
+
 			if c.writes > 0 {
 				us.requirePause(eu, commit.LinkWentBack, `region "eu" has lost writes`)
 			}
+
 			after := eu.leader.Region()
 			require.Equal(t, c.writes >= 3, after.Contradicts(before.Has()) != nil)
 		})
@@ -257,9 +273,11 @@ func TestTheWritesOfARemovedRegionArePassedOn(t *testing.T) {
 	asia.writeSome(3)
 	w.RunFor(time.Second)
 	asia.lose()
+
 	for _, c := range []*cluster{eu, us} {
 		c.do(commit.SetOther{Name: "asia", Removed: true})
 	}
+
 	require.Len(t, us.look().Blocks(), 3)
 	require.Empty(t, eu.look().Blocks())
 	w.Heal()
@@ -273,9 +291,12 @@ func TestClustersWithDataAreLinkedLater(t *testing.T) {
 	eu.writeSome(10)
 	us.writeSome(10)
 	require.Zero(t, eu.leader.Region().LogBytes)
-	eu.others, us.others = []string{"us"}, []string{"eu"}
+
+	eu.others = []string{"us"}
+	us.others = []string{"eu"}
 	eu.configure()
 	us.configure()
+
 	waited := map[*cluster]bool{}
 	w.onApplied = func(c *cluster) {
 		if r := c.leader.Region(); !r.Serves() && !waited[c] {
@@ -283,11 +304,13 @@ func TestClustersWithDataAreLinkedLater(t *testing.T) {
 			require.Equal(t, commit.Conflict, c.result(c.block("99", 1, "a")).Code)
 		}
 	}
+
 	for range 40 { // both need the states of the other, and go on writing
 		eu.write("a")
 		us.write("b")
 		w.RunFor(100 * ms)
 	}
+
 	w.requireRest()
 	require.Len(t, waited, 2)
 }
@@ -304,10 +327,12 @@ func TestABrokenTransferGoesOnAndShowsNothing(t *testing.T) {
 		done = us.leader.Region().Stage.Transfer.Done
 		return done != commit.Tag{}
 	}, time.Minute))
+
 	require.True(t, us.status(eu).States)
 	w.Cut(eu.node, us.node)
 	w.RunFor(time.Minute)
 	require.Empty(t, us.look().Blocks())
+
 	us.write("a")
 	require.Len(t, us.look().Blocks(), 1, "the region serves meanwhile")
 
@@ -318,6 +343,7 @@ func TestABrokenTransferGoesOnAndShowsNothing(t *testing.T) {
 			begins = append(begins, batch.Piece.Transfer.Done)
 		}
 	}
+
 	w.Heal()
 	w.requireRest()
 	require.Equal(t, []commit.Tag{done}, begins)
@@ -333,6 +359,7 @@ func TestAnErasureReachesAllRegions(t *testing.T) {
 	asia.write("a", ada.Key())
 	eu.write("a", ada.Key())
 	require.Equal(t, []string{"us", "asia"}, eu.leader.Undeleted(ada))
+
 	eu.erase(ada.Key())
 	eu.do(commit.Purge{Ask: true})
 	w.RunFor(5 * time.Second)
@@ -340,9 +367,11 @@ func TestAnErasureReachesAllRegions(t *testing.T) {
 	require.Equal(t, []string{"asia"}, eu.leader.Undeleted(ada))
 	require.Equal(t, []string{"asia"}, region.Unpurged())
 	require.NotZero(t, region.LogBytes)
+
 	for _, c := range []*cluster{eu, us} {
 		require.NotContains(t, string(written(t, c.leader.Snapshot())), ada.Key())
 	}
+
 	w.Heal()
 	w.requireRest()
 	require.Empty(t, eu.leader.Undeleted(ada))
@@ -364,25 +393,31 @@ func TestADeltaOfAnErasedVariableEntersNoFileAgain(t *testing.T) {
 
 func TestTheLargestBlockPasses(t *testing.T) {
 	w := calmWorld(t, 0)
-	w.sender, w.readEvery = Sender{}, 0
+	w.sender = Sender{}
+	w.readEvery = 0
 	eu, us := w.two()
 	refused := eu.result(eu.block(strings.Repeat("x", commit.MaxGlobalBytes), 1, "a"))
 	require.Equal(t, commit.Invalid, refused.Code)
 	require.Contains(t, refused.Reason, "Split the block")
+
 	for _, set := range setNames[:3] {
 		eu.do(eu.block(strings.Repeat("x", commit.MaxGlobalBytes-300), 1, set))
 	}
+
 	w.RunFor(time.Second)
 	require.EqualValues(t, 3, us.counter.Value())
 }
 
 func TestTheLargestBlockPassesASlowLink(t *testing.T) {
 	w := calmWorld(t, 0)
-	w.sender, w.readEvery, w.bandwidth = Sender{}, 0, 50<<10
+	w.sender = Sender{}
+	w.readEvery = 0
+	w.bandwidth = 50 << 10
 	eu, us := w.two()
 	eu.do(eu.block(strings.Repeat("x", commit.MaxGlobalBytes-300), 1, "a"))
 	w.RunFor(45 * time.Second)
 	require.EqualValues(t, 1, us.counter.Value())
+
 	w.Cut(eu.node, us.node)
 	w.RunFor(silence + TickEvery)
 	us.requirePause(eu, commit.LinkUnreachable, "has sent nothing for 5s")
@@ -398,6 +433,7 @@ func TestASenderThatIsBehindItsLogGoesOn(t *testing.T) {
 	w.RunFor(100 * ms)
 	us.write("a")
 	require.False(t, w.RunUntil(func() bool { return us.status(eu).Pause != nil }, 3*time.Second), "%v", us.status(eu).Pause)
+
 	w.requireRest()
 }
 
@@ -408,11 +444,13 @@ func TestAPausedTransferStaysLevel(t *testing.T) {
 	eu.writeSome(6)
 	page, err := eu.leader.GlobalVariables(commit.Tag{}, 2*w.sender.Page)
 	require.NoError(t, err)
+
 	us.lacks = page.Alive[len(page.Alive)-1].String()
 	w.RunFor(10 * time.Minute)
 	us.requirePause(eu, commit.LinkLacks, "its build is old")
 	region := us.leader.Region()
 	require.InDelta(t, 2.5, region.Stage.Pieces(), 0.5, "the first page, and perhaps the start of the second")
+
 	us.lacks = ""
 	w.requireRest()
 }
@@ -421,16 +459,20 @@ func TestOneEntryDeletesFewVariables(t *testing.T) {
 	for name, logLimit := range map[string]uint64{"in the log": 0, "in states": 600} {
 		t.Run(name, func(t *testing.T) {
 			w := calmWorld(t, logLimit)
-			w.sender, w.readEvery = Sender{}, 0
+			w.sender = Sender{}
+			w.readEvery = 0
+
 			eu, us := w.two()
 			for i := range 1000 {
 				eu.do(commit.Erase{Grain: setID(strconv.Itoa(i)), Variable: true})
 			}
+
 			before := 0
 			w.onApplied = func(*cluster) {
 				require.LessOrEqual(t, len(us.deleted)-before, 64)
 				before = len(us.deleted)
 			}
+
 			w.requireRest()
 			require.Len(t, us.deleted, 1000)
 		})
@@ -441,15 +483,18 @@ func TestDroppingAFamilyEndsThePausesOnIt(t *testing.T) {
 	for name, logLimit := range map[string]uint64{"in the log": 0, "in states": 600} {
 		t.Run(name, func(t *testing.T) {
 			w := calmWorld(t, logLimit)
-			eu, us := w.add("eu", "us", "asia"), w.add("us", "eu", "asia")
+			eu := w.add("eu", "us", "asia")
+			us := w.add("us", "eu", "asia")
 			w.declared = []string{"sets", "total"}
 			asia := w.add("asia", "eu", "us") // it has never had the family
 			us.lacks, asia.lacks = notes.Kind(), notes.Kind()
+
 			for range 5 {
 				eu.writeWith(func(_ int, d *commit.Decision) {
 					d.Ops = append(d.Ops, setOp(notes, crdt.SetOp[string]{Add: []string{"note"}}, 0))
 				}, "a")
 			}
+
 			w.RunFor(time.Minute)
 			require.Empty(t, slices.Concat(us.look().Blocks(), asia.look().Blocks()))
 			require.NotNil(t, eu.sets[notes.Key()], "a build deletes nothing")
@@ -472,20 +517,25 @@ func TestADropReachesAnIdleRegion(t *testing.T) {
 
 func TestCatchingUpCostsInProportion(t *testing.T) {
 	t.Parallel()
+
 	cost := func(writes int) (bytes, entries int) {
 		w := newWorld(t, sim.New(1, ocean))
 		w.sender = Sender{FrameBytes: 8 << 10}
 		eu, us := w.two()
 		w.Cut(eu.node, us.node)
+
 		for range writes {
 			eu.do(eu.block("", 1))
 		}
+
 		w.RunFor(10 * time.Second)
 		before := len(us.log)
 		w.Heal()
 		require.True(t, w.RunUntil(func() bool { return us.counter.Value() == int64(writes) }, time.Minute))
+
 		return len(slices.Concat(us.log[before:]...)), len(us.log) - before
 	}
+
 	bytes, entries := cost(1000)
 	moreBytes, moreEntries := cost(10_000)
 	t.Logf("proposed for 1,000 and 10,000 writes: %d and %d bytes in %d and %d entries", bytes, moreBytes, entries, moreEntries)
@@ -498,13 +548,16 @@ func TestTheLogOfALongCutIsTrimmedAtTicks(t *testing.T) {
 	w.readEvery = 0
 	eu, us := w.two()
 	w.Cut(eu.node, us.node)
+
 	for range 10_000 {
 		eu.do(eu.block("", 1))
 	}
+
 	w.RunFor(10 * time.Second)
 	whole := eu.leader.Region().LogBytes
 	w.Heal()
 	require.True(t, w.RunUntil(func() bool { return eu.leader.Region().LogBytes < whole }, time.Minute))
+
 	w.RunFor(TickEvery)
 	require.NotZero(t, eu.leader.Region().LogBytes, "blocks have the ledger meanwhile")
 	w.RunFor(3 * time.Second)

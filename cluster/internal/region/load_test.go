@@ -30,8 +30,11 @@ func setOp(id wire.ID, op crdt.SetOp[string], at uint64) commit.Operation {
 
 // writeLate prepares a block now, and commits it when other entries may have come.
 func (c *cluster) writeLate(sets ...string) {
-	random, at, blocks := c.Rand(), c.leader.Pos(), len(c.history.Blocks)
-	older, newer := random.IntN(blocks+1), blocks-1-random.IntN(3)
+	random := c.Rand()
+	at := c.leader.Pos()
+	blocks := len(c.history.Blocks)
+	older := random.IntN(blocks + 1)
+	newer := blocks - 1 - random.IntN(3)
 	change := c.sets[basket.Key()].Prepare(crdt.SetOp[string]{Remove: []string{strconv.Itoa(older), strconv.Itoa(newer)}})
 	assign := c.latest.Prepare(crdt.RegisterOp[string]{}, int64(c.Now()+time.Duration(c.node)*time.Second)) // the clocks differ
 	version, _, _ := c.leader.Get(wallet)
@@ -39,7 +42,9 @@ func (c *cluster) writeLate(sets ...string) {
 		c.writeWith(func(number int, d *commit.Decision) {
 			c.removals[number] = slices.DeleteFunc(c.numbersIn(basket.Key()), func(n int) bool { return n != older && n != newer })
 			assign.Value = strconv.Itoa(number)
-			change.Add, d.Late = []string{assign.Value}, true
+			change.Add = []string{assign.Value}
+			d.Late = true
+
 			d.Ops = append(d.Ops, setOp(basket, change, 0), commit.Operation{Variable: latest, Op: crdt.AppendRegisterOp(nil, assign, words)})
 			switch random.IntN(5) {
 			case 0:
@@ -52,6 +57,7 @@ func (c *cluster) writeLate(sets ...string) {
 			case 3:
 				d.Ops = append(d.Ops, setOp(untouched, crdt.SetOp[string]{Remove: change.Add}, 0))
 			}
+
 			for i := range d.Ops {
 				d.Ops[i].At = at
 			}
@@ -64,6 +70,7 @@ func (c *cluster) checkLateWrites(r causal.Read) error {
 	if len(c.removals) == 0 {
 		return nil
 	}
+
 	blocks := r.Blocks()
 	want := slices.Clone(blocks)
 	value, set := c.latest.Get()
@@ -71,20 +78,25 @@ func (c *cluster) checkLateWrites(r causal.Read) error {
 	if set != (len(blocks) > 0) || set && !slices.Contains(blocks, last) {
 		return fmt.Errorf("%s: the register is %q beside the blocks %v", c.name, value, blocks)
 	}
+
 	for _, n := range blocks {
 		if slices.Contains(c.history.Blocks[n].Causes, last) {
 			return fmt.Errorf("%s: the register has block %d, which block %d has replaced", c.name, last, n)
 		}
+
 		for _, removed := range c.removals[n] {
 			if i, has := slices.BinarySearch(want, removed); has {
 				want = slices.Delete(want, i, i+1)
 			}
 		}
 	}
+
 	got := c.numbersIn(basket.Key())
-	if slices.Sort(got); !slices.Equal(got, want) {
+	slices.Sort(got)
+	if !slices.Equal(got, want) {
 		return fmt.Errorf("%s: the basket has %v, and the blocks have left %v", c.name, got, want)
 	}
+
 	return nil
 }
 
@@ -97,5 +109,6 @@ func (c *cluster) checkRemains(snapshot []byte) error {
 			return fmt.Errorf("%s still has %v", c.name, id)
 		}
 	}
+
 	return nil
 }

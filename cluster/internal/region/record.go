@@ -62,15 +62,19 @@ func (rec Record) Review(f Facts) Record {
 	if !f.Region.Serves() || len(f.Region.Others) == 0 {
 		return rec
 	}
-	if rec.Joining = rec.joining(&f.Region); rec.Joining != nil {
+
+	rec.Joining = rec.joining(&f.Region)
+	if rec.Joining != nil {
 		rec.Joining = rec.Joining.review(&f)
 	}
+
 	rec.Repair = rec.Repair.review(&f)
 	for _, other := range linked(&f.Region) {
 		if origin := other.ID.Origin(); other.ID.Cluster != "" && !slices.Contains(rec.Met, origin) {
 			rec.Met = slices.Concat(rec.Met[max(0, len(rec.Met)+1-commit.MaxOrigins):], []crdt.Actor{origin})
 		}
 	}
+
 	return rec
 }
 

@@ -42,16 +42,20 @@ func (c *cluster) waits() bool {
 
 // review is the host of Record.Review. It also checks when the region begins to serve, and what it gives up.
 func (c *cluster) review() {
-	r, rec := c.leader.Region(), c.record()
+	r := c.leader.Region()
+	rec := c.record()
 	f := Facts{Links: c.links.Status(), Stores: []string{strconv.Itoa(c.stores)}, HandedOver: func(string) bool { return false }, Replicas: 1, Region: r}
 	f.Keepers = f.Stores
+
 	if c.bendFacts != nil {
 		c.bendFacts(&f)
 	}
+
 	next := rec.Review(f)
 	if !bytes.Equal(next.Encode(), rec.Encode()) {
 		c.writeRecord(next)
 	}
+
 	for _, other := range linked(&r) {
 		// What arrived before a restart is not in told, and may have been less.
 		isFirst := !slices.ContainsFunc(c.restartedAfter, func(a Answer) bool { return a.Region == other.ID.Name && a.Told })
@@ -59,11 +63,13 @@ func (c *cluster) review() {
 			c.wrong = cmp.Or(c.wrong, fmt.Errorf("%w: %s has %v", errTooEarly, c.name, r.Has()))
 		}
 	}
+
 	for _, s := range c.givenUp {
 		if r.Has().Of(s.Origin) >= s.Number {
 			c.wrong = cmp.Or(c.wrong, fmt.Errorf("%w: %v in %s", errGivenUp, s, c.name))
 		}
 	}
+
 	for _, s := range c.nextEntries() {
 		if NeverGets(&r, commit.Vector{s}) {
 			c.givenUp = c.givenUp.With(s)
@@ -76,13 +82,16 @@ func (c *cluster) noteTold(b []byte) {
 	if err != nil || f.batch.From.Name == "" {
 		return
 	}
+
 	told, known := c.told[f.batch.From.Name]
 	if !known {
 		told = slices.Clone(f.batch.Has)
 	}
+
 	for i, s := range told {
 		told[i].Number = min(s.Number, f.batch.Has.Of(s.Origin))
 	}
+
 	c.told[f.batch.From.Name] = told
 }
 
@@ -118,6 +127,7 @@ func (w *world) checkEndedOrigins() error {
 			}
 		}
 	}
+
 	return w.wrong
 }
 
@@ -131,6 +141,7 @@ func (c *cluster) loseStore(sets ...string) {
 
 func TestTheRecordKeepsItsEncoding(t *testing.T) {
 	t.Parallel()
+
 	v := commit.Vector{{Origin: 7, Number: 8, Era: 9}}
 	rec := Record{
 		Joining: &Joining{Cluster: "c", WasRunning: true, Serves: true, Answers: []Answer{{Region: "us", Told: true, Has: v, Arrived: true}}, Era: 1},
@@ -183,6 +194,7 @@ func TestARefusedRegionWaitsThroughSilenceAndRestarts(t *testing.T) {
 			us.replace(us.copyDisk(false), us.id)
 			w.RunFor(time.Minute)
 			require.True(t, us.waits())
+
 			w.Heal()
 			end(eu, us)
 			require.True(t, w.RunUntil(func() bool { return !us.waits() }, time.Minute))
@@ -199,6 +211,7 @@ func TestWritesThatTheirRegionHasLostAreNotAwaited(t *testing.T) {
 	eu.writeSome(3)
 	w.RunFor(time.Minute)
 	require.True(t, us.waits())
+
 	eu.replace(backup, "eu-2")
 	require.True(t, w.RunUntil(func() bool { return !us.waits() && !eu.waits() }, time.Minute))
 }
@@ -212,10 +225,12 @@ func TestTwoRestoredRegionsServeEachOther(t *testing.T) {
 	eu.replace(eu.copyDisk(true), "eu-2")
 	us.replace(us.copyDisk(true), "us-2")
 	w.Heal()
+
 	for _, c := range w.all {
 		require.True(t, w.RunUntil(func() bool { return !c.waits() }, time.Minute))
 		require.Len(t, c.look().Blocks(), 40)
 	}
+
 	w.requireRest()
 }
 
@@ -229,6 +244,7 @@ func TestAnEntryIsNotLostWhileItsClusterStillServesAnotherRegion(t *testing.T) {
 	eu.replace(eu.copyDisk(true), "eu-2")
 	w.RunFor(time.Minute)
 	require.False(t, us.neverGets(next), "asia would still take it from the old cluster")
+
 	w.Heal()
 	w.RunFor(time.Minute)
 	require.True(t, us.neverGets(next))
@@ -264,6 +280,7 @@ func TestAClusterThatHasSentNothingEndsToo(t *testing.T) {
 	eu.do(commit.SetOther{Name: "us", Removed: true})
 	eu.do(commit.SetOther{Name: "us"})
 	w.RunFor(time.Minute)
+
 	for _, c := range w.all {
 		require.True(t, c.neverGets(c.nextEntry("us-1")))
 	}
@@ -277,6 +294,7 @@ func TestLostDataIsFetchedUnderFaults(t *testing.T) {
 		w.doubt = 0.03
 		victim, _, _ := w.three()
 		w.RunFor(time.Second)
+
 		sometime := func(c *cluster, f func()) {
 			w.After(time.Duration(w.Rand().Int64N(int64(stormTime))), func() {
 				if c.isUp() {
@@ -284,22 +302,27 @@ func TestLostDataIsFetchedUnderFaults(t *testing.T) {
 				}
 			})
 		}
+
 		for _, c := range w.all {
 			for range 25 {
 				sometime(c, func() { c.writeSome(3) })
 			}
 		}
+
 		for range 3 {
 			sometime(victim, func() { victim.loseStore(setNames[w.Rand().IntN(len(setNames))]) })
 		}
+
 		w.Disturb(stormTime, sim.Faults{Partition: 3 * time.Second, OneWay: 2 * time.Second, Crash: 4 * time.Second, Lasting: 1500 * ms})
 		w.RunFor(stormTime)
 		w.Calm()
 		w.doubt = 0
 		w.RunFor(time.Second)
+
 		for end := w.Now() + 5*repairPause; w.Now() < end && len(victim.record().Repair.From) > 0; { // it may pause more than once
 			w.RunFor(time.Second)
 		}
+
 		w.requireRest()
 	})
 }
@@ -311,11 +334,13 @@ func TestEntriesOfAThirdRegionDoNotEndARepair(t *testing.T) {
 	eu.writeSome(10)
 	w.requireRest()
 	eu.loseStore("a")
+
 	for range 100 {
 		us.write("b")
 		asia.write("b")
 		w.RunFor(50 * ms)
 	}
+
 	require.Empty(t, eu.record().Repair.From)
 	w.requireRest()
 }
@@ -367,14 +392,17 @@ func TestARegionThatLacksDataSendsNoStates(t *testing.T) {
 	eu.writeSome(10)
 	w.requireRest()
 	asia := w.add("asia", "eu", "us")
+
 	for _, c := range []*cluster{eu, us} {
 		c.others = append(c.others, "asia")
 		c.configure()
 	}
+
 	w.Partition([]machine.NodeID{us.node})
 	eu.loseStore("a")
 	w.RunFor(time.Minute)
 	require.Empty(t, asia.look().Blocks())
+
 	w.Heal()
 	w.requireRest()
 }
@@ -392,6 +420,7 @@ func TestARepairThatFailsDoesNotStopEntries(t *testing.T) {
 	w.RunFor(time.Second)
 	require.Contains(t, us.look().Sets["b"], 10)
 	require.Equal(t, []string{"eu"}, us.record().Repair.From)
+
 	us.lacks = ""
 	w.requireRest()
 }
@@ -402,11 +431,13 @@ func TestARepairThatIsRefusedDoesNotStopEntries(t *testing.T) {
 	eu, us := w.two()
 	eu.writeSome(10)
 	w.requireRest()
+
 	w.bendFacts = func(f *Facts) {
 		if f.Region.ID.Name == "eu" { // its store is down
 			f.Keepers = nil
 		}
 	}
+
 	w.RunFor(time.Second)
 	us.loseStore("a")
 	w.RunFor(20 * time.Second)
@@ -414,22 +445,26 @@ func TestARepairThatIsRefusedDoesNotStopEntries(t *testing.T) {
 	w.RunFor(time.Second)
 	require.Contains(t, us.look().Sets["b"], 10)
 	require.Equal(t, []string{"eu"}, us.record().Repair.From)
+
 	w.bendFacts = nil
 	w.requireRest()
 }
 
 func TestAnEarlierReleaseRepairsOnceItsLogIsTrimmed(t *testing.T) {
 	w := calmWorld(t, 0)
-	w.readEvery, w.ignoresRepairs = 0, true
+	w.readEvery = 0
+	w.ignoresRepairs = true
 	eu, us := w.two()
 	eu.writeSome(10)
 	w.requireRest()
 	eu.loseStore("a")
 	w.RunFor(10 * time.Second)
 	require.Equal(t, []string{"us"}, eu.record().Repair.From)
+
 	us.write("b")
 	w.RunFor(time.Second)
 	require.Contains(t, eu.look().Sets["b"], 10)
+
 	w.requireRest()
 }
 
@@ -439,14 +474,17 @@ func TestATransferBeginsAgainIfItsSenderLosesData(t *testing.T) {
 	eu, us, asia := w.three()
 	w.RunFor(2 * time.Second)
 	w.Partition([]machine.NodeID{asia.node})
+
 	for range 20 {
 		eu.writeSome(1)
 		w.RunFor(time.Second)
 	}
+
 	w.Heal()
 	w.Cut(us.node, asia.node)
 	w.bandwidth = 2000
 	require.True(t, w.RunUntil(func() bool { return asia.leader.Region().Stage.Sender == "eu" }, time.Minute))
+
 	eu.loseStore(setNames...)
 	w.RunFor(time.Minute)
 	w.Heal()
@@ -457,6 +495,7 @@ func TestARepairBeginsWhenTheLastCopyMayBeGone(t *testing.T) {
 	w := calmWorld(t, 0)
 	eu, _ := w.two()
 	eu.writeSome(1)
+
 	var p Repair
 	for _, step := range []struct {
 		stores []string
@@ -484,15 +523,18 @@ func TestWhatTheStatesOfASenderLackIsFetchedFromAThirdRegion(t *testing.T) {
 	eu, us, asia := w.three()
 	w.RunFor(2 * time.Second)
 	w.Partition([]machine.NodeID{asia.node})
+
 	for range 40 {
 		us.write("a")
 		w.RunFor(500 * ms)
 	}
+
 	w.Partition([]machine.NodeID{eu.node}, []machine.NodeID{us.node}, []machine.NodeID{asia.node})
 	for range 40 {
 		eu.write("b")
 		w.RunFor(500 * ms)
 	}
+
 	eu.loseStore("a")
 	w.RunFor(time.Second)
 	w.Partition([]machine.NodeID{us.node})
@@ -506,15 +548,18 @@ func TestWhatTheStatesOfASenderLackIsFetchedFromAThirdRegion(t *testing.T) {
 		}
 		w.RunFor(time.Second)
 	}
+
 	for _, c := range w.all {
 		require.Len(t, c.look().Sets["a"], 40, c.name)
 		require.Empty(t, c.record().Repair.From, c.name)
 	}
+
 	w.requireRest()
 }
 
 func TestTwoLinksEachKeepWhatTheirStatesMayLack(t *testing.T) {
-	ofEU, ofAsia := commit.Vector{{Origin: 1, Number: 5}}, commit.Vector{{Origin: 2, Number: 7}}
+	ofEU := commit.Vector{{Origin: 1, Number: 5}}
+	ofAsia := commit.Vector{{Origin: 2, Number: 7}}
 	p := Repair{}.reviewDoubtful(&Facts{Links: []Status{{Region: "eu", Doubtful: ofEU}}})
 	// The last piece from eu is on its way to the ledger when that from asia arrives.
 	p = p.reviewDoubtful(&Facts{Links: []Status{{Region: "eu"}, {Region: "asia", Doubtful: ofAsia}}})

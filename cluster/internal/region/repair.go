@@ -53,6 +53,7 @@ func lostOf(batch commit.Import) (lost commit.Vector) {
 			lost = append(lost, commit.Serial{Origin: s.Origin, Number: s.Era >> markBits})
 		}
 	}
+
 	return lost
 }
 
@@ -78,9 +79,12 @@ type Repair struct {
 
 // Restored returns the Repair of a cluster that was restored from a backup with this one. A partial backup is a loss.
 func (p Repair) Restored(r *commit.Region, partial bool) Repair {
-	if p.Stores, p.Copies = nil, 0; partial {
+	p.Stores = nil
+	p.Copies = 0
+	if partial {
 		return p.lose(r, r.Has())
 	}
+
 	return p
 }
 
@@ -130,31 +134,37 @@ func (p Repair) review(f *Facts) Repair {
 	if len(unfetched) == 0 {
 		p.Lost = nil
 	}
+
 	p = p.reviewDoubtful(f)
 	for _, store := range p.Stores {
 		if !slices.Contains(f.Stores, store) && !f.HandedOver(store) {
 			p.Copies--
 		}
 	}
+
 	if p.Copies <= 0 && len(p.Stores) > 0 {
 		p = p.lose(&f.Region, f.Region.Has())
 	}
+
 	// The bound does not rise when stores are added, because nobody reports when they have all their variables.
 	if most := min(f.Replicas, len(f.Stores)); p.Copies <= 0 || p.Copies > most {
 		p.Copies = most
 	}
+
 	p.Stores = f.Stores
 	outage := f.ShowOutage()
 	if outage && !p.Outage {
 		p.Outages++
 	}
+
 	p.Outage = outage
 	return p
 }
 
 // reviewDoubtful records a loss for the doubtful entries that the ledger now counts, and notes those that links have brought.
 func (p Repair) reviewDoubtful(f *Facts) Repair {
-	has, left := f.Region.Has(), map[string]commit.Vector{}
+	has := f.Region.Has()
+	left := map[string]commit.Vector{}
 	for name, doubtful := range p.Doubtful {
 		if has.Covers(doubtful) {
 			p = p.lose(&f.Region, p.Lost.With(doubtful...))
@@ -162,14 +172,18 @@ func (p Repair) reviewDoubtful(f *Facts) Repair {
 			left[name] = doubtful
 		}
 	}
+
 	for _, link := range f.Links {
 		if !has.Covers(link.Doubtful) {
 			left[link.Region] = link.Doubtful // Any earlier transfer of this link has been given up.
 		}
 	}
-	if p.Doubtful = left; len(left) == 0 {
+
+	p.Doubtful = left
+	if len(left) == 0 {
 		p.Doubtful = nil
 	}
+
 	return p
 }
 
@@ -202,7 +216,8 @@ func (p Repair) Overlooks(f Facts) bool { return p.review(&f).incidents() != p.i
 // one of release 0.4 would never learn what the states lack.
 func (p Repair) withholds(r *commit.Region, to string, forRepair bool) error {
 	if p.Outage {
-		return commit.LinkUnreachable.Errorf("region %q sends no states while all replicas of a variable may be down. Start its silos that are down, or remove them", r.ID.Name)
+		return commit.LinkUnreachable.Errorf("region %q sends no states while all replicas of a variable may be down. "+
+			"Start its silos that are down, or remove them", r.ID.Name)
 	}
 	if p.hasJoinedDoubtful(r) { // The next review records it.
 		return commit.LinkGap.Errorf("region %q has just received states that lack data", r.ID.Name)
@@ -210,11 +225,14 @@ func (p Repair) withholds(r *commit.Region, to string, forRepair bool) error {
 	if len(r.Purged)+len(p.lackedFor(to)) > commit.MaxOrigins {
 		return commit.LinkUnreachable.Errorf("region %q sends no states until it has fetched its lost data. See siloctl status there", r.ID.Name)
 	}
+
 	for _, other := range linked(r) {
 		if name := other.ID.Name; !forRepair && name != to && slices.Contains(p.From, name) && other.Has.Covers(r.Trimmed()) {
-			return commit.LinkUnreachable.Errorf("region %q sends no states until it has fetched lost data from region %q. See siloctl status there", r.ID.Name, name)
+			return commit.LinkUnreachable.Errorf("region %q sends no states until it has fetched lost data from region %q. See siloctl status there",
+				r.ID.Name, name)
 		}
 	}
+
 	return nil
 }
 
@@ -243,6 +261,7 @@ func (l *link) doubtful(batch commit.Import) commit.Vector {
 	if lost := lostOf(batch); !l.links.region.Has().Covers(lost) {
 		return lost
 	}
+
 	return nil
 }
 
@@ -255,9 +274,11 @@ func (l *link) takeRepair(batch *commit.Import) {
 		l.close()
 		return
 	}
+
 	if p.Transfer.Done != l.repair.began {
 		l.repair.at = 0
 	}
+
 	batch.Has, p.Transfer.Start = batch.Has.With(missingEntry), p.Transfer.Start.With(missingEntry)
 }
 

@@ -66,6 +66,7 @@ func Serve(s Sender, requestBytes []byte) error {
 		a.last.refusal = refusal
 		return cmp.Or(s.Host.Send(a.last.body(nil)), err)
 	}
+
 	return err
 }
 
@@ -85,41 +86,52 @@ type answer struct {
 }
 
 func (a *answer) serve(b []byte) (err error) {
-	if a.request, err = readRequest(b); err != nil {
+	a.request, err = readRequest(b)
+	if err != nil {
 		return commit.LinkInvalid.Errorf("the request cannot be read: %v. Run the same release in all regions", err)
 	}
 	if a.from.Name != a.Caller {
 		return commit.LinkStranger.Errorf("region %q has the credentials of region %q. Correct them", a.from.Name, a.Caller)
 	}
+
 	switch here := a.Ledger.Region(); {
 	case !here.Founded: // this is no refusal, for which a new region would wait
-		return commit.LinkUnreachable.Errorf("the cluster at the address of region %q is no region yet. It becomes one when all its silos have a global variable", a.to)
+		return commit.LinkUnreachable.Errorf("the cluster at the address of region %q is no region yet. "+
+			"It becomes one when all its silos have a global variable", a.to)
 	case here.ID.Name != a.to:
 		return commit.LinkStranger.Errorf("the address of region %q leads to region %q. Correct the address", a.to, here.ID.Name)
 	}
+
 	if err := a.catchUpForNewCaller(); err != nil {
 		return err
 	}
+
 	a.record, _ = ReadRecord(a.Ledger)
 	batch, has, err := a.export(a.has)
 	if a.stream != 0 && (isTrimmed(err) || err == nil && isRepair(a.has)) {
 		return a.sendStates()
 	}
+
 	if isTrimmed(err) {
 		region := a.Ledger.Region()
 		a.last = frame{batch: batch, missing: has.Lacks(region.Trimmed())}
 		return err
 	}
+
 	// has is the vector that the receiver will have once it has taken all that was sent. Export returns the next batch after
 	// it.
 	for due := a.Host.Now(); err == nil || isTrimmed(err); batch, has, err = a.export(has) {
 		if err != nil { // the receiver may have those entries from another region by now, and its ledger checks that
 			region := a.Ledger.Region()
 			has = has.With(region.Trimmed()...)
-		} else if due, err = a.sendEntries(batch, due); err != nil {
-			return err
+		} else {
+			due, err = a.sendEntries(batch, due)
+			if err != nil {
+				return err
+			}
 		}
 	}
+
 	return err
 }
 
@@ -150,10 +162,12 @@ func (a *answer) catchUpForNewCaller() error {
 	if known := here.Other(a.from.Name); known != nil && known.ID == a.from {
 		return nil
 	}
+
 	// The announcement counts as an answer, so the caller goes on waiting if this region has no majority.
 	if err := a.Host.Send((&frame{announces: 1}).body(nil)); err != nil {
 		return err
 	}
+
 	return a.Host.CatchUp()
 }
 
@@ -165,6 +179,7 @@ func (a *answer) send(batch commit.Import) error {
 			return err
 		}
 	}
+
 	return a.Host.Send(b)
 }
 
@@ -179,15 +194,18 @@ func (a *answer) sendEntries(batch commit.Import, due time.Duration) (time.Durat
 	if len(batch.Entries) == 0 && now < due {
 		return due, a.Host.Await(due - now)
 	}
+
 	if len(batch.Entries) == 0 {
 		a.record, _ = ReadRecord(a.Ledger)
 	}
+
 	region := a.Ledger.Region()
 	a.record.reportEnded(&region, &batch)
 	err := a.send(batch)
 	if err == nil && len(batch.Entries) == 0 {
 		err = a.Host.CatchUp()
 	}
+
 	return now + heartbeat, err
 }
 
@@ -196,19 +214,24 @@ func (a *answer) sendStates() error {
 	if err := a.Host.CatchUp(); err != nil { // another silo may have begun the transfer
 		return err
 	}
+
 	a.record, _ = ReadRecord(a.Ledger)
 	region := a.Ledger.Region()
 	if err := a.record.Repair.withholds(&region, a.from.Name, isRepair(a.has)); err != nil {
 		return err
 	}
+
 	// In another era the ledger may lack what was sent. After an incident, what was sent may lack something.
 	era := a.Ledger.Era() + a.record.Repair.incidents()
-	if a.transfer = a.staged; a.staged.Era != era {
+	a.transfer = a.staged
+	if a.staged.Era != era {
 		a.transfer = commit.Transfer{Era: era, Start: region.Has()}
 	}
+
 	if err := a.flush(); err != nil {
 		return err
 	}
+
 	for pos := a.Ledger.Pos(); ; {
 		page, err := a.Ledger.GlobalVariables(a.transfer.Done, a.Page)
 		if err != nil {
@@ -229,20 +252,24 @@ func (a *answer) sendPage(page commit.GlobalPage, pos uint64) error {
 			return err
 		}
 	}
+
 	var last wire.ID
 	err := a.Host.States(page.Alive, pos, a.FrameBytes, func(variable wire.ID, delta []byte) error {
 		if len(delta) == 0 {
 			return nil
 		}
+
 		if variable != last && !last.IsZero() { // a proxy may end each stream before a whole page has passed
 			a.transfer.Done = commit.TagOf(last)
 		}
+
 		last = variable
 		return a.add(commit.GlobalChange{Variable: variable, Delta: delta})
 	})
 	if err != nil {
 		return err
 	}
+
 	a.transfer.Done = page.Last
 	return a.flush()
 }
@@ -253,11 +280,13 @@ func (a *answer) add(c commit.GlobalChange) error {
 		return commit.LinkInvalid.Errorf("a variable %q has a part of %d bytes that cannot be divided, and a link carries %d. Remove that part",
 			c.Variable.Kind(), c.Size(), commit.MaxGlobalBytes)
 	}
+
 	if a.size > 0 && (a.size+commit.CostOf(c) > a.FrameBytes || a.Host.Now()-a.sent >= heartbeat) {
 		if err := a.flush(); err != nil {
 			return err
 		}
 	}
+
 	a.changes, a.size = append(a.changes, c), a.size+commit.CostOf(c)
 	return nil
 }
@@ -268,7 +297,11 @@ func (a *answer) flush() error {
 	if err != nil {
 		return err
 	}
-	batch.Piece, a.changes, a.size = &commit.Piece{Changes: a.changes}, nil, 0
+
+	batch.Piece = &commit.Piece{Changes: a.changes}
+	a.changes = nil
+	a.size = 0
+
 	return a.sendPiece(batch)
 }
 
@@ -287,17 +320,24 @@ func (a *answer) sendRest() error {
 	if now, _ := ReadRecord(a.Ledger); now.Repair.incidents() != a.record.Repair.incidents() {
 		return commit.LinkGap.Errorf("region %q has lost replicas while it sent its states, so they are sent again", a.to)
 	}
+
 	for has := a.transfer.Start; ; {
 		batch, next, err := a.Ledger.ExportRest(a.from, has, a.FrameBytes)
 		if err != nil {
 			return err
 		}
+
 		if !batch.Piece.Last && has.Covers(next) && a.Host.Now()-a.sent < heartbeat { // the ledger is joining states itself
 			err = a.Host.Await(heartbeat)
-		} else if err = a.sendPiece(batch); batch.Piece.Last {
-			return err
+		} else {
+			err = a.sendPiece(batch)
+			if batch.Piece.Last {
+				return err
+			}
 		}
-		if has = next; err != nil {
+
+		has = next
+		if err != nil {
 			return err
 		}
 	}

@@ -25,22 +25,26 @@ func (w *world) storm() (happened map[string]int, _ error) {
 	sometime := func(f func()) { w.After(time.Duration(random.Int64N(int64(stormTime))), f) }
 	w.doubt, w.readEvery, w.logLimit = 0.03, 3, []uint64{2000, 4000, 8000, 1 << 20}[random.IntN(4)]
 	w.sender.FrameBytes, w.bandwidth = 700, []int{0, 10_000, 100_000}[random.IntN(3)]
+
 	w.onApplied = func(c *cluster) {
 		if r := c.leader.Region(); r.Stage.Pieces() > uint64(20+len(w.writers)) || r.LogBytes > w.logLimit+500 {
 			w.t.Fatalf("%s keeps too much: %+v", c.name, r)
 		}
 	}
+
 	w.three()
 	restored, doomed := w.all[random.IntN(3)], w.all[random.IntN(3)]
 	if w.Seed()%3 == 0 {
 		doomed = &cluster{lost: true}
 	}
+
 	lose := func() {
 		if !doomed.lost && w.Now() < stormTime {
 			happened["losses"]++
 			doomed.lose()
 		}
 	}
+
 	w.After(stormTime/3, func() { sometime(lose) })
 	w.onImport = func(_ *cluster, batch commit.Import) {
 		switch p := batch.Piece; {
@@ -54,6 +58,7 @@ func (w *world) storm() (happened map[string]int, _ error) {
 			w.After(0, lose)
 		}
 	}
+
 	whenUp := func(c *cluster, f func()) func() {
 		return func() {
 			if c.isUp() && w.Now() < stormTime {
@@ -61,10 +66,12 @@ func (w *world) storm() (happened map[string]int, _ error) {
 			}
 		}
 	}
+
 	for _, c := range w.all {
 		for range 25 {
 			sometime(whenUp(c, func() { c.writeLate(setNames[random.IntN(2)], setNames[2+random.IntN(3)]) }))
 		}
+
 		sometime(whenUp(c, c.restoreFollower))
 		sometime(whenUp(c, c.restoreFollower))
 		sometime(whenUp(c, func() { // the next start is from a snapshot
@@ -72,20 +79,24 @@ func (w *world) storm() (happened map[string]int, _ error) {
 			c.disk = c.copyDisk(false)
 		}))
 	}
+
 	eraser := w.all[random.IntN(3)]
 	sometime(whenUp(eraser, func() {
 		eraser.erase(setNames[3])
 		eraser.do(commit.Erase{Grain: untouched, Variable: true})
 		eraser.do(commit.Purge{Ask: true})
 	}))
+
 	if c := w.all[random.IntN(3)]; w.Seed()%2 == 0 {
 		sometime(whenUp(c, func() {
 			happened["drops"]++
 			c.do(commit.SetRegion{Cluster: c.id, Drop: []string{notes.Kind()}})
 		}))
 	}
+
 	w.After(time.Duration(random.Int64N(int64(stormTime/2))), whenUp(restored, func() {
-		backup, blocks := restored.copyDisk(true), len(w.writers)
+		backup := restored.copyDisk(true)
+		blocks := len(w.writers)
 		w.After(time.Duration(random.Int64N(int64(stormTime/2))), func() {
 			if !restored.lost {
 				happened["restores"]++
@@ -94,39 +105,47 @@ func (w *world) storm() (happened map[string]int, _ error) {
 			}
 		})
 	}))
+
 	w.Disturb(stormTime, sim.Faults{Partition: 3 * time.Second, OneWay: 2 * time.Second, Crash: 4 * time.Second, Lasting: 1500 * ms})
 	w.RunFor(stormTime)
 	w.Calm()
 	w.doubt = 0
+
 	for _, c := range w.all {
 		if doomed.name != "" && doomed.lost && c != doomed {
 			c.do(commit.SetOther{Name: doomed.name, Removed: true})
 		}
 	}
+
 	if err := w.rest(); err != nil {
 		return happened, err
 	}
+
 	for n, removed := range w.removals {
 		if w.history.Blocks[n].Outcome != causal.Aborted {
 			happened["removals"] += len(removed)
 		}
 	}
+
 	if err := w.checkEndedOrigins(); err != nil {
 		return happened, err
 	}
+
 	happened["reads"] = len(w.history.Reads)
 	return happened, nil
 }
 
 func lossy(loss float64) sim.Config[packet] {
 	c := ocean
-	c.Loss, c.Duplicate = loss, 0.01
+	c.Loss = loss
+	c.Duplicate = 0.01
 	return c
 }
 
 // SIM_SEEDS=2000 runs more.
 func TestHistoriesAreCausalAndAtomic(t *testing.T) {
 	t.Parallel()
+
 	var mu sync.Mutex
 	all := map[string]int{}
 	t.Run("all", func(t *testing.T) {
@@ -135,12 +154,15 @@ func TestHistoriesAreCausalAndAtomic(t *testing.T) {
 			require.NoError(t, err)
 			mu.Lock()
 			defer mu.Unlock()
+
 			for what, n := range happened {
 				all[what] += n
 			}
 		})
 	})
-	if t.Log(all); len(sim.Seeds(t, 48)) >= 48 {
+
+	t.Log(all)
+	if len(sim.Seeds(t, 48)) >= 48 {
 		require.Len(t, all, 8, "each kind of event must have happened")
 	}
 }
@@ -156,7 +178,8 @@ func TestTheCheckerGoesRed(t *testing.T) {
 		}, causal.ErrOrder},
 		"a batch is not in the order of the log": {func(w *world) {
 			w.tamper = func(batch *commit.Import) { // its first entry comes later, or through another link
-				batch.After, batch.Entries = nil, batch.Entries[min(1, len(batch.Entries)/2):]
+				batch.After = nil
+				batch.Entries = batch.Entries[min(1, len(batch.Entries)/2):]
 			}
 		}, causal.ErrOrder},
 		"an entry is applied in two parts": {func(w *world) {
@@ -164,7 +187,8 @@ func TestTheCheckerGoesRed(t *testing.T) {
 			w.tamper = func(batch *commit.Import) {
 				for i, e := range batch.Entries {
 					half := len(e.Changes) / 2
-					batch.Entries[i].Changes, late = slices.Concat(late, e.Changes[:half]), e.Changes[half:]
+					batch.Entries[i].Changes = slices.Concat(late, e.Changes[:half])
+					late = e.Changes[half:]
 				}
 			}
 		}, causal.ErrPart},
@@ -195,6 +219,7 @@ func TestTheCheckerGoesRed(t *testing.T) {
 					return
 				}
 			}
+
 			t.Fatal("no seed has shown it")
 		})
 	}

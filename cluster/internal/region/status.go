@@ -51,14 +51,17 @@ func (m *Links) Status() []Status {
 			PausedFor: m.now - l.workedAt, Heard: l.heard, Stuck: l.breaks >= stuckAfter, CaughtUp: l.lag.caughtUp.heard,
 			Behind: has.Lacks(l.lag.newest.has), Ahead: l.lag.newest.has.Lacks(has), Silence: m.now - l.lag.newest.at,
 		}
+
 		if len(l.queue) > 0 {
 			s.Doubtful = l.doubtful(l.queue[0].Import)
 		}
 		if s.Behind > 0 || s.Pause != nil {
 			s.Lag = m.now - l.lag.caughtUp.at
 		}
+
 		all = append(all, s)
 	}
+
 	return all
 }
 

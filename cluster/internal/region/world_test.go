@@ -136,12 +136,16 @@ type run struct {
 
 func newWorld(t *testing.T, s *sim.Sim[packet]) *world {
 	w := &world{Sim: s, t: t, sender: Sender{FrameBytes: 400, Page: 2}, declared: []string{"sets", "total", "latest", "notes"}}
-	w.history.Deletions, w.erasers, w.removals = map[string]causal.Outcome{}, map[string]*cluster{}, map[int][]int{}
+	w.history.Deletions = map[string]causal.Outcome{}
+	w.erasers = map[string]*cluster{}
+	w.removals = map[int][]int{}
+
 	t.Cleanup(func() {
 		for _, c := range w.all {
 			c.stopAnswers()
 		}
 	})
+
 	return w
 }
 
@@ -170,34 +174,49 @@ func (c *cluster) boot(env *sim.Env[packet]) sim.Handler[packet] {
 	if c.run != nil {
 		c.stopAnswers()
 	}
+
 	if c.lost {
 		return sim.HandlerFunc[packet](func(machine.NodeID, packet) {})
 	}
-	c.run = &run{env: env, leader: newLedger(), follower: newLedger(), pulls: map[uint64]*pull{}, answers: map[uint64]*answerer{}, told: map[string]commit.Vector{}}
+
+	c.run = &run{
+		env:      env,
+		leader:   newLedger(),
+		follower: newLedger(),
+		pulls:    map[uint64]*pull{},
+		answers:  map[uint64]*answerer{},
+		told:     map[string]commit.Vector{},
+	}
+
 	for _, l := range []*commit.Ledger{c.leader, c.follower} {
 		if c.snapshot != nil {
 			require.NoError(c.t, l.Restore(bytes.NewReader(c.snapshot)))
 		}
 		c.catchUp(l)
 	}
+
 	if c.leader.Pos() == 0 {
 		c.do(commit.Register{})
 	}
+
 	version, _, _ := c.leader.Get(commit.HistoryKey) // each run begins an era
 	c.do(commit.Decision{
 		Attempt: c.attempt(), Late: true, Reads: []commit.Read{{Key: commit.HistoryKey, Version: version}},
 		Writes: []commit.Write{{Key: commit.HistoryKey, Value: fmt.Append(nil, c.Rand().Uint64())}},
 	})
+
 	c.configure()
 	if j := c.record().Joining; j != nil {
 		c.restartedAfter = j.Answers
 	}
+
 	c.links = NewLinks(Config{Ledger: c.leader, Rand: env.Rand(), Check: func(id wire.ID, _ []byte) error {
 		if c.lacks != "" && (id.Kind() == c.lacks || id.String() == c.lacks) {
 			return errors.New("its build is old")
 		}
 		return nil
 	}}, env.Now())
+
 	env.Every(TickEvery, func() {
 		c.step(Tick{})
 		c.review()
@@ -205,6 +224,7 @@ func (c *cluster) boot(env *sim.Env[packet]) sim.Handler[packet] {
 			c.do(commit.Purge{Done: r.Erasures()})
 		}
 	})
+
 	return sim.HandlerFunc[packet](c.receive)
 }
 
@@ -237,6 +257,7 @@ func (c *cluster) commit(entry []byte) []byte {
 	if c.doubt > 0 {
 		lag = time.Duration(c.Rand().Int64N(int64(300 * ms)))
 	}
+
 	c.env.After(lag, func() { c.catchUp(c.follower) })
 	if c.readEvery > 0 && c.Rand().IntN(c.readEvery) == 0 {
 		c.readAtomic()
@@ -244,6 +265,7 @@ func (c *cluster) commit(entry []byte) []byte {
 	if c.onApplied != nil {
 		c.onApplied(c)
 	}
+
 	return result
 }
 
@@ -280,10 +302,12 @@ func (c *cluster) join(d commit.Delta) {
 		if c.sets[d.Variable.Key()] == nil {
 			c.sets[d.Variable.Key()] = crdt.NewSet[string]()
 		}
+
 		var delta *crdt.Set[string]
 		delta, err = crdt.DecodeSet(d.Bytes, words)
 		c.sets[d.Variable.Key()].Join(delta)
 	}
+
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -299,11 +323,13 @@ func (c *cluster) writeWith(more func(number int, d *commit.Decision), sets ...s
 	for _, n := range c.look().Blocks() {
 		newest[c.writers[n]] = n
 	}
+
 	b.Causes = slices.Sorted(maps.Values(newest))
 	number := len(c.history.Blocks)
 	c.history.Blocks, c.writers = append(c.history.Blocks, b), append(c.writers, c.id)
 	d := c.block(strconv.Itoa(number), b.Amount, sets...)
 	more(number, &d)
+
 	switch r := c.result(d); r.Code {
 	case commit.Committed:
 		c.history.Blocks[number].Outcome = causal.Committed
@@ -314,7 +340,8 @@ func (c *cluster) writeWith(more func(number int, d *commit.Decision), sets ...s
 
 // erase deletes a set.
 func (c *cluster) erase(set string) {
-	c.history.Deletions[set], c.erasers[set] = causal.Committed, c
+	c.history.Deletions[set] = causal.Committed
+	c.erasers[set] = c
 	c.do(commit.Erase{Grain: setID(set), Variable: true})
 }
 
@@ -333,13 +360,16 @@ func (c *cluster) look() causal.Read {
 		if c.sets[name] != nil {
 			r.Sets[name] = c.numbersIn(name)
 		}
+
 		if len(c.deleted) == 0 {
 			continue
 		}
+
 		if tag := commit.TagOf(setID(name)); c.deleted[tag] || c.deleted[tag.In("sets")] {
 			r.Deleted = append(r.Deleted, name)
 		}
 	}
+
 	return r
 }
 
@@ -349,6 +379,7 @@ func (c *cluster) numbersIn(set string) []int {
 		n, _ := strconv.Atoi(element)
 		numbers = append(numbers, n)
 	}
+
 	return numbers
 }
 
@@ -360,6 +391,7 @@ func (c *cluster) readAtomic() {
 	for _, name := range setNames {
 		checks = append(checks, commit.Check{Variable: setID(name), At: c.leader.Pos()})
 	}
+
 	c.env.After(time.Duration(c.Rand().IntN(3))*ms, func() {
 		r.Counter = c.counter.Value()
 		if c.readsBlind || !c.leader.Since(append(checks, commit.Check{Variable: total, At: c.leader.Pos()}), 0).Changed {
@@ -381,10 +413,20 @@ func (c *cluster) copyDisk(backup bool) disk {
 	if backup {
 		s.Detach()
 	}
-	d := disk{snapshot: written(c.t, s), base: c.leader.Pos(), sets: maps.Clone(c.sets), counter: c.counter.Clone(), latest: c.latest.Clone(), deleted: maps.Clone(c.deleted)}
+
+	d := disk{
+		snapshot: written(c.t, s),
+		base:     c.leader.Pos(),
+		sets:     maps.Clone(c.sets),
+		counter:  c.counter.Clone(),
+		latest:   c.latest.Clone(),
+		deleted:  maps.Clone(c.deleted),
+	}
+
 	for name, set := range d.sets {
 		d.sets[name] = set.Clone()
 	}
+
 	return d
 }
 
@@ -395,6 +437,7 @@ func (c *cluster) compareReplicas() []byte {
 	if !bytes.Equal(snapshot, written(c.t, c.follower.Snapshot())) {
 		c.t.Fatalf("the replicas of %s differ:\n%+v\n%+v", c.name, c.leader.Region(), c.follower.Region())
 	}
+
 	return snapshot
 }
 
@@ -407,7 +450,8 @@ func (c *cluster) restoreFollower() {
 // replace starts the region from other disks, with a cluster id.
 func (c *cluster) replace(d disk, id string) {
 	c.Crash(c.node)
-	c.disk, c.id = d, id
+	c.disk = d
+	c.id = id
 	c.Restart(c.node)
 }
 
@@ -418,6 +462,7 @@ func (c *cluster) doubtBlocks(from int) {
 			c.history.Deletions[set] = causal.InDoubt
 		}
 	}
+
 	for n := from; n < len(c.writers); n++ {
 		if b := &c.history.Blocks[n]; strings.HasPrefix(c.writers[n], c.name) && b.Outcome == causal.Committed {
 			b.Outcome = causal.InDoubt
@@ -444,11 +489,13 @@ func (w *world) rest() error {
 	atRest := func() bool {
 		first := left[0].leader.Region()
 		return !slices.ContainsFunc(left, func(c *cluster) bool {
-			r, rec := c.leader.Region(), c.record()
+			r := c.leader.Region()
+			rec := c.record()
 			return rec.Joining != nil || len(rec.Repair.From) > 0 || r.Untidy() || r.LogBytes > 0 || r.Stage.Sender != "" || len(r.Unpurged()) > 0 ||
 				!slices.Equal(r.Dropped, first.Dropped) || !r.Has().Covers(first.Has()) || !first.Has().Covers(r.Has())
 		})
 	}
+
 	for end := w.Now() + 2*time.Minute; !atRest(); w.RunFor(500 * ms) {
 		if w.Now() > end {
 			var says []string
@@ -458,14 +505,17 @@ func (w *world) rest() error {
 			return errors.Join(w.history.Check(), fmt.Errorf("the regions do not come to rest: %v", says))
 		}
 	}
+
 	w.history.Final = nil
 	for _, c := range left {
-		snapshot, r := c.compareReplicas(), c.look()
+		snapshot := c.compareReplicas()
+		r := c.look()
 		w.history.Final, w.wrong = append(w.history.Final, r), cmp.Or(w.wrong, c.checkLateWrites(r), c.checkRemains(snapshot))
 		if !c.latest.Equal(left[0].latest) {
 			w.wrong = cmp.Or(w.wrong, fmt.Errorf("the register is %v in %s, and %v in %s", c.latest, c.name, left[0].latest, left[0].name))
 		}
 	}
+
 	return errors.Join(w.history.Check(), w.wrong)
 }
 
@@ -493,10 +543,12 @@ func (c *cluster) propose(p Propose) {
 	if c.tamper != nil || c.onImport != nil {
 		p.Entry = c.inspect(p.Entry)
 	}
+
 	if c.Rand().Float64() >= c.doubt {
 		c.env.After(2*ms, func() { c.step(Applied{Ticket: p.Ticket, Result: c.commit(p.Entry)}) })
 		return
 	}
+
 	c.env.After(2*ms, func() { c.step(Applied{Ticket: p.Ticket, Err: errors.New("in doubt")}) })
 	for range c.Rand().IntN(3) { // never, late, or twice
 		c.env.After(time.Duration(c.Rand().Int64N(int64(2*time.Second))), func() { c.commit(p.Entry) })
@@ -506,16 +558,19 @@ func (c *cluster) propose(p Propose) {
 func (c *cluster) inspect(entry []byte) []byte {
 	commands, err := commit.DecodeEntry(entry)
 	require.NoError(c.t, err)
+
 	for i := range commands {
 		batch, ok := commands[i].(commit.Import)
 		if ok && c.onImport != nil {
 			c.onImport(c, batch)
 		}
+
 		if ok && c.tamper != nil {
 			c.tamper(&batch)
 			commands[i] = batch
 		}
 	}
+
 	return commit.EncodeEntry(commands...)
 }
 
@@ -554,7 +609,9 @@ func (c *cluster) deliver(stream uint64) {
 		if !ok && in.passed+1 >= in.overdue {
 			return
 		}
-		if delete(in.arrived, p.number); ok && p.frame == nil {
+
+		delete(in.arrived, p.number)
+		if ok && p.frame == nil {
 			in.wanted = false
 			c.step(Closed{Stream: stream})
 		} else if ok {
@@ -587,19 +644,26 @@ func (c *cluster) answer(from machine.NodeID, p packet) {
 		r.has = nil
 		p.request = r.body(nil)
 	}
+
 	a.next, a.stop = iter.Pull(func(yield func(struct{}) bool) {
 		a.yield = yield
 		defer a.ledger.WatchRegion(func() {
-			if a.moved = true; a.awaits {
+			a.moved = true
+			if a.awaits {
 				a.wakeAfter(0)
 			}
 		})()
+
 		s := c.sender
-		s.Ledger, s.Host, s.Caller = a.ledger, a, c.all[from-1].name
+		s.Ledger = a.ledger
+		s.Host = a
+		s.Caller = c.all[from-1].name
+
 		if err := Serve(s, p.request); !errors.Is(err, errStopped) {
 			_ = a.Send(nil)
 		}
 	})
+
 	a.next()
 }
 
@@ -623,9 +687,12 @@ func (a *answerer) wakeAfter(d time.Duration) {
 func (a *answerer) sleep(d time.Duration) error {
 	a.wakeAfter(d)
 	goesOn := a.yield(struct{}{})
-	if a.waits++; !goesOn {
+	a.waits++
+
+	if !goesOn {
 		return errStopped
 	}
+
 	return nil
 }
 
@@ -637,16 +704,20 @@ func (a *answerer) Send(frame []byte) error {
 			return err
 		}
 	}
+
 	a.sent++
 	a.env.Send(a.to, packet{stream: a.stream, number: a.sent, frame: frame})
 	return nil
 }
 
 func (a *answerer) Await(d time.Duration) (err error) {
-	if a.awaits = true; !a.moved {
+	a.awaits = true
+	if !a.moved {
 		err = a.sleep(d)
 	}
-	a.awaits, a.moved = false, false
+
+	a.awaits = false
+	a.moved = false
 	return err
 }
 
@@ -661,6 +732,7 @@ func (a *answerer) States(ids []wire.ID, _ uint64, _ int, each func(wire.ID, []b
 		if err := a.sleep(60 * ms); err != nil {
 			return err
 		}
+
 		var state []byte
 		if set := a.sets[id.Key()]; set != nil {
 			state = set.Append(nil, words)
@@ -669,9 +741,11 @@ func (a *answerer) States(ids []wire.ID, _ uint64, _ int, each func(wire.ID, []b
 		} else if id == latest {
 			state = a.latest.Append(nil, words)
 		}
+
 		if err := each(id, state); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }

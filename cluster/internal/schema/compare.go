@@ -70,12 +70,14 @@ func Compare(stored, now Kind) []Difference {
 	case stored.Key != now.Key:
 		c.note(Misreads, "%s %s is stored with %s, and this build has %s", stored.Is, stored.Name, keys(stored.Key), keys(now.Key))
 	case Reordered(stored.KeyFields, now.KeyFields):
-		c.note(Misreads, "%s %s is stored with keys of the fields %v, and this build has them in the order %v", stored.Is, stored.Name, stored.KeyFields, now.KeyFields)
+		c.note(Misreads, "%s %s is stored with keys of the fields %v, and this build has them in the order %v",
+			stored.Is, stored.Name, stored.KeyFields, now.KeyFields)
 	default:
 		for _, p := range stored.Parts {
 			c.parts(p)
 		}
 	}
+
 	return c.found
 }
 
@@ -94,18 +96,23 @@ func Beside(running *Kind, now Kind) []Difference {
 	if running != nil && now.HasMoreReplicas(*running) {
 		c.note(MoreReplicas, "this build has more replicas of variable %s than a running build, which would not write to them", now.Name)
 	}
+
 	for _, c.part = range now.Parts {
 		var theirs wire.PartSchema
 		if running != nil {
 			var has bool
-			if theirs, has = running.Part(c.part); !has {
+			theirs, has = running.Part(c.part)
+			if !has {
 				continue
 			}
 		}
+
 		if c.part.OldestWritten() > theirs.Version() {
-			c.note(TooNew, "this build writes %s in version %d, and a running build reads only up to version %d", c.where(), c.part.OldestWritten(), theirs.Version())
+			c.note(TooNew, "this build writes %s in version %d, and a running build reads only up to version %d",
+				c.where(), c.part.OldestWritten(), theirs.Version())
 		}
 	}
+
 	return c.found
 }
 
@@ -116,6 +123,7 @@ func Reordered(before, after []string) bool {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -150,16 +158,20 @@ func (c *comparison) parts(stored wire.PartSchema) {
 	if stored.Is == wire.IsMethod {
 		return
 	}
+
 	now, has := c.now.Part(stored)
-	if c.part = now; !has {
+	c.part = now
+	if !has {
 		c.part = stored
 		if other, found := c.renumbered(stored); found {
 			c.note(Misreads, "%s is stored under number %d, and this build has it under %d", c.where(), stored.Number, other.Number)
 			return
 		}
+
 		c.note(Lacks, "this build lacks %s", c.where())
 		return
 	}
+
 	sameHistory := isMethod(stored) && c.renamesAreUnknown()
 	switch {
 	case !sameHistory && !related(stored.Name, stored.Was, now.Name, now.Was):
@@ -183,6 +195,7 @@ func (c *comparison) renumbered(stored wire.PartSchema) (wire.PartSchema, bool) 
 			return now, !isMethod(stored) || !c.renamesAreUnknown()
 		}
 	}
+
 	return wire.PartSchema{}, false
 }
 
@@ -196,6 +209,7 @@ func (c *comparison) versions(stored, now wire.PartSchema) {
 	if now.OldestRead() > stored.OldestRead() {
 		c.note(Unconverted, "%s may be stored in version %d, and this build has no migration from it", c.where(), stored.OldestRead())
 	}
+
 	c.seen = map[[2]string]bool{}
 	for v := range min(len(stored.Types), len(now.Types)) {
 		if stored.Types[v] != "" && now.Types[v] != "" {
@@ -215,6 +229,7 @@ func (c *comparison) types(where, stored, now string) {
 	if c.seen[[2]string{stored, now}] {
 		return
 	}
+
 	a, composedA := c.stored.Types[stored]
 	b, composedB := c.now.Types[now]
 	class := Misreads
@@ -226,6 +241,7 @@ func (c *comparison) types(where, stored, now string) {
 		if stored == now || bothIntegers && bitsA <= bitsB {
 			return
 		}
+
 		if bothIntegers {
 			class = Narrows
 		}
@@ -234,9 +250,11 @@ func (c *comparison) types(where, stored, now string) {
 		for i := range a.Of {
 			c.types(where, a.Of[i], b.Of[i])
 		}
+
 		c.fields(now, a.Fields, b.Fields)
 		return
 	}
+
 	c.note(class, "%s is stored as %s, and this build reads it as %s", where, stored, now)
 }
 
@@ -271,5 +289,6 @@ func integer(name string) (sign string, bits int) {
 	if err != nil || sign != "int" && sign != "uint" {
 		return "", 0
 	}
+
 	return sign, bits
 }

@@ -24,6 +24,7 @@ func till(change func(k *Kind)) Kind {
 			"(int64)": {Class: "arguments", Of: []string{"int64"}},
 		},
 	}
+
 	change(&k)
 	return k
 }
@@ -44,11 +45,21 @@ func TestCompare(t *testing.T) {
 		class       Class
 		text        string
 	}{
-		"the same":                                 {same, same, 0, ""},
-		"a wider integer":                          {same, func(k *Kind) { field(k, 0).Type = "int64" }, 0, ""},
-		"a field under another number":             {same, func(k *Kind) { field(k, 1).Number = 4 }, Misreads, "Sale.Tax in grains.State sale of shop.Till is stored under number 2"},
+		"the same":        {same, same, 0, ""},
+		"a wider integer": {same, func(k *Kind) { field(k, 0).Type = "int64" }, 0, ""},
+		"a field under another number": {
+			same,
+			func(k *Kind) { field(k, 1).Number = 4 },
+			Misreads,
+			"Sale.Tax in grains.State sale of shop.Till is stored under number 2",
+		},
 		"a field that was dropped and added again": {same, func(k *Kind) { field(k, 1).Number, field(k, 1).Retired = 4, []uint32{2} }, 0, ""},
-		"a state under another number":             {same, func(k *Kind) { k.Parts[0].Number = 2 }, Misreads, "is stored under number 1, and this build has it under 2"},
+		"a state under another number": {
+			same,
+			func(k *Kind) { k.Parts[0].Number = 2 },
+			Misreads,
+			"is stored under number 1, and this build has it under 2",
+		},
 		"a state that was dropped and added again": {same, func(k *Kind) { k.Parts[0].Number, k.Parts[0].Retired = 2, []uint32{1} }, Lacks, "this build lacks"},
 		"a renamed field": {same, func(k *Kind) {
 			*field(k, 0) = wire.FieldSchema{Number: 1, Name: "Net", Type: "int32", Was: []string{"Cents"}}
@@ -60,11 +71,26 @@ func TestCompare(t *testing.T) {
 		"with a way back":     {versions(1, "Sale", "string"), same, 0, ""},
 		"a foreign rename":    {func(k *Kind) { k.Lineage = 7 }, func(k *Kind) { k.Lineage, k.Parts[1].Name = 7, "PayBack" }, 0, ""},
 		"a foreign lock file": {func(k *Kind) { k.Lineage = 7 }, func(k *Kind) { k.Lineage, k.Parts[1].Name = 8, "Charge" }, Misreads, "is stored as Refund"},
-		"a narrower integer":  {same, func(k *Kind) { field(k, 0).Type = "int16" }, Narrows, "field Sale.Cents in grains.State sale of shop.Till is stored as int32, and this build reads it as int16"},
-		"another sign":        {same, func(k *Kind) { field(k, 0).Type = "uint32" }, Misreads, "is stored as int32, and this build reads it as uint32"},
-		"another class":       {same, func(k *Kind) { field(k, 2).Type = "Sale" }, Misreads, "is stored as []Sale, and this build reads it as Sale"},
-		"another's number":    {same, func(k *Kind) { field(k, 0).Name = "Tip" }, Misreads, "field 1 of Sale in grains.State sale of shop.Till is stored as Cents, and this build takes it for Tip"},
-		"another's call":      {same, func(k *Kind) { k.Parts[1].Name = "Charge" }, Misreads, "stored call 1 of shop.Till is stored as Refund, and this build takes it for Charge"},
+		"a narrower integer": {
+			same,
+			func(k *Kind) { field(k, 0).Type = "int16" },
+			Narrows,
+			"field Sale.Cents in grains.State sale of shop.Till is stored as int32, and this build reads it as int16",
+		},
+		"another sign":  {same, func(k *Kind) { field(k, 0).Type = "uint32" }, Misreads, "is stored as int32, and this build reads it as uint32"},
+		"another class": {same, func(k *Kind) { field(k, 2).Type = "Sale" }, Misreads, "is stored as []Sale, and this build reads it as Sale"},
+		"another's number": {
+			same,
+			func(k *Kind) { field(k, 0).Name = "Tip" },
+			Misreads,
+			"field 1 of Sale in grains.State sale of shop.Till is stored as Cents, and this build takes it for Tip",
+		},
+		"another's call": {
+			same,
+			func(k *Kind) { k.Parts[1].Name = "Charge" },
+			Misreads,
+			"stored call 1 of shop.Till is stored as Refund, and this build takes it for Charge",
+		},
 		"another form":        {same, func(k *Kind) { k.Parts[0].Is = wire.IsTxnState }, Misreads, "txn.State sale of shop.Till is stored as a grains.State"},
 		"another key":         {same, func(k *Kind) { k.Key = "" }, Misreads, "is stored with keys of type (string string), and this build has no key"},
 		"a reordered key":     {same, func(k *Kind) { k.KeyFields = []string{"Desk", "Shop"} }, Misreads, "in the order [Desk Shop]"},
@@ -77,11 +103,13 @@ func TestCompare(t *testing.T) {
 			stored, err := Decode(till(c.stored).Encode())
 			require.NoError(t, err)
 			require.Equal(t, till(c.stored).ID(), stored.ID())
+
 			found := Compare(stored, till(c.now))
 			if c.class == 0 {
 				require.Empty(t, found)
 				return
 			}
+
 			require.Len(t, found, 1)
 			require.Equal(t, c.class, found[0].Class)
 			require.Contains(t, found[0].Text, c.text)
@@ -91,11 +119,14 @@ func TestCompare(t *testing.T) {
 
 func TestBeside(t *testing.T) {
 	t.Parallel()
-	first, second := till(same), till(versions(1, "Sale", "string"))
+
+	first := till(same)
+	second := till(versions(1, "Sale", "string"))
 	third := till(versions(1, "Sale", "string", "bool"))
 	require.Empty(t, Beside(&first, second))
 	require.Empty(t, Beside(nil, second))
 	require.Empty(t, Beside(&second, third))
+
 	for _, running := range []*Kind{&first, nil} {
 		found := Beside(running, third)
 		require.Len(t, found, 1)

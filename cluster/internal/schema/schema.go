@@ -39,18 +39,23 @@ func Of(k wire.Kind) (Kind, bool) {
 	if described == nil {
 		return Kind{}, false
 	}
+
 	s := Kind{KindSchema: *described, Types: map[string]wire.TypeSchema{}, Group: k.Grouping()}
 	for _, p := range s.Parts {
 		for _, name := range p.Types {
 			s.include(name, types)
 		}
 	}
+
 	if v := k.Variable(); v != nil {
-		s.Replicas, s.Global = v.Replicas, v.Global
+		s.Replicas = v.Replicas
+		s.Global = v.Global
 	}
+
 	if g := k.Grain(); s.Is == wire.IsGrain && g != nil && g.Of != nil && !slices.ContainsFunc(s.Parts, isMethod) {
 		s.foreignMethods(g)
 	}
+
 	return s, true
 }
 
@@ -59,10 +64,12 @@ func (k *Kind) include(name string, types map[string]wire.TypeSchema) {
 	if _, known := k.Types[name]; known || !composed {
 		return
 	}
+
 	k.Types[name] = t
 	for _, part := range t.Of {
 		k.include(part, types)
 	}
+
 	for _, f := range t.Fields {
 		k.include(f.Type, types)
 	}
@@ -75,10 +82,13 @@ func (k *Kind) foreignMethods(g *wire.GrainKind) {
 		if m == nil {
 			continue
 		}
-		info, is := m.Info(), wire.IsMethod
+
+		info := m.Info()
+		is := wire.IsMethod
 		if info.Durable || info.Reminder {
 			is = wire.IsCall
 		}
+
 		k.Parts = append(k.Parts, wire.PartSchema{Is: is, Number: info.Number, Name: info.Name})
 	}
 }
@@ -136,5 +146,6 @@ func (k Kind) Part(other wire.PartSchema) (wire.PartSchema, bool) {
 	if at < 0 {
 		return wire.PartSchema{}, false
 	}
+
 	return k.Parts[at], true
 }

@@ -51,9 +51,11 @@ func (f frame) encode() []byte {
 	for _, n := range [...]uint64{uint64(f.from.incarnation), f.from.number, uint64(f.to.incarnation), f.to.number, f.received, f.early} {
 		b = binary.AppendUvarint(b, n)
 	}
+
 	if len(f.segment) == 0 {
 		return b
 	}
+
 	return append(binary.AppendUvarint(b, f.number), f.segment...)
 }
 
@@ -61,14 +63,18 @@ func decodeFrame(b []byte) (f frame, err error) {
 	r := reader{b: b}
 	f.from = epoch{machine.Incarnation(r.uint()), r.uint()}
 	f.to = epoch{machine.Incarnation(r.uint()), r.uint()}
-	f.received, f.early = r.uint(), r.uint()
+	f.received = r.uint()
+	f.early = r.uint()
+
 	if len(r.b) > 0 {
 		f.number = r.uint()
 		f.segment = r.b
 	}
+
 	if r.bad || f.from.number == 0 || len(f.segment) > maxSegment {
 		return frame{}, fmt.Errorf("%w: %d bytes are no frame", ErrMalformed, len(b))
 	}
+
 	return f, nil
 }
 
@@ -81,9 +87,11 @@ type reader struct {
 func (r *reader) uint() uint64 {
 	n, size := binary.Uvarint(r.b)
 	if size <= 0 {
-		r.b, r.bad = nil, true
+		r.b = nil
+		r.bad = true
 		return 0
 	}
+
 	r.b = r.b[size:]
 	return n
 }
@@ -139,9 +147,11 @@ func (c *channel) put(b []byte) {
 		if n := len(c.queue); n == 0 || c.queue[n-1].sealed || len(c.queue[n-1].bytes) == maxSegment {
 			c.queue = append(c.queue, segment{})
 		}
+
 		last := &c.queue[len(c.queue)-1]
 		n := min(len(b), maxSegment-len(last.bytes))
-		last.bytes, b = append(last.bytes, b[:n]...), b[n:]
+		last.bytes = append(last.bytes, b[:n]...)
+		b = b[n:]
 	}
 }
 
@@ -151,13 +161,17 @@ func (c *channel) put(b []byte) {
 // arrived. If the peer acknowledges nothing, the last one is repeated to find that out.
 func (c *channel) due(now uint64) {
 	c.urgent = c.owed
-	small, silent, overtaken := c.backlog <= maxSegment, now-c.progress >= resendTicks, false
+	small := c.backlog <= maxSegment
+	silent := now-c.progress >= resendTicks
+	overtaken := false
 	last := min(window, len(c.queue)) - 1
 	for i := last; i >= 0; i-- {
-		s, probe := &c.queue[i], silent && i == last
+		s := &c.queue[i]
+		probe := silent && i == last
 		if now-s.at >= resendTicks && (small || overtaken || probe) {
 			s.sent = false
 		}
+
 		overtaken = overtaken || s.arrived
 	}
 }
@@ -176,17 +190,24 @@ func (c *channel) send(now uint64, emit func(frame []byte, entries int)) {
 	for number := range c.early {
 		f.early |= 1 << (number - c.received)
 	}
+
 	for i := range c.queue[:min(window, len(c.queue))] {
 		if s := &c.queue[i]; !s.sent && !s.arrived {
-			s.sealed, s.sent, s.at = true, true, now
-			f.number, f.segment = c.first+uint64(i), s.bytes
+			s.sealed = true
+			s.sent = true
+			s.at = now
+			f.number = c.first + uint64(i)
+			f.segment = s.bytes
 			emit(f.encode(), s.entries)
-			c.owed, c.urgent = false, false
+			c.owed = false
+			c.urgent = false
 		}
 	}
+
 	if c.urgent {
 		emit(f.encode(), 0)
-		c.owed, c.urgent = false, false
+		c.owed = false
+		c.urgent = false
 	}
 }
 
@@ -198,14 +219,17 @@ func (c *channel) take(f frame, now uint64) (records [][]byte, err error) {
 		c.owed = true
 		return nil, nil
 	}
+
 	if err := c.acknowledge(f, now); err != nil || len(f.segment) == 0 {
 		return nil, err
 	}
+
 	c.owed = true
 	c.urgent = c.urgent || len(f.segment) == maxSegment // more may wait for room in the window
 	if f.number < c.received || f.number-c.received >= window {
 		return nil, nil
 	}
+
 	if f.number > c.received {
 		if c.early == nil {
 			c.early = map[uint64][]byte{}
@@ -213,11 +237,13 @@ func (c *channel) take(f frame, now uint64) (records [][]byte, err error) {
 		c.early[f.number] = f.segment
 		return nil, nil
 	}
+
 	for next := f.segment; next != nil; next = c.early[c.received] {
 		delete(c.early, c.received)
 		c.partial = append(c.partial, next...)
 		c.received++
 	}
+
 	return c.cut()
 }
 
@@ -225,20 +251,26 @@ func (c *channel) acknowledge(f frame, now uint64) error {
 	if f.received < c.first {
 		return nil
 	}
+
 	n := f.received - c.first
 	if n > uint64(len(c.queue)) || n > 0 && !c.queue[n-1].sealed {
 		return fmt.Errorf("%w: it acknowledges what was not sent", ErrMalformed)
 	}
+
 	for _, s := range c.queue[:n] {
 		c.backlog -= len(s.bytes)
 		c.progress = now
 	}
-	c.queue, c.first = slices.Delete(c.queue, 0, int(n)), f.received
+
+	c.queue = slices.Delete(c.queue, 0, int(n))
+	c.first = f.received
+
 	for i := range c.queue[:min(window, len(c.queue))] {
 		if s := &c.queue[i]; s.sealed && f.early>>i&1 == 1 {
 			s.arrived = true
 		}
 	}
+
 	return nil
 }
 
@@ -249,12 +281,16 @@ func (c *channel) cut() (records [][]byte, err error) {
 		if head < 0 || head > 0 && (size == 0 || size > MaxRecord+1) {
 			return nil, fmt.Errorf("%w: a record of %d bytes", ErrMalformed, size)
 		}
+
 		end := head + int(size)
 		if head == 0 || len(c.partial) < end {
 			return records, nil
 		}
-		records, c.partial = append(records, c.partial[head:end:end]), c.partial[end:]
+
+		records = append(records, c.partial[head:end:end])
+		c.partial = c.partial[end:]
 	}
+
 	c.partial = nil
 	return records, nil
 }

@@ -36,6 +36,7 @@ func RowsOf(counter []byte, from machine.NodeID) []Row {
 		count, _ := protowire.ConsumeVarint(b[4+size:])
 		rows = append(rows, Row{crdt.Actor(actor), count, from})
 	}
+
 	return rows
 }
 
@@ -47,20 +48,25 @@ func Merge(lists [][]Row) []Row {
 	case 1:
 		return lists[0]
 	}
-	a, b := Merge(lists[:len(lists)/2]), Merge(lists[len(lists)/2:])
+
+	a := Merge(lists[:len(lists)/2])
+	b := Merge(lists[len(lists)/2:])
 	rows := make([]Row, 0, len(a)+len(b))
 	for len(a) > 0 && len(b) > 0 {
 		switch {
 		case a[0].Actor < b[0].Actor:
-			rows, a = append(rows, a[0]), a[1:]
+			rows = append(rows, a[0])
+			a = a[1:]
 		case a[0].Actor > b[0].Actor:
-			rows, b = append(rows, b[0]), b[1:]
+			rows = append(rows, b[0])
+			b = b[1:]
 		case a[0].Count < b[0].Count:
 			a = a[1:]
 		default:
 			b = b[1:]
 		}
 	}
+
 	return append(append(rows, a...), b...)
 }
 
@@ -82,27 +88,37 @@ func (c *Packer) Pack(b []byte, rows []Row) []byte {
 	var fresh []crdt.Actor
 	at := 0
 	for _, r := range rows {
-		if at = c.seek(at, r.Actor); at == len(c.table) || c.table[at] != r.Actor {
+		at = c.seek(at, r.Actor)
+		if at == len(c.table) || c.table[at] != r.Actor {
 			fresh = append(fresh, r.Actor)
 		}
 	}
+
 	if len(fresh) > 0 {
 		c.intern(fresh)
 	}
+
 	b = binary.AppendUvarint(slices.Grow(b, len(rows)+1), uint64(len(fresh)))
 	var before crdt.Actor
 	for _, id := range fresh {
-		b, before = binary.AppendUvarint(b, uint64(id-before)), id
+		b = binary.AppendUvarint(b, uint64(id-before))
+		before = id
 	}
-	next, last := 0, uint64(0)
+
+	next := 0
+	last := uint64(0)
 	for _, r := range rows {
-		at, code := c.seek(next, r.Actor), min(r.Count-last+1, explicit)
+		at := c.seek(next, r.Actor)
+		code := min(r.Count-last+1, explicit)
 		b = binary.AppendUvarint(b, uint64(at-next)<<2|code)
 		if code == explicit {
 			b = binary.AppendVarint(b, int64(r.Count-last))
 		}
-		next, last = at+1, r.Count
+
+		next = at + 1
+		last = r.Count
 	}
+
 	return b
 }
 
@@ -113,6 +129,7 @@ func (c *Packer) seek(at int, id crdt.Actor) int {
 			return at
 		}
 	}
+
 	n, _ := slices.BinarySearch(c.table[at:], id)
 	return at + n
 }
@@ -123,13 +140,17 @@ func (c *Packer) intern(fresh []crdt.Actor) bool {
 	c.table = make([]crdt.Actor, 0, len(old)+len(fresh)) // no spare room: most tables soon stop growing
 	for _, id := range fresh {
 		for len(old) > 0 && old[0] < id {
-			c.table, old = append(c.table, old[0]), old[1:]
+			c.table = append(c.table, old[0])
+			old = old[1:]
 		}
+
 		if len(old) > 0 && old[0] == id {
 			return false
 		}
+
 		c.table = append(c.table, id)
 	}
+
 	c.table = append(c.table, old...)
 	return true
 }
@@ -145,6 +166,7 @@ func (c *Packer) Unpack(b []byte) ([]byte, error) {
 	if err := c.readIDs(&r); err != nil {
 		return nil, err
 	}
+
 	message := append(make([]byte, 0, 16*min(len(r.b), len(c.table))+len(counterHead)), counterHead...)
 	var at, count uint64
 	for ; len(r.b) > 0; at++ {
@@ -154,14 +176,18 @@ func (c *Packer) Unpack(b []byte) ([]byte, error) {
 		} else {
 			count += code - 1
 		}
-		if at += head >> 2; r.bad || at >= uint64(len(c.table)) {
+
+		at += head >> 2
+		if r.bad || at >= uint64(len(c.table)) {
 			return nil, errRows
 		}
+
 		start := len(message)
 		message = protowire.AppendVarint(append(message, rowTag, 0, actorTag), uint64(c.table[at]))
 		message = protowire.AppendVarint(append(message, countTag), count)
 		message[start+1] = byte(len(message) - start - 2) // at most 22
 	}
+
 	return message, nil
 }
 
@@ -173,16 +199,20 @@ func (c *Packer) readIDs(r *reader) error {
 	if n == 0 {
 		return nil
 	}
+
 	fresh := make([]crdt.Actor, n)
 	var before crdt.Actor
 	for i := range fresh {
-		if fresh[i] = before + crdt.Actor(r.uint()); fresh[i] <= before {
+		fresh[i] = before + crdt.Actor(r.uint())
+		if fresh[i] <= before {
 			return errIDs
 		}
 		before = fresh[i]
 	}
+
 	if !c.intern(fresh) {
 		return errIDs
 	}
+
 	return nil
 }

@@ -108,20 +108,24 @@ func (n *Net[S]) Receive(from machine.NodeID, b []byte) *Link[S] {
 	if !ok {
 		return nil
 	}
+
 	l := n.links[i]
 	f, err := decodeFrame(b)
 	if err != nil {
 		n.Failed(from, err)
 		return nil
 	}
+
 	order := f.from.compare(l.theirs)
 	if order < 0 {
 		return nil
 	}
+
 	moved := order > 0
 	if moved {
 		n.reset(l, l.mine, f.from)
 	}
+
 	records, err := l.take(f, n.ticks)
 	for i := 0; i < len(records) && err == nil; i++ {
 		if kind, body := records[i][0], records[i][1:]; kind == RecordPosition {
@@ -131,15 +135,18 @@ func (n *Net[S]) Receive(from machine.NodeID, b []byte) *Link[S] {
 			err = n.Take(l, kind, body)
 		}
 	}
+
 	if err != nil {
 		// The answer waits for the next tick, so that two nodes that disagree do not keep each other busy.
 		n.begin(l)
 		n.Failed(from, err)
 		return nil
 	}
+
 	if moved {
 		n.chooseParent()
 	}
+
 	return l
 }
 
@@ -151,8 +158,10 @@ func (n *Net[S]) Tick() {
 			n.begin(l)
 		}
 	}
+
 	n.tree.forget(n.ticks)
 	n.chooseParent()
+
 	for _, l := range n.links {
 		if !l.Open() {
 			l.owed = true // greet it again
@@ -160,6 +169,7 @@ func (n *Net[S]) Tick() {
 			n.begin(l)
 			n.Failed(l.Peer, err)
 		}
+
 		l.due(n.ticks)
 		n.Flush(l)
 	}

@@ -45,6 +45,7 @@ func decodePosition(b []byte) (position, error) {
 	if r.bad || len(r.b) > 0 || root == 0 || depth>>1 > maxDepth {
 		return position{}, fmt.Errorf("%w: no position in a tree", ErrMalformed)
 	}
+
 	return position{machine.NodeID(root), depth >> 1, depth&1 == 1}, nil
 }
 
@@ -105,6 +106,7 @@ func (n *Net[S]) Children() (count uint64) {
 			count++
 		}
 	}
+
 	return count
 }
 
@@ -125,19 +127,27 @@ func (n *Net[S]) chooseParent() {
 	if n.Name == 0 {
 		return
 	}
+
 	t := &n.tree
-	root, parent, depth := n.Name, machine.NodeID(0), uint64(0)
+	root := n.Name
+	parent := machine.NodeID(0)
+	depth := uint64(0)
 	for _, l := range n.links {
 		p := l.heard
+
 		// Of equally near neighbours, the present parent stays.
 		nearer := p.depth+1 < depth || p.depth+1 == depth && l.Peer == t.parent
 		if (p.root < root || p.root == root && nearer) && t.feasible(p) {
-			root, parent, depth = p.root, l.Peer, p.depth+1
+			root = p.root
+			parent = l.Peer
+			depth = p.depth + 1
 		}
 	}
+
 	if parent != 0 && n.Toll != nil && n.Toll(root) > 0 {
 		depth = min(((depth+tollStep-1)/tollStep)*tollStep+n.Toll(root), maxDepth)
 	}
+
 	// The least root wins, so a greater one means that the old root is lost.
 	if t.root != 0 && root > t.root {
 		t.lost = append(t.lost[max(0, len(t.lost)-maxLost+1):], lostRoot{t.root, t.floor, n.ticks + holdTicks})
@@ -145,7 +155,11 @@ func (n *Net[S]) chooseParent() {
 	if root != t.root || depth < t.floor {
 		t.floor = depth
 	}
-	t.root, t.parent, t.depth = root, parent, depth
+
+	t.root = root
+	t.parent = parent
+	t.depth = depth
+
 	for _, l := range n.links {
 		if p := (position{root, depth, l.Peer == parent}); p != l.told && l.Open() {
 			l.told = p

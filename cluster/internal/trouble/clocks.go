@@ -33,16 +33,20 @@ func CompareClocks(all map[string]Clock) map[string]Clock {
 	if len(all) < 2 {
 		return nil // there is nothing to compare it with
 	}
+
 	var sorted []Clock
 	for _, c := range all {
 		sorted = append(sorted, c)
 	}
+
 	slices.SortFunc(sorted, func(a, b Clock) int { return cmp.Compare(a.Ahead, b.Ahead) })
-	low, high := sorted[(len(sorted)-1)/2], sorted[len(sorted)/2]
+	low := sorted[(len(sorted)-1)/2]
+	high := sorted[len(sorted)/2]
 	middle := Clock{low.Ahead + (high.Ahead-low.Ahead)/2, max(low.Unsure, high.Unsure)}
 	off := map[string]Clock{}
 	for addr, c := range all {
 		off[addr] = Clock{c.Ahead - middle.Ahead, c.Unsure + middle.Unsure}
 	}
+
 	return off
 }

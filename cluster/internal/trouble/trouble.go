@@ -40,15 +40,19 @@ func Merge(all []Trouble) (merged []Trouble) {
 			at[t.ID()], merged = len(merged), append(merged, t)
 			continue
 		}
+
 		sum := merged[i]
 		if t.Seconds > sum.Seconds {
 			merged[i] = t
 		}
+
 		merged[i].Count, merged[i].Silos = sum.Count+t.Count, slices.Concat(sum.Silos, t.Silos)
 	}
+
 	slices.SortFunc(merged, func(a, b Trouble) int {
 		return cmp.Or(cmp.Compare(b.Seconds, a.Seconds), cmp.Compare(a.Area, b.Area), cmp.Compare(a.Name, b.Name), cmp.Compare(a.What, b.What))
 	})
+
 	return merged
 }
 
@@ -72,13 +76,15 @@ func HideCauses(all []Trouble) {
 func Fit(all []Trouble, limit int) []Trouble {
 	for i, t := range all {
 		b, _ := json.Marshal(t) // texts and finite numbers
-		if limit -= len(b) + 1; limit < 0 {
+		limit -= len(b) + 1
+		if limit < 0 {
 			return append(all[:i:i], Trouble{
 				Area: "silo", Name: "report", What: "more troubles do not fit into a message", Next: "The silo's log and metrics have all of them",
 				Count: len(all) - i, Seconds: t.Seconds,
 			})
 		}
 	}
+
 	return all
 }
 
@@ -91,6 +97,7 @@ func (t Trouble) Headline() string {
 	if t.Count > 0 {
 		facts = append(facts, fmt.Sprintf("%d affected", t.Count))
 	}
+
 	facts = append(facts, "for "+t.Age().Round(time.Second).String())
 	switch n := len(t.Silos); {
 	case n > silosNamed:
@@ -98,6 +105,7 @@ func (t Trouble) Headline() string {
 	case n > 0:
 		facts = append(facts, "on "+strings.Join(t.Silos, " and "))
 	}
+
 	return fmt.Sprintf("%s %s: %s (%s)", t.Area, t.Name, t.What, strings.Join(facts, ", "))
 }
 

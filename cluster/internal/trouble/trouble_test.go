@@ -11,14 +11,17 @@ import (
 
 func TestTroublesOfSeveralSilosAreAddedUp(t *testing.T) {
 	t.Parallel()
+
 	bill := func(count int, seconds float64, cause string) Trouble {
 		return Trouble{Area: "process", Name: "bill", What: "its runs fail", Next: "Mend it", Cause: cause, Count: count, Seconds: seconds}
 	}
 	clock := Trouble{Area: "silo", Name: "clock", What: "it is off", Next: "Set it", Seconds: 70}
 	var said []string
-	for _, one := range Merge(slices.Concat(From("a", []Trouble{clock, bill(1, 10, "new")}), From("b", []Trouble{bill(2, 90.2, "old")}), From("c", []Trouble{bill(4, 20, "new")}))) {
+	for _, one := range Merge(slices.Concat(From("a", []Trouble{clock, bill(1, 10, "new")}),
+		From("b", []Trouble{bill(2, 90.2, "old")}), From("c", []Trouble{bill(4, 20, "new")}))) {
 		said = append(said, one.Headline()+". "+one.Advice())
 	}
+
 	require.Equal(t, []string{
 		"process bill: its runs fail (7 affected, for 1m30s, on a and b and c). Mend it. Cause: old",
 		"silo clock: it is off (for 1m10s, on a). Set it.",
@@ -27,10 +30,12 @@ func TestTroublesOfSeveralSilosAreAddedUp(t *testing.T) {
 
 func TestTroublesThatDoNotFitAreCounted(t *testing.T) {
 	t.Parallel()
+
 	var all []Trouble
 	for i := range 1000 {
 		all = append(all, Trouble{Name: fmt.Sprint(i)})
 	}
+
 	some := Fit(all, 4000)
 	b, err := json.Marshal(some)
 	require.NoError(t, err)

@@ -16,6 +16,7 @@ func Example() {
 	if err != nil {
 		log.Fatal(err)
 	}
+
 	token := provider.Token("shop", logintest.User{Name: "Ada", Roles: []string{"admin"}})
 
 	// Package login does this, if its Config has the provider's Client.
@@ -24,10 +25,12 @@ func Example() {
 	if err != nil {
 		log.Fatal(err)
 	}
+
 	verified, err := found.Verifier(&oidc.Config{ClientID: "shop"}).Verify(ctx, token)
 	if err != nil {
 		log.Fatal(err)
 	}
+
 	fmt.Println(verified.Subject)
 	// Output: Ada
 }

@@ -82,12 +82,14 @@ func (p *Provider) unseal(text string) (g grant) {
 			_ = json.Unmarshal(payload, &g) // seal has encoded it
 		}
 	}
+
 	return g
 }
 
 // authorize shows the form, and then sends the browser back with a code.
 func (p *Provider) authorize(w http.ResponseWriter, r *http.Request) {
-	query, name := r.URL.Query(), strings.TrimSpace(r.PostFormValue("name"))
+	query := r.URL.Query()
+	name := strings.TrimSpace(r.PostFormValue("name"))
 	back, err := url.Parse(query.Get("redirect_uri"))
 	switch refusal := p.config.Imitate.authorizationError(query); {
 	case err != nil || !isLocal(back):
@@ -104,6 +106,7 @@ func (p *Provider) authorize(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.WriteString(w, form) // Nobody is left to tell.
 		return
 	}
+
 	roles := strings.FieldsFunc(r.PostFormValue("roles"), func(c rune) bool { return c == ',' || unicode.IsSpace(c) })
 	redirect(w, r, back, "code", p.seal(grant{
 		Type: "authorization_code", Client: query.Get("client_id"), Generation: p.generation.Load(),
@@ -144,11 +147,13 @@ func (p *Provider) logout(w http.ResponseWriter, r *http.Request) {
 
 // authenticate returns the client id of a request. If the client's secret is wrong, it answers and returns false.
 func (p *Provider) authenticate(w http.ResponseWriter, r *http.Request) (client string, ok bool) {
-	client, secret := r.PostFormValue("client_id"), r.PostFormValue("client_secret")
+	client = r.PostFormValue("client_id")
+	secret := r.PostFormValue("client_secret")
 	if user, password, isBasic := r.BasicAuth(); isBasic {
 		client, _ = url.QueryUnescape(user) // An error leaves them empty.
 		secret, _ = url.QueryUnescape(password)
 	}
+
 	switch isPublic := p.config.ClientSecret == ""; {
 	case !isPublic && secret != p.config.ClientSecret:
 		refuse(w, http.StatusUnauthorized, "invalid_client")
@@ -157,6 +162,7 @@ func (p *Provider) authenticate(w http.ResponseWriter, r *http.Request) (client 
 	default:
 		return client, true
 	}
+
 	return "", false
 }
 
@@ -185,6 +191,7 @@ func (p *Provider) exchange(w http.ResponseWriter, r *http.Request) {
 	if !ok {
 		return
 	}
+
 	g := p.unseal(r.PostFormValue("refresh_token"))
 	_, revoked := p.revoked.Load(r.PostFormValue("refresh_token"))
 	valid := g.Type == "refresh_token" && !revoked
@@ -193,10 +200,12 @@ func (p *Provider) exchange(w http.ResponseWriter, r *http.Request) {
 		proof := sha256.Sum256([]byte(r.PostFormValue("code_verifier")))
 		valid = g.Type == "authorization_code" && time.Now().Before(g.Until) && g.Challenge == base64.RawURLEncoding.EncodeToString(proof[:])
 	}
+
 	if !valid || g.Client != client {
 		refuse(w, http.StatusBadRequest, "invalid_grant")
 		return
 	}
+
 	if p.hasEnded(g) {
 		status, code := p.config.Imitate.signInError()
 		refuse(w, status, code)
@@ -209,9 +218,11 @@ func (p *Provider) exchange(w http.ResponseWriter, r *http.Request) {
 		"token_type": "Bearer", "access_token": rand.Text(), "expires_in": int(p.config.Imitate.accessTokenTime(p.config.TokenTime).Seconds()),
 		"id_token": p.token(claims),
 	}
+
 	// Google and Cognito do not repeat the refresh token at a renewal.
 	if v := p.config.Imitate; g.Renewable || g.Type == "refresh_token" && v != Google && v != Cognito {
 		tokens["refresh_token"] = p.seal(grant{Type: "refresh_token", Client: g.Client, User: g.User, Generation: g.Generation, Offline: g.Offline})
 	}
+
 	answer(w, http.StatusOK, tokens)
 }

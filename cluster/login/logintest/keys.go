@@ -34,20 +34,24 @@ func loadKey(name string) (*ecdsa.PrivateKey, error) {
 	if name == "" {
 		return newKey(), nil
 	}
+
 	stored, err := os.ReadFile(name)
 	if errors.Is(err, fs.ErrNotExist) {
 		key := newKey()
 		return key, os.WriteFile(name, must(json.Marshal(jose.JSONWebKey{Key: key})), 0o600)
 	}
+
 	if err != nil {
 		return nil, err
 	}
+
 	var read jose.JSONWebKey
 	err = read.UnmarshalJSON(stored)
 	key, ok := read.Key.(*ecdsa.PrivateKey)
 	if err != nil || !ok || key.Curve != elliptic.P256() {
 		return nil, fmt.Errorf("%s has no key of this provider. Delete it, and sign in again", name)
 	}
+
 	return key, nil
 }
 

@@ -58,13 +58,16 @@ func New(c Config) (*Provider, error) {
 	if c.Imitate == Google && c.ClientSecret == "" {
 		return nil, errors.New("logintest: Google requires a client secret. Set Config.ClientSecret")
 	}
+
 	key, err := loadKey(c.KeyFile)
 	if err != nil {
 		return nil, fmt.Errorf("logintest: %w", err)
 	}
+
 	c.TokenTime = cmp.Or(c.TokenTime, time.Hour)
 	p := &Provider{config: c, secret: must(key.Bytes())}
 	p.use(key)
+
 	return p, nil
 }
 
@@ -99,6 +102,7 @@ func (p *Provider) claims(audience string, u User, nonce string) map[string]any 
 		"iss": p.config.Issuer, "aud": audience, "sub": p.config.Imitate.subject(audience, u), "name": u.Name,
 		"iat": now.Unix(), "exp": cmp.Or(u.Expires, now.Add(p.config.TokenTime)).Unix(),
 	}
+
 	if u.Email != "" {
 		claims["email"], claims["email_verified"] = u.Email, !u.Unverified
 	}
@@ -108,6 +112,7 @@ func (p *Provider) claims(audience string, u User, nonce string) map[string]any 
 	if nonce != "" {
 		claims["nonce"] = nonce
 	}
+
 	p.config.Imitate.addClaims(claims, audience, u)
 	return claims
 }
@@ -146,6 +151,7 @@ func (m inMemory) RoundTrip(r *http.Request) (*http.Response, error) {
 	if r.Body != nil {
 		defer r.Body.Close()
 	}
+
 	answer := httptest.NewRecorder()
 	m.ServeHTTP(answer, r.Clone(r.Context()))
 	return answer.Result(), nil
@@ -155,6 +161,7 @@ func (m inMemory) RoundTrip(r *http.Request) (*http.Response, error) {
 func (p *Provider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Cache-Control", "no-store")
 	w.Header().Set("Access-Control-Allow-Origin", "*")
+
 	switch base := strings.TrimSuffix(p.config.Issuer, "/"); path.Base(r.URL.Path) {
 	case "openid-configuration":
 		metadata := map[string]any{
@@ -163,12 +170,14 @@ func (p *Provider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			"id_token_signing_alg_values_supported": []string{string(jose.ES256)}, "code_challenge_methods_supported": []string{"S256"},
 			"scopes_supported": p.config.Imitate.scopes(),
 		}
+
 		if p.config.Imitate.logoutParam() != "" {
 			metadata["end_session_endpoint"] = base + "/logout"
 		}
 		if p.config.Imitate != "" && p.config.Imitate != Entra {
 			metadata["revocation_endpoint"] = base + "/revoke"
 		}
+
 		answer(w, http.StatusOK, metadata)
 	case "keys":
 		answer(w, http.StatusOK, jose.JSONWebKeySet{Keys: []jose.JSONWebKey{p.key.Load().Public()}})

@@ -21,7 +21,8 @@ import (
 const issuer = "http://127.0.0.1:7100/dev"
 
 func post(p *Provider, address string, form url.Values) *httptest.ResponseRecorder {
-	r, w := httptest.NewRequest("POST", address, strings.NewReader(form.Encode())), httptest.NewRecorder()
+	r := httptest.NewRequest("POST", address, strings.NewReader(form.Encode()))
+	w := httptest.NewRecorder()
 	r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	p.ServeHTTP(w, r)
 	return w
@@ -29,6 +30,7 @@ func post(p *Provider, address string, form url.Values) *httptest.ResponseRecord
 
 func TestVendorsRefuseWhatTheirDocumentationRefuses(t *testing.T) {
 	t.Parallel()
+
 	verifier := oauth2.GenerateVerifier()
 	client := oauth2.Config{ClientID: "shop", Endpoint: oauth2.Endpoint{AuthURL: issuer + "/authorize"}, RedirectURL: "http://localhost/"}
 	signIn := func(p *Provider, params, secret string) string {
@@ -37,19 +39,23 @@ func TestVendorsRefuseWhatTheirDocumentationRefuses(t *testing.T) {
 		if back.Has("error") {
 			return back.Get("error")
 		}
+
 		exchange := func(form url.Values) (tokens map[string]any) {
 			form["client_id"], form["client_secret"] = []string{"shop"}, []string{secret}
 			require.NoError(t, json.Unmarshal(post(p, issuer+"/token", form).Body.Bytes(), &tokens))
 			return tokens
 		}
+
 		tokens := exchange(url.Values{"grant_type": {"authorization_code"}, "code": back["code"], "code_verifier": {verifier}})
 		if refresh, ok := tokens["refresh_token"].(string); ok {
 			p.RequireSignIn()
 			return "later " + exchange(url.Values{"grant_type": {"refresh_token"}, "refresh_token": {refresh}})["error"].(string)
 		}
+
 		code, _ := tokens["error"].(string)
 		return cmp.Or(code, "no refresh token")
 	}
+
 	for _, c := range []struct {
 		vendor               Vendor
 		params, secret, want string
@@ -70,6 +76,7 @@ func TestVendorsRefuseWhatTheirDocumentationRefuses(t *testing.T) {
 	} {
 		require.Equal(t, c.want, signIn(must(New(Config{Issuer: issuer, Imitate: c.vendor, ClientSecret: "s"})), c.params, c.secret), c)
 	}
+
 	require.Equal(t, "invalid_request", signIn(must(New(Config{Issuer: issuer, Imitate: Entra})), "", ""), "a public client without Origin")
 
 	cognito := must(New(Config{Issuer: issuer, Imitate: Cognito}))
@@ -78,6 +85,7 @@ func TestVendorsRefuseWhatTheirDocumentationRefuses(t *testing.T) {
 	} {
 		require.Equal(t, want, post(cognito, issuer+"/logout?"+query, nil).Code, query)
 	}
+
 	for vendor, advice := range map[Vendor]string{Google: "Set Config.ClientSecret", "unknown": "Set it to one of"} {
 		_, err := New(Config{Issuer: issuer, Imitate: vendor})
 		require.ErrorContains(t, err, advice)
@@ -88,7 +96,8 @@ func TestTheCodeFlow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		config := Config{Issuer: issuer, KeyFile: filepath.Join(t.TempDir(), "key")}
 		p := must(New(config))
-		ctx, proof := oidc.ClientContext(t.Context(), p.Client()), oauth2.GenerateVerifier()
+		ctx := oidc.ClientContext(t.Context(), p.Client())
+		proof := oauth2.GenerateVerifier()
 		found := must(oidc.NewProvider(ctx, issuer))
 		client := oauth2.Config{ClientID: "shop", Endpoint: found.Endpoint(), RedirectURL: "http://localhost:5173/"}
 		address := client.AuthCodeURL("<state>", oauth2.S256ChallengeOption(proof), oidc.Nonce("once"))

@@ -57,6 +57,7 @@ func (v Vendor) logoutParam() string {
 	case Cognito:
 		return "logout_uri"
 	}
+
 	return "post_logout_redirect_uri"
 }
 
@@ -74,6 +75,7 @@ func (v Vendor) authorizationError(query url.Values) string {
 	case v == Entra && hasWord(query, "prompt", "consent"):
 		return "access_denied"
 	}
+
 	return ""
 }
 
@@ -85,6 +87,7 @@ func (v Vendor) issuesRefreshToken(query url.Values) bool {
 	case Auth0, Entra, Zitadel:
 		return hasWord(query, "scope", "offline_access")
 	}
+
 	return true
 }
 
@@ -96,6 +99,7 @@ func (v Vendor) signInError() (status int, code string) {
 	case Entra:
 		return http.StatusBadRequest, "interaction_required"
 	}
+
 	return http.StatusBadRequest, "invalid_grant"
 }
 
@@ -112,6 +116,7 @@ func (v Vendor) adjustIssued(claims map[string]any, isRenewal bool) {
 	if v == Google && isRenewal {
 		delete(claims, "name")
 	}
+
 	if v == Entra {
 		backdated := time.Now().Add(-5 * time.Minute).Unix()
 		claims["iat"] = backdated
@@ -135,6 +140,7 @@ func (v Vendor) addClaims(claims map[string]any, client string, u User) {
 			claims[name] = value
 		}
 	}
+
 	switch v {
 	case Google:
 		claims["azp"] = client
@@ -154,6 +160,7 @@ func (v Vendor) addClaims(claims map[string]any, client string, u User) {
 		if u.Email != "" {
 			claims["xms_edov"] = !u.Unverified
 		}
+
 		delete(claims, "email_verified")
 		add("roles", u.Roles, u.Roles)
 		if len(u.Groups) > 200 {
@@ -166,6 +173,7 @@ func (v Vendor) addClaims(claims map[string]any, client string, u User) {
 		for _, role := range u.Roles {
 			roles[role] = map[string]string{"1001": "org.example"}
 		}
+
 		claims["aud"], claims["azp"] = []string{client, "2002"}, client
 		add("urn:zitadel:iam:org:project:roles", u.Roles, roles)
 	default:

@@ -82,43 +82,54 @@ func (h *History) Check() error {
 		}
 		last[r.Reader] = r
 	}
+
 	if len(h.Final) == 0 {
 		return fmt.Errorf("%w: no region has a final read", ErrLost)
 	}
+
 	for _, r := range h.Final {
 		if err := h.checkFinal(r); err != nil {
 			return fmt.Errorf("%s: %w", r.Reader, err)
 		}
 	}
+
 	return nil
 }
 
 func (h *History) checkRead(r Read) error {
-	blocks, shown, sum := r.Blocks(), make([]bool, len(h.Blocks)), int64(0)
+	blocks := r.Blocks()
+	shown := make([]bool, len(h.Blocks))
+	sum := int64(0)
 	for _, n := range blocks {
 		if n < 0 || n >= len(h.Blocks) || h.Blocks[n].Outcome == Aborted {
 			return fmt.Errorf("%w: block %d", ErrInvented, n)
 		}
-		shown[n], sum = true, sum+h.Blocks[n].Amount
+		shown[n] = true
+		sum = sum + h.Blocks[n].Amount
 	}
+
 	if err := h.checkSets(r); err != nil {
 		return err
 	}
+
 	for _, n := range blocks {
 		for _, set := range h.Blocks[n].Sets {
 			if !slices.Contains(r.Sets[set], n) && !slices.Contains(r.Deleted, set) {
 				return fmt.Errorf("%w: set %s lacks block %d", ErrPart, set, n)
 			}
 		}
+
 		for _, cause := range h.Blocks[n].Causes {
 			if !shown[cause] {
 				return fmt.Errorf("%w: block %d without block %d", ErrOrder, n, cause)
 			}
 		}
 	}
+
 	if sum != r.Counter {
 		return fmt.Errorf("%w: the counter is %d, and the blocks in the sets have added %d", ErrPart, r.Counter, sum)
 	}
+
 	return nil
 }
 
@@ -132,11 +143,13 @@ func (h *History) checkSets(r Read) error {
 			return fmt.Errorf("%w: the deleted set %s has blocks", ErrBack, set)
 		}
 	}
+
 	for set, blocks := range r.Sets {
 		if i := slices.IndexFunc(blocks, func(n int) bool { return !slices.Contains(h.Blocks[n].Sets, set) }); i >= 0 {
 			return fmt.Errorf("%w: set %s has block %d", ErrInvented, set, blocks[i])
 		}
 	}
+
 	return nil
 }
 
@@ -147,31 +160,39 @@ func checkProgress(before, r Read) error {
 			return fmt.Errorf("%w: set %s was deleted", ErrBack, set)
 		}
 	}
+
 	blocks := r.Blocks()
 	for _, n := range before.Blocks() {
 		if _, has := slices.BinarySearch(blocks, n); !has {
 			return fmt.Errorf("%w: it has shown block %d", ErrBack, n)
 		}
 	}
+
 	return nil
 }
 
 // checkFinal relies on checkRead: reads with the same blocks and deletions are equal.
 func (h *History) checkFinal(r Read) error {
-	blocks, first := r.Blocks(), h.Final[0]
+	blocks := r.Blocks()
+	first := h.Final[0]
+
 	for n, b := range h.Blocks {
 		if _, has := slices.BinarySearch(blocks, n); !has && b.Outcome == Committed {
 			return fmt.Errorf("%w: block %d", ErrLost, n)
 		}
 	}
+
 	for set, outcome := range h.Deletions {
 		if outcome == Committed && !slices.Contains(r.Deleted, set) {
 			return fmt.Errorf("%w: the deletion of set %s", ErrLost, set)
 		}
 	}
+
 	deleted := func(r Read) []string { return slices.Sorted(slices.Values(r.Deleted)) }
 	if !slices.Equal(blocks, first.Blocks()) || !slices.Equal(deleted(r), deleted(first)) {
-		return fmt.Errorf("%w: it has %v without the sets %v, and %s has %v without %v", ErrDiverged, blocks, r.Deleted, first.Reader, first.Blocks(), first.Deleted)
+		return fmt.Errorf("%w: it has %v without the sets %v, and %s has %v without %v",
+			ErrDiverged, blocks, r.Deleted, first.Reader, first.Blocks(), first.Deleted)
 	}
+
 	return nil
 }

@@ -8,15 +8,19 @@ import (
 
 func TestEachViolationIsFound(t *testing.T) {
 	t.Parallel()
+
 	blocks := []Block{
 		{Sets: []string{"a", "b"}, Amount: 1, Outcome: Committed},
 		{Sets: []string{"a"}, Amount: 10, Causes: []int{0}},
 		{Sets: []string{"a"}, Outcome: Aborted},
 	}
+
 	read := func(reader string, counter int64, a, b []int, deleted ...string) Read {
 		return Read{reader, map[string][]int{"a": a, "b": b}, deleted, counter}
 	}
-	none, first, both := read("eu", 0, nil, nil), read("eu", 1, []int{0}, []int{0}), read("us", 11, []int{1, 0}, []int{0})
+	none := read("eu", 0, nil, nil)
+	first := read("eu", 1, []int{0}, []int{0})
+	both := read("us", 11, []int{1, 0}, []int{0})
 	deleted := read("eu", 1, []int{0}, nil, "b")
 	for name, c := range map[string]struct {
 		reads, final []Read
@@ -40,6 +44,7 @@ func TestEachViolationIsFound(t *testing.T) {
 	} {
 		require.ErrorIs(t, (&History{blocks, map[string]Outcome{"b": InDoubt}, c.reads, c.final}).Check(), c.want, name)
 	}
+
 	require.ErrorIs(t, (&History{blocks, map[string]Outcome{"b": Aborted}, nil, []Read{deleted}}).Check(), ErrInvented)
 	require.ErrorIs(t, (&History{blocks, map[string]Outcome{"b": Committed}, nil, []Read{first}}).Check(), ErrLost)
 }

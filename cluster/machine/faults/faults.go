@@ -88,6 +88,7 @@ func Set(f Fault) error {
 	if known := slices.Concat(All, Rules, Moves); f != None && !slices.Contains(known, f) {
 		return fmt.Errorf("no fault %q: there are %v", f, known)
 	}
+
 	on.Store(f)
 	return nil
 }

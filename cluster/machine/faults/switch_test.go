@@ -14,7 +14,8 @@ import (
 
 // A Switch that is read like a bool would work in any build.
 func TestSwitchesAreReadByOn(t *testing.T) {
-	module, sources := os.DirFS("../../.."), map[string]string{}
+	module := os.DirFS("../../..")
+	sources := map[string]string{}
 	comment := regexp.MustCompile(`(?m)^\s*//.*$`)
 	require.NoError(t, fs.WalkDir(module, ".", func(name string, d fs.DirEntry, err error) error {
 		if err == nil && d.IsDir() && slices.Contains([]string{"testdata", "node_modules", "bin", ".git"}, d.Name()) {
@@ -23,15 +24,19 @@ func TestSwitchesAreReadByOn(t *testing.T) {
 		if err != nil || path.Ext(name) != ".go" || strings.HasSuffix(name, "_test.go") {
 			return err
 		}
+
 		source, err := fs.ReadFile(module, name)
 		sources[path.Dir(name)] += comment.ReplaceAllString(string(source), "")
 		return err
 	}))
-	declaration, switches := regexp.MustCompile(`(\w[\w, ]*?) +(?:faults|mutations)\.Switch\b`), 0
+
+	declaration := regexp.MustCompile(`(\w[\w, ]*?) +(?:faults|mutations)\.Switch\b`)
+	switches := 0
 	for pkg, source := range sources {
 		if !strings.Contains(source, "machine/faults") {
 			continue
 		}
+
 		for _, declared := range declaration.FindAllStringSubmatch(source, -1) {
 			for name := range strings.SplitSeq(declared[1], ", ") {
 				switches++
@@ -41,5 +46,6 @@ func TestSwitchesAreReadByOn(t *testing.T) {
 			}
 		}
 	}
+
 	require.Greater(t, switches, 60)
 }

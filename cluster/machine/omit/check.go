@@ -21,6 +21,7 @@ func Check[M any](t *testing.T, seeds int, sc Scenario[M], o Options) {
 	for _, seed := range sim.Seeds(t, seeds) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
 			t.Parallel()
+
 			err := check(t, sc, seed, o)
 			if c, ok := errors.AsType[*Counterexample](err); ok {
 				t.Fatalf("%v\nlost:\n%s\nagain with: SIM_SEED=%d OMIT='%v' go test -run '^%s$'\n%s", c, strings.Join(c.Lost, "\n"), seed, c.Set, name, c.Trace)
@@ -40,9 +41,11 @@ func check[M any](t *testing.T, sc Scenario[M], seed uint64, o Options) error {
 		}
 		return Replay(sc, seed, set)
 	}
+
 	if o.Progress == nil {
 		o.Progress = func(r Result) { t.Log(r) }
 	}
+
 	result, err := Search(sc, seed, o)
 	switch {
 	case err != nil:
@@ -52,5 +55,6 @@ func check[M any](t *testing.T, sc Scenario[M], seed uint64, o Options) error {
 	case result.Complete < cmp.Or(o.Size, defaultSize):
 		return fmt.Errorf("the search is incomplete: %v. Raise Options.Runs, or lower Options.Size", result)
 	}
+
 	return nil
 }

@@ -63,6 +63,7 @@ func (r *Run[M]) omit(m sim.Sent[M]) bool {
 	if r.safe || !slices.Contains(r.set, nameOf(m)) {
 		return false
 	}
+
 	r.omitted = append(r.omitted, len(r.exposed)-1)
 	return true
 }
@@ -71,11 +72,13 @@ func (r *Run[M]) omit(m sim.Sent[M]) bool {
 func (sc Scenario[M]) play(seed uint64, set Set) (r *Run[M]) {
 	r = &Run[M]{Sim: sim.New(seed, sc.Config), set: set, reached: map[outcome]moment{}}
 	r.history = r.Record(r.omit)
+
 	defer func() {
 		if p := recover(); p != nil {
 			r.err = fmt.Errorf("panic: %v\n%s", p, debug.Stack())
 		}
 	}()
+
 	r.err = sc.Play(r)
 	return r
 }
@@ -95,12 +98,14 @@ func Replay[M any](sc Scenario[M], seed uint64, set Set) error {
 	if r.err != nil {
 		return r.counterexample()
 	}
+
 	lost := r.lost()
 	for _, m := range set {
 		if !slices.Contains(lost, m) {
 			return fmt.Errorf("seed %d passes, but sends no message %v that may be omitted: search again", seed, m)
 		}
 	}
+
 	return nil
 }
 
@@ -128,5 +133,6 @@ func (r *Run[M]) counterexample() *Counterexample {
 		m := r.history.Messages[i]
 		c.Lost = append(c.Lost, fmt.Sprintf("%12v %v %s", m.At, nameOf(m), r.Format(m.Body)))
 	}
+
 	return c
 }

@@ -67,8 +67,10 @@ func (l *level) add(set Set, against outcome) {
 	h := l.byName[name]
 	if h == nil {
 		h = &hypothesis{set: set}
-		l.all, l.byName[name] = append(l.all, h), h
+		l.all = append(l.all, h)
+		l.byName[name] = h
 	}
+
 	if !slices.Contains(h.against, against) {
 		h.against = append(h.against, against)
 	}
@@ -80,25 +82,33 @@ func Search[M any](sc Scenario[M], seed uint64, o Options) (Result, error) {
 	if o.Size < 0 || o.Runs < 0 {
 		return Result{}, fmt.Errorf("omit: Size is %d and Runs is %d: neither may be negative", o.Size, o.Runs)
 	}
+
 	o.Size, o.Runs = cmp.Or(o.Size, defaultSize), cmp.Or(o.Runs, defaultRuns)
-	first, result := sc.play(seed, nil), Result{Runs: 1}
+	first := sc.play(seed, nil)
+	result := Result{Runs: 1}
 	if first.err != nil {
 		result.Counterexample = first.counterexample()
 		return result, nil
 	}
+
 	if again := sc.play(seed, nil); again.err != nil || !slices.Equal(first.history.Events, again.history.Events) {
 		return result, ErrUnsteady
 	}
+
 	next := &level{byName: map[string]*hypothesis{}}
 	first.extend(first.order, o.Wide, next)
+
 	for _, exposed := range first.exposed {
 		if exposed {
 			result.Messages++
 		}
 	}
-	if result.Needed = len(next.all); result.Needed == 0 {
+
+	result.Needed = len(next.all)
+	if result.Needed == 0 {
 		return result, ErrNoLineage
 	}
+
 	for size := 1; size <= o.Size; size++ {
 		now := next
 		next = &level{byName: map[string]*hypothesis{}}
@@ -106,20 +116,25 @@ func Search[M any](sc Scenario[M], seed uint64, o Options) (Result, error) {
 			if result.Runs >= o.Runs {
 				return result, nil
 			}
+
 			r := sc.play(seed, h.set)
 			result.Runs++
 			if r.err != nil {
 				result.Counterexample = sc.shrink(r, &result.Runs).counterexample()
 				return result, nil
 			}
+
 			if size < o.Size && len(next.all) <= o.Runs { // more would never be run
 				r.extend(h.against, o.Wide, next)
 			}
 		}
-		if result.Complete = size; o.Progress != nil {
+
+		result.Complete = size
+		if o.Progress != nil {
 			o.Progress(result)
 		}
 	}
+
 	return result, nil
 }
 
@@ -131,6 +146,7 @@ func (r *Run[M]) extend(against []outcome, wide bool, next *level) {
 		}
 		return
 	}
+
 	for _, o := range against {
 		for _, m := range r.lineage(o) {
 			next.add(r.set.with(m), o)
@@ -149,5 +165,6 @@ func (sc Scenario[M]) shrink(failed *Run[M], runs *int) *Run[M] {
 			}
 		}
 	}
+
 	return failed
 }

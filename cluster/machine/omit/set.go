@@ -51,11 +51,13 @@ func (s Set) subsets(size int) (all []Set) {
 	if size == 0 {
 		return []Set{nil}
 	}
+
 	for i := range s {
 		for _, rest := range s[i+1:].subsets(size - 1) {
 			all = append(all, rest.with(s[i]))
 		}
 	}
+
 	return all
 }
 
@@ -66,6 +68,7 @@ func Parse(text string) (set Set, err error) {
 	if strings.TrimSpace(text) == "" {
 		return nil, nil
 	}
+
 	for name := range strings.SplitSeq(text, ",") {
 		m, ok := parseName(strings.TrimSpace(name))
 		if !ok {
@@ -73,6 +76,7 @@ func Parse(text string) (set Set, err error) {
 		}
 		set = append(set, m)
 	}
+
 	return slices.Compact(set.with()), nil
 }
 
@@ -81,9 +85,11 @@ func parseName(name string) (Message, bool) {
 	if part == nil {
 		return Message{}, false
 	}
+
 	from, errFrom := strconv.ParseUint(part[1], 10, 64)
 	to, errTo := strconv.ParseUint(part[2], 10, 64)
 	typ, errType := url.PathUnescape(part[3])
 	n, errN := strconv.Atoi(part[4])
+
 	return Message{machine.NodeID(from), machine.NodeID(to), typ, n}, cmp.Or(errFrom, errTo, errType, errN) == nil
 }

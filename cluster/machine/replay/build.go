@@ -35,20 +35,25 @@ func Build(ctx context.Context, pkg, output string, flags ...string) error {
 		return err
 	}
 	defer os.RemoveAll(dir)
+
 	// The go command would keep an existing binary, whichever runtime it has.
 	if err := os.Remove(output); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
+
 	build := slices.Concat([]string{"test", "-c", "-vet=off", "-o", output}, flags, []string{pkg})
 	wrapper, archive, reason := compileRuntime(ctx, dir, flags)
 	if reason == nil {
-		if _, reason = goCommand(ctx, append(build, toolexec(wrapper, "link", archive))...); reason == nil {
+		_, reason = goCommand(ctx, append(build, toolexec(wrapper, "link", archive))...)
+		if reason == nil {
 			return nil
 		}
 	}
+
 	if _, err := goCommand(ctx, build...); err != nil {
 		return err
 	}
+
 	return fmt.Errorf("%w: %w", ErrNotExact, reason)
 }
 
@@ -58,19 +63,23 @@ func compileRuntime(ctx context.Context, dir string, flags []string) (wrapper, a
 	if err != nil {
 		return "", "", err
 	}
+
 	version, root, _ := strings.Cut(env, "\n")
 	patched := filepath.Join(dir, "runtime")
 	digest, err := patch.Write(version, filepath.Join(root, "src", "runtime"), patched)
 	if err != nil {
 		return "", "", err
 	}
-	wrapper, source := filepath.Join(dir, "toolexec.exe"), filepath.Join(dir, "toolexec.go")
+
+	wrapper = filepath.Join(dir, "toolexec.exe")
+	source := filepath.Join(dir, "toolexec.go")
 	if err := os.WriteFile(source, wrapperSource, 0o600); err != nil {
 		return "", "", err
 	}
 	if _, err := goCommand(ctx, "build", "-cover=false", "-o", wrapper, source); err != nil {
 		return "", "", err
 	}
+
 	// The runtime is not instrumented for coverage in the test binary, so it must not be here.
 	list := []string{"-cover=false", "-export", "-f={{.Export}}", toolexec(wrapper, "compile", patched, digest), "runtime"}
 	archive, err = goCommand(ctx, slices.Concat([]string{"list"}, flags, list)...)
@@ -90,5 +99,6 @@ func goCommand(ctx context.Context, args ...string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("go %s: %w\n%s", args[0], err, bytes.TrimSpace(stderr.Bytes()))
 	}
+
 	return strings.TrimSpace(string(out)), nil
 }

@@ -39,7 +39,9 @@ func Command(ctx context.Context, binary string, args ...string) *exec.Cmd {
 	if inherited := os.Getenv("GODEBUG"); inherited != "" {
 		debug = inherited + "," + debug
 	}
+
 	cmd := exec.CommandContext(ctx, binary, args...)
+
 	// Loading and formatting another time zone takes other allocations, which would shift the schedule.
 	cmd.Env = append(os.Environ(), "TZ=UTC", "GOMAXPROCS=1", "GOGC=off", "GOMEMLIMIT=off", "GODEBUG="+debug, MemoryLimit(DefaultMemory))
 	cmd.Cancel = func() error {
@@ -48,6 +50,7 @@ func Command(ctx context.Context, binary string, args ...string) *exec.Cmd {
 		}
 		return nil
 	}
+
 	cmd.WaitDelay = 10 * time.Second
 	return cmd
 }

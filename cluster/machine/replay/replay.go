@@ -46,7 +46,8 @@ var heapLimitMessage string
 // runtime, the collector is that bound. A process that Command has not started is left as it is.
 func init() {
 	if limit, message := memoryLimit(); Exact() {
-		heapLimit, heapLimitMessage = limit, message
+		heapLimit = limit
+		heapLimitMessage = message
 	} else if limit > 0 {
 		debug.SetGCPercent(100)
 	}
@@ -68,6 +69,7 @@ func Exact() bool { return begin != nil }
 // and a later call in the process depends on the earlier ones. Unless the process is [Exact], nothing is seeded.
 func Test(t *testing.T, seed uint64, f func(*testing.T)) {
 	t.Helper()
+
 	limit, outOfMemory := memoryLimit()
 	if !Exact() {
 		if limit > 0 {
@@ -76,10 +78,13 @@ func Test(t *testing.T, seed uint64, f func(*testing.T)) {
 		synctest.Test(t, f)
 		return
 	}
+
 	isolateTempDir(t)
+
 	// SetGlobalRandom refuses a parallel test, even if it is the only one. It needs its T only for that check and to undo the seeding.
 	cryptotest.SetGlobalRandom(new(testing.T), seed)
 	begin(seed, limit, outOfMemory)
+
 	synctest.Test(t, func(t *testing.T) {
 		t.Cleanup(func() {
 			Preempt(0, 0)
@@ -94,7 +99,8 @@ func Test(t *testing.T, seed uint64, f func(*testing.T)) {
 // Preempt may be called at any time. It does nothing unless the process is [Exact].
 func Preempt(oneIn int, longestPause time.Duration) {
 	if Exact() {
-		preemptOneIn, preemptPause = uint64(max(oneIn, 0)), longestPause
+		preemptOneIn = uint64(max(oneIn, 0))
+		preemptPause = longestPause
 		longestPauseEver = max(longestPauseEver, longestPause)
 	}
 }
@@ -115,6 +121,7 @@ func isolateTempDir(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
+
 	for _, name := range []string{"TMPDIR", "TMP", "GOTMPDIR"} {
 		before := os.Getenv(name)
 		_ = os.Setenv(name, dir) // t.Setenv refuses a parallel test
@@ -131,6 +138,7 @@ func watchMemory(t *testing.T, limit uint64, message string) {
 			fmt.Fprintln(os.Stderr, message)
 			os.Exit(2)
 		}
+
 		time.Sleep(50 * time.Millisecond)
 	}
 }

@@ -36,6 +36,7 @@ var (
 // TestChild is the process that the other tests start.
 func TestChild(t *testing.T) {
 	t.Parallel()
+
 	role := os.Getenv("REPLAY_CHILD")
 	seed, _ := strconv.ParseUint(role, 10, 64)
 	if role == "greedy setup" {
@@ -44,6 +45,7 @@ func TestChild(t *testing.T) {
 		}
 		return
 	}
+
 	replay.Test(t, seed, func(t *testing.T) {
 		switch role {
 		case "":
@@ -98,10 +100,13 @@ func fillFreshMemory(t *testing.T) {
 // printTrace prints a digest of everything that differs between runs under Go's own runtime.
 func printTrace(t *testing.T) {
 	replay.Preempt(5, time.Millisecond)
-	trace, dir := sha256.New(), t.TempDir()
+	trace := sha256.New()
+	dir := t.TempDir()
+
 	if runtime.GOOS == "linux" {
 		fmt.Fprintln(trace, drawnAtStart, time.Now())
 	}
+
 	pointers := map[*int]int{}
 	var mu sync.Mutex
 	var workers sync.WaitGroup
@@ -114,16 +119,20 @@ func printTrace(t *testing.T) {
 			case <-time.After(time.Second):
 				chosen = 1
 			}
+
 			mu.Lock()
 			defer mu.Unlock()
+
 			time.Sleep(time.Millisecond)
 			runtime.GC()
 			pointers[&i] = chosen
+
 			for key, value := range pointers {
 				fmt.Fprintln(trace, key, *key, value, rand.Int(), cryptorand.Text(), time.Now().UnixNano())
 			}
 		})
 	}
+
 	workers.Wait()
 	fmt.Printf("trace %x %d %p\n", trace.Sum(nil), replay.Steps(), errAllocatedAtStart)
 }
@@ -148,12 +157,14 @@ func TestPatchedRuntime(t *testing.T) {
 	if errors.Is(err, replay.ErrNotExact) && !strings.HasPrefix(runtime.Version(), "go1.27") {
 		t.Skip(err)
 	}
+
 	require.NoError(t, err)
 
 	t.Run("a seed repeats in any environment", func(t *testing.T) {
 		trace := regexp.MustCompile(`trace .*`)
 		want := trace.FindString(output(t, child(t.Context(), binary, "1")))
 		require.NotEqual(t, want, trace.FindString(output(t, child(t.Context(), binary, "2"))))
+
 		t.Setenv("TZ", "Asia/Tokyo")
 		for i := range 10 {
 			cmd := child(t.Context(), binary, "1")
@@ -161,13 +172,16 @@ func TestPatchedRuntime(t *testing.T) {
 				cmd.Env = append(cmd.Env, "TMPDIR="+filepath.Dir(binary))
 				cmd.Args = append(cmd.Args, "-test.v")
 			}
+
 			for j := range 40 * i {
 				cmd.Env = append(cmd.Env, fmt.Sprintf("PADDING_%d=%*d", j, j, j))
 				cmd.Args = append(cmd.Args, strconv.Itoa(j))
 			}
+
 			require.Equal(t, want, trace.FindString(output(t, cmd)), "run %d", i)
 		}
 	})
+
 	t.Run("a seed repeats in the memory of an earlier one", func(t *testing.T) {
 		trace := regexp.MustCompile(`trace .*`)
 		want := trace.FindString(output(t, child(t.Context(), binary, "dirty")))
@@ -181,6 +195,7 @@ func TestPatchedRuntime(t *testing.T) {
 			release()
 		}
 	})
+
 	t.Run("memory is limited with either runtime", func(t *testing.T) {
 		for _, binary := range []string{binary, os.Args[0]} {
 			out, err := child(t.Context(), binary, "greedy", replay.MemoryLimit(300)).CombinedOutput()
@@ -188,31 +203,38 @@ func TestPatchedRuntime(t *testing.T) {
 			require.Contains(t, string(out), replay.OutOfMemory+" of 300 MiB")
 		}
 	})
+
 	t.Run("memory is limited before the simulation begins", func(t *testing.T) {
 		out, err := child(t.Context(), binary, "greedy setup", replay.MemoryLimit(300)).CombinedOutput()
 		require.Error(t, err)
 		require.Contains(t, string(out), replay.OutOfMemory+" of 300 MiB")
 	})
+
 	t.Run("a cancelled process prints its stacks", func(t *testing.T) {
 		if runtime.GOOS == "windows" {
 			t.Skip("Windows has no SIGQUIT")
 		}
+
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
+
 		cmd := child(ctx, binary, "endless")
 		out, err := cmd.StdoutPipe()
 		require.NoError(t, err)
 		cmd.Stderr = cmd.Stdout
 		require.NoError(t, cmd.Start())
 		require.True(t, bufio.NewScanner(out).Scan())
+
 		cancel()
 		stacks, _ := io.ReadAll(out)
 		require.Error(t, cmd.Wait())
 		require.Contains(t, string(stacks), "replay_test.TestChild")
 	})
+
 	t.Run("an allocation of any size is a step", func(t *testing.T) {
 		output(t, child(t.Context(), binary, "allocations"))
 	})
+
 	t.Run("a later build from the same cache has no patch", func(t *testing.T) {
 		plain := filepath.Join(t.TempDir(), "plain.exe")
 		output(t, exec.Command("go", "test", "-c", "-vet=off", "-o", plain))
@@ -230,6 +252,7 @@ func TestTemporaryDirectoriesHaveNamesOfOneLength(t *testing.T) {
 		require.NoError(t, os.Remove(dir))
 		lengths[len(dir)] = true
 	}
+
 	require.Len(t, lengths, 1)
 }
 

@@ -34,9 +34,11 @@ func (c Counts) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "sent %d messages, %d bytes; delivered %d, lost %d, duplicated %d",
 		c.Sent.Messages, c.Sent.Bytes, c.Delivered, c.Lost, c.Duplicated)
+
 	for _, t := range slices.Sorted(maps.Keys(c.ByType)) {
 		fmt.Fprintf(&b, "\n  %-20s %9d messages %12d bytes", t, c.ByType[t].Messages, c.ByType[t].Bytes)
 	}
+
 	return b.String()
 }
 
@@ -49,18 +51,22 @@ type counts struct {
 
 func (c *counts) sent(l Link, typ string, bytes int) {
 	if c.byType == nil {
-		c.byType, c.byLink = map[string]*Count{}, map[Link]*Count{}
+		c.byType = map[string]*Count{}
+		c.byLink = map[Link]*Count{}
 	}
+
 	c.all.add(bytes)
 	t, k := c.byType[typ], c.byLink[l]
 	if t == nil {
 		t = &Count{}
 		c.byType[typ] = t
 	}
+
 	if k == nil {
 		k = &Count{}
 		c.byLink[l] = k
 	}
+
 	t.add(bytes)
 	k.add(bytes)
 }
@@ -72,9 +78,11 @@ func (s *Sim[M]) Counts() Counts {
 	for t, n := range s.counts.byType {
 		c.ByType[t] = *n
 	}
+
 	for l, n := range s.counts.byLink {
 		c.ByLink[l] = *n
 	}
+
 	return c
 }
 
@@ -104,6 +112,7 @@ func (t *trace[M]) add(e traced[M]) {
 	} else {
 		t.ring[t.total%t.max] = e
 	}
+
 	t.total++
 }
 
@@ -114,6 +123,7 @@ func (s *Sim[M]) Trace() string {
 	if left := t.total - len(t.ring); left > 0 {
 		fmt.Fprintf(&b, "… %d earlier events\n", left)
 	}
+
 	for i := range t.ring {
 		e := t.ring[(t.total+i)%len(t.ring)]
 		fmt.Fprintf(&b, "%12v %-8s", e.at, e.what)
@@ -122,14 +132,17 @@ func (s *Sim[M]) Trace() string {
 		} else if e.to != 0 {
 			fmt.Fprintf(&b, " %v", e.to)
 		}
+
 		if e.text != "" {
 			fmt.Fprintf(&b, " %s", e.text)
 		}
 		if e.message {
 			fmt.Fprintf(&b, " %s", t.format(e.msg))
 		}
+
 		b.WriteByte('\n')
 	}
+
 	return b.String()
 }
 

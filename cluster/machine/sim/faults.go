@@ -38,14 +38,17 @@ func (s *Sim[M]) Disturb(d time.Duration, f Faults) {
 	if f.MaxDown == 0 {
 		f.MaxDown = max(0, (len(s.order)-1)/2)
 	}
+
 	dist := &disturbance{down: map[machine.NodeID]bool{}}
 	s.faults = dist
 	end := s.now + d
+
 	// repeat causes a fault again and again, after pauses that are exponentially distributed around mean.
 	repeat := func(mean time.Duration, fault func()) {
 		if mean == 0 {
 			return
 		}
+
 		var next func()
 		next = func() {
 			s.After(s.exp(mean), func() {
@@ -56,8 +59,10 @@ func (s *Sim[M]) Disturb(d time.Duration, f Faults) {
 				next()
 			})
 		}
+
 		next()
 	}
+
 	repeat(f.Partition, func() {
 		var side []machine.NodeID
 		for _, id := range s.order {
@@ -65,23 +70,28 @@ func (s *Sim[M]) Disturb(d time.Duration, f Faults) {
 				side = append(side, id)
 			}
 		}
+
 		s.Partition(side)
 		s.After(s.exp(f.Lasting), s.Heal)
 	})
+
 	repeat(f.OneWay, func() {
 		a, b := s.any(), s.any()
 		if a == b {
 			return
 		}
+
 		s.CutOneWay(a, b)
 		s.After(s.exp(f.Lasting), func() { s.Mend(a, b) })
 	})
+
 	kill := func(how func(machine.NodeID), may func(machine.NodeID) bool) func() {
 		return func() {
 			id := s.any()
 			if !s.Up(id) || len(dist.down) >= f.MaxDown || may != nil && !may(id) {
 				return
 			}
+
 			how(id)
 			dist.down[id] = true
 			s.After(s.exp(f.Lasting), func() {
@@ -90,8 +100,10 @@ func (s *Sim[M]) Disturb(d time.Duration, f Faults) {
 			})
 		}
 	}
+
 	repeat(f.Crash, kill(s.Crash, nil))
 	repeat(f.Wipe, kill(s.Wipe, f.MayWipe))
+
 	repeat(f.Pause, func() {
 		id := s.any()
 		s.Pause(id)
@@ -105,10 +117,14 @@ func (s *Sim[M]) Calm() {
 	if s.faults != nil {
 		s.faults.stopped = true
 	}
-	s.cfg.Loss, s.cfg.Duplicate = 0, 0
+
+	s.cfg.Loss = 0
+	s.cfg.Duplicate = 0
+
 	for _, st := range s.links {
 		st.quality = nil
 	}
+
 	s.Heal()
 	for _, id := range s.order {
 		s.Resume(id)

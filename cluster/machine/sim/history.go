@@ -61,9 +61,11 @@ func (s *Sim[M]) Record(omit func(Sent[M]) bool) *History[M] {
 	if len(s.order) > 0 || s.events.len() > 0 {
 		panic("sim: Record must be called before anything happens")
 	}
+
 	h := &History[M]{Running: None, omit: omit, streams: map[stream]int{}, nodes: map[machine.NodeID]*rand.Rand{}}
 	h.way = rand.New(&h.source)
 	s.history = h
+
 	return h
 }
 
@@ -75,6 +77,7 @@ func (h *History[M]) send(seed uint64, now time.Duration, l Link, typ string, m 
 	name := fnv.New64a()
 	_, _ = name.Write([]byte(typ)) // cannot fail
 	h.source.Seed(mix(seed, name.Sum64(), uint64(sent.N)), mix(uint64(l.From), uint64(l.To)))
+
 	return len(h.Messages) - 1, h.way, h.omit(sent)
 }
 
@@ -86,6 +89,7 @@ func mix(numbers ...uint64) (x uint64) {
 		x = (x ^ x>>27) * 0x94d049bb133111eb
 		x ^= x >> 31
 	}
+
 	return x
 }
 
@@ -95,9 +99,11 @@ func (s *Sim[M]) randOf(id machine.NodeID) *rand.Rand {
 	if h == nil {
 		return s.rand
 	}
+
 	if h.nodes[id] == nil {
 		h.nodes[id] = rand.New(rand.NewPCG(mix(s.seed), mix(uint64(id))))
 	}
+
 	return h.nodes[id]
 }
 
@@ -114,6 +120,7 @@ func (h *History[M]) begin(e event[M]) {
 	if h == nil {
 		return
 	}
+
 	one := Event{Cause: int(e.cause), Message: None}
 	if e.node != nil {
 		one.Node = e.node.id
@@ -121,6 +128,7 @@ func (h *History[M]) begin(e event[M]) {
 	if e.message {
 		one.Message = int(e.sent)
 	}
+
 	h.Running, h.Events = len(h.Events), append(h.Events, one)
 }
 

@@ -15,6 +15,7 @@ import (
 // Tests keep the seeds that once found a fault. So a seed must give the same run after every change of this package.
 func TestSeedsKeepTheirRuns(t *testing.T) {
 	t.Parallel()
+
 	sum := fnv.New64a()
 	for seed := uint64(1); seed <= 5; seed++ {
 		s := sim.New(seed, sim.Config[int]{Loss: 0.1, Duplicate: 0.1, Trace: 100_000})
@@ -28,10 +29,12 @@ func TestSeedsKeepTheirRuns(t *testing.T) {
 				})
 			})
 		}
+
 		often := 300 * time.Millisecond
 		s.Disturb(time.Second, sim.Faults{Partition: often, OneWay: often, Crash: often, Pause: often, Lasting: 50 * time.Millisecond})
 		s.RunFor(2 * time.Second)
 		fmt.Fprint(sum, s.Trace(), s.Counts())
 	}
+
 	require.Equal(t, "545cf5869bb8226e", fmt.Sprintf("%x", sum.Sum64()))
 }

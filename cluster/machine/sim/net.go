@@ -42,9 +42,11 @@ func (s *Sim[M]) Cut(a, b machine.NodeID) {
 func (s *Sim[M]) Mend(a, b machine.NodeID) {
 	for _, l := range []Link{{a, b}, {b, a}} {
 		if st := s.links[l]; st != nil {
-			st.byCut, st.byPart = false, false
+			st.byCut = false
+			st.byPart = false
 		}
 	}
+
 	s.trace.add(traced[M]{at: s.now, what: "mend", from: a, to: b})
 }
 
@@ -57,9 +59,11 @@ func (s *Sim[M]) Partition(groups ...[]machine.NodeID) {
 			group[id] = i + 1
 		}
 	}
+
 	for _, st := range s.links {
 		st.byPart = false
 	}
+
 	for _, a := range s.order {
 		for _, b := range s.order {
 			if group[a] != group[b] {
@@ -67,13 +71,15 @@ func (s *Sim[M]) Partition(groups ...[]machine.NodeID) {
 			}
 		}
 	}
+
 	s.Notef("partition %v", groups)
 }
 
 // Heal ends all cuts and the partition.
 func (s *Sim[M]) Heal() {
 	for _, st := range s.links {
-		st.byCut, st.byPart = false, false
+		st.byCut = false
+		st.byPart = false
 	}
 	s.Notef("heal")
 }
@@ -84,6 +90,7 @@ func (s *Sim[M]) link(l Link) *linkState {
 		st = &linkState{}
 		s.links[l] = st
 	}
+
 	return st
 }
 
@@ -99,27 +106,34 @@ func (s *Sim[M]) send(from, to machine.NodeID, m M) {
 	n := s.node(to)
 	typ := s.cfg.Type(m)
 	s.counts.sent(l, typ, s.cfg.Size(m))
+
 	// way decides the message's loss, delay and duplication. In a recorded run it is a source of this message alone.
-	way, index := s.rand, None
+	way := s.rand
+	index := None
 	if s.history != nil {
 		var omitted bool
-		if index, way, omitted = s.history.send(s.seed, s.now, l, typ, m); omitted {
+		index, way, omitted = s.history.send(s.seed, s.now, l, typ, m)
+		if omitted {
 			s.drop(l, m, "omitted")
 			return
 		}
 	}
+
 	q := Quality{s.cfg.MinDelay, s.cfg.MaxDelay, s.cfg.Loss, s.cfg.Duplicate}
 	if st := s.links[l]; st != nil && st.quality != nil {
 		q = *st.quality
 	}
+
 	if s.cut(l) {
 		s.drop(l, m, "cut")
 		return
 	}
+
 	if q.Loss > 0 && way.Float64() < q.Loss {
 		s.drop(l, m, "lost")
 		return
 	}
+
 	s.schedule(event[M]{at: s.now + between(way, q.MinDelay, q.MaxDelay), node: n, message: true, from: from, msg: m, sent: int32(index)})
 	if q.Duplicate > 0 && way.Float64() < q.Duplicate {
 		s.counts.duplicated++

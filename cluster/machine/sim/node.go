@@ -87,6 +87,7 @@ func (e *Env[M]) Every(d time.Duration, f func()) {
 	if d <= 0 {
 		panic("sim: Every needs a positive period")
 	}
+
 	e.After(d, func() {
 		f()
 		e.Every(d, f)
@@ -100,8 +101,11 @@ func (e *Env[M]) Append(record any, done func()) {
 	if !e.Live() {
 		return
 	}
-	s, d := e.sim, e.node.disk
+
+	s := e.sim
+	d := e.node.disk
 	d.pending = append(d.pending, appending{record, done})
+
 	// An append completes after its own delay, but not before an earlier one.
 	d.busyUntil = max(d.busyUntil, s.now) // one append need not wait for the last: syncs are grouped
 	d.busyUntil = max(d.busyUntil, s.now+between(e.Rand(), s.cfg.MinSync, s.cfg.MaxSync))
@@ -109,9 +113,11 @@ func (e *Env[M]) Append(record any, done func()) {
 		if d != e.node.disk || len(d.pending) == 0 {
 			return
 		}
+
 		first := d.pending[0] // each completion takes the oldest, so that a pause changes no order
 		d.pending = d.pending[1:]
 		d.records = append(d.records, first.record)
+
 		if first.done != nil {
 			first.done()
 		}
@@ -148,6 +154,7 @@ func (s *Sim[M]) AddNode(id machine.NodeID, boot Boot[M]) {
 	if id == 0 || s.nodes[id] != nil {
 		panic(fmt.Sprintf("sim: node id %v is zero or taken", id))
 	}
+
 	s.nodes[id] = &node[M]{id: id, boot: boot, disk: &Disk{}, lives: 1}
 	s.order = append(s.order, id)
 	s.Restart(id)
@@ -169,12 +176,17 @@ func (s *Sim[M]) Crash(id machine.NodeID) {
 	if !n.up {
 		return
 	}
-	n.up, n.paused, n.held, n.handler = false, false, nil, nil
+
+	n.up = false
+	n.paused = false
+	n.held = nil
+	n.handler = nil
 	kept := s.randOf(id).IntN(len(n.disk.pending) + 1)
 	records := n.disk.records
 	for _, p := range n.disk.pending[:kept] {
 		records = append(records, p.record)
 	}
+
 	// The new Disk has no pending appends. Their completions belong to the old incarnation, and are dropped.
 	n.disk = &Disk{records: records}
 	s.trace.add(traced[M]{at: s.now, what: "crash", to: id})
@@ -196,6 +208,7 @@ func (s *Sim[M]) Restart(id machine.NodeID) {
 	if n.up {
 		return
 	}
+
 	n.incarnation++
 	n.up = true
 	s.trace.add(traced[M]{at: s.now, what: "start", to: id, text: n.incarnation.String()})
@@ -216,12 +229,15 @@ func (s *Sim[M]) Resume(id machine.NodeID) {
 	if !n.paused {
 		return
 	}
+
 	n.paused = false
 	s.trace.add(traced[M]{at: s.now, what: "resume", to: id})
+
 	for _, e := range n.held {
 		e.at = s.now
 		s.events.push(e)
 	}
+
 	n.held = nil
 }
 

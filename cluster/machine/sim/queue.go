@@ -45,18 +45,21 @@ func (q *queue[M]) push(e event[M]) {
 	e.seq = q.seq
 	var index int32
 	if n := len(q.free); n > 0 {
-		index, q.free = q.free[n-1], q.free[:n-1]
+		index = q.free[n-1]
+		q.free = q.free[:n-1]
 		q.events[index] = e
 	} else {
 		index = int32(len(q.events))
 		q.events = append(q.events, e)
 	}
+
 	q.heap = append(q.heap, slot{e.at, e.seq, index})
 	for i := len(q.heap) - 1; i > 0; {
 		up := (i - 1) / 2
 		if !q.heap[i].before(q.heap[up]) {
 			break
 		}
+
 		q.heap[i], q.heap[up] = q.heap[up], q.heap[i]
 		i = up
 	}
@@ -66,6 +69,7 @@ func (q *queue[M]) pop() event[M] {
 	top := q.heap[0].index
 	last := len(q.heap) - 1
 	q.heap[0] = q.heap[last]
+
 	q.heap = q.heap[:last]
 	for i := 0; ; {
 		least := i
@@ -74,14 +78,18 @@ func (q *queue[M]) pop() event[M] {
 				least = c
 			}
 		}
+
 		if least == i {
 			break
 		}
+
 		q.heap[i], q.heap[least] = q.heap[least], q.heap[i]
 		i = least
 	}
+
 	e := q.events[top]
 	q.events[top] = event[M]{}
 	q.free = append(q.free, top)
+
 	return e
 }

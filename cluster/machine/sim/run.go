@@ -16,6 +16,7 @@ func Run[M any](t *testing.T, seeds int, cfg Config[M], f func(t *testing.T, s *
 	for _, seed := range Seeds(t, seeds) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
 			t.Parallel()
+
 			s := New(seed, cfg)
 			finished := false
 			defer func() { // a panic or a FailNow passes through here, too
@@ -23,6 +24,7 @@ func Run[M any](t *testing.T, seeds int, cfg Config[M], f func(t *testing.T, s *
 					t.Logf("again with: SIM_SEED=%d go test -run '^%s$'\n%s", seed, parent(t.Name()), s.Trace())
 				}
 			}()
+
 			f(t, s)
 			finished = true
 		})
@@ -32,15 +34,19 @@ func Run[M any](t *testing.T, seeds int, cfg Config[M], f func(t *testing.T, s *
 // Seeds returns the seeds that Run tries: 1 to n, unless the environment says otherwise.
 func Seeds(t *testing.T, n int) (seeds []uint64) {
 	t.Helper()
+
 	if one, ok := environment(t, "SIM_SEED"); ok {
 		return []uint64{one}
 	}
+
 	if many, ok := environment(t, "SIM_SEEDS"); ok {
 		n = int(many)
 	}
+
 	for i := range n {
 		seeds = append(seeds, uint64(i)+1)
 	}
+
 	return seeds
 }
 
@@ -51,6 +57,7 @@ func parent(name string) string {
 			return name[:i]
 		}
 	}
+
 	return name
 }
 
@@ -59,9 +66,11 @@ func environment(t *testing.T, name string) (uint64, bool) {
 	if text == "" {
 		return 0, false
 	}
+
 	n, err := strconv.ParseUint(text, 10, 31)
 	if err != nil {
 		t.Fatalf("%s=%q is not a number: %v", name, text, err)
 	}
+
 	return n, true
 }

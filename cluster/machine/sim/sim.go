@@ -33,11 +33,15 @@ type Config[M any] struct {
 
 func (c Config[M]) withDefaults() Config[M] {
 	if c.MaxDelay == 0 {
-		c.MinDelay, c.MaxDelay = time.Millisecond, 10*time.Millisecond
+		c.MinDelay = time.Millisecond
+		c.MaxDelay = 10 * time.Millisecond
 	}
+
 	if c.MaxSync == 0 {
-		c.MinSync, c.MaxSync = time.Millisecond/2, 3*time.Millisecond
+		c.MinSync = time.Millisecond / 2
+		c.MaxSync = 3 * time.Millisecond
 	}
+
 	if c.Size == nil {
 		c.Size = func(M) int { return 0 }
 	}
@@ -53,6 +57,7 @@ func (c Config[M]) withDefaults() Config[M] {
 	if c.MaxEvents == 0 {
 		c.MaxEvents = 100_000_000
 	}
+
 	return c
 }
 
@@ -116,14 +121,18 @@ func (s *Sim[M]) Step() bool {
 	if s.events.len() == 0 {
 		return false
 	}
-	if s.ran++; s.ran > s.cfg.MaxEvents {
+
+	s.ran++
+	if s.ran > s.cfg.MaxEvents {
 		panic(fmt.Sprintf("sim: seed %d: more than %d events at %v: the protocol does not come to rest",
 			s.seed, s.cfg.MaxEvents, s.now))
 	}
+
 	e := s.events.pop()
 	s.now = e.at
 	s.run(e)
 	s.history.end()
+
 	return true
 }
 
@@ -145,6 +154,7 @@ func (s *Sim[M]) RunUntil(done func() bool, limit time.Duration) bool {
 		}
 		s.RunFor(min(10*time.Millisecond, end-s.now))
 	}
+
 	return done()
 }
 
@@ -155,6 +165,7 @@ func (s *Sim[M]) run(e event[M]) {
 		e.fn()
 		return
 	}
+
 	n := e.node
 	if e.message {
 		link := Link{e.from, n.id}
@@ -162,6 +173,7 @@ func (s *Sim[M]) run(e event[M]) {
 			s.drop(link, e.msg, "to a crashed node")
 			return
 		}
+
 		if s.cut(link) {
 			s.drop(link, e.msg, "cut on the way")
 			return
@@ -169,15 +181,18 @@ func (s *Sim[M]) run(e event[M]) {
 	} else if !n.up || e.incarnation != n.incarnation {
 		return // timers and completions end with the incarnation that asked for them
 	}
+
 	if n.paused {
 		n.held = append(n.held, e)
 		return
 	}
+
 	s.history.begin(e)
 	if !e.message {
 		e.fn()
 		return
 	}
+
 	s.counts.delivered++
 	s.trace.add(traced[M]{at: s.now, what: "receive", from: e.from, to: n.id, msg: e.msg, message: true})
 	n.handler.Receive(e.from, e.msg)

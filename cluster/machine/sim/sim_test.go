@@ -22,6 +22,7 @@ func bootGossip(peers int) Boot[int] {
 		for _, r := range env.Disk().Records() {
 			g.best = max(g.best, r.(int))
 		}
+
 		env.Every(50*time.Millisecond, g.tell)
 		return g
 	}
@@ -47,6 +48,7 @@ func bests(s *Sim[int]) (all []int) {
 			all = append(all, -1)
 		}
 	}
+
 	return all
 }
 
@@ -57,6 +59,7 @@ func TestGossipSurvivesFaults(t *testing.T) {
 		for id := range machine.NodeID(n) {
 			s.AddNode(id+1, bootGossip(n))
 		}
+
 		s.Disturb(5*time.Second, Faults{Partition: time.Second, OneWay: time.Second, Crash: time.Second, Pause: time.Second})
 		for i := range 100 {
 			s.RunFor(50 * time.Millisecond)
@@ -64,6 +67,7 @@ func TestGossipSurvivesFaults(t *testing.T) {
 				s.nodes[id].handler.(*gossip).hear(i)
 			}
 		}
+
 		s.Calm()
 		equal := func() bool {
 			b := bests(s)
@@ -72,6 +76,7 @@ func TestGossipSurvivesFaults(t *testing.T) {
 					return false
 				}
 			}
+
 			return true
 		}
 		require.True(t, s.RunUntil(equal, time.Minute), "%v", bests(s))
@@ -81,15 +86,18 @@ func TestGossipSurvivesFaults(t *testing.T) {
 
 func TestSameSeedSameRun(t *testing.T) {
 	t.Parallel()
+
 	run := func(seed uint64) string {
 		s := New(seed, Config[int]{Loss: 0.1, Duplicate: 0.1})
 		for id := range machine.NodeID(4) {
 			s.AddNode(id+1, bootGossip(4))
 		}
+
 		s.Disturb(3*time.Second, Faults{Partition: time.Second, Crash: time.Second, Wipe: time.Second, Pause: time.Second})
 		for i := range 20 {
 			s.After(time.Duration(i)*100*time.Millisecond, func() { s.nodes[1].disk.Replace(i) })
 		}
+
 		s.RunFor(3 * time.Second)
 		return s.Trace() + s.Counts().String() + fmt.Sprint(bests(s))
 	}
@@ -107,17 +115,21 @@ func TestCrashKeepsWhatWasDurable(t *testing.T) {
 			}
 			return HandlerFunc[int](func(machine.NodeID, int) {})
 		})
+
 		s.RunFor(2 * time.Millisecond)
 		s.Crash(1)
 		records := s.Disk(1).Records()
 		require.GreaterOrEqual(t, len(records), acknowledged)
+
 		for i, r := range records {
 			require.Equal(t, i, r)
 		}
+
 		s.Restart(1)
 		s.RunFor(time.Second)
 		require.Len(t, s.Disk(1).Records(), 10)
 		require.Equal(t, machine.Incarnation(2), s.Incarnation(1))
+
 		s.Wipe(1)
 		require.Empty(t, s.Disk(1).Records())
 	})
@@ -125,6 +137,7 @@ func TestCrashKeepsWhatWasDurable(t *testing.T) {
 
 func TestLinksAndPauses(t *testing.T) {
 	t.Parallel()
+
 	s := New(1, Config[string]{Size: func(m string) int { return len(m) }})
 	got := map[machine.NodeID][]string{}
 	envs := map[machine.NodeID]*Env[string]{}
@@ -134,10 +147,12 @@ func TestLinksAndPauses(t *testing.T) {
 			return HandlerFunc[string](func(_ machine.NodeID, m string) { got[id] = append(got[id], m) })
 		})
 	}
+
 	send := func(from, to machine.NodeID, m string) {
 		envs[from].Send(to, m)
 		s.RunFor(20 * time.Millisecond)
 	}
+
 	s.CutOneWay(1, 2)
 	send(1, 2, "cut")
 	send(2, 1, "open")
@@ -150,11 +165,13 @@ func TestLinksAndPauses(t *testing.T) {
 	send(1, 3, "a")
 	send(1, 3, "b")
 	require.Empty(t, got[3])
+
 	s.Resume(3)
 	s.RunFor(0)
 	s.Crash(2)
 	send(1, 2, "dead")
 	require.Equal(t, map[machine.NodeID][]string{1: {"open"}, 2: {"inside"}, 3: {"a", "b"}}, got)
+
 	c := s.Counts()
 	require.Equal(t, 7, c.Sent.Messages)
 	require.Equal(t, 3, c.Lost)
@@ -164,11 +181,13 @@ func TestLinksAndPauses(t *testing.T) {
 
 func TestTenThousandNodes(t *testing.T) {
 	t.Parallel()
+
 	const n = 10_000
 	s := New(1, Config[int]{Trace: 10})
 	for id := range machine.NodeID(n) {
 		s.AddNode(id+1, bootGossip(n))
 	}
+
 	s.nodes[1].handler.(*gossip).hear(1)
 	heard := func() bool {
 		for _, b := range bests(s) {
@@ -176,8 +195,10 @@ func TestTenThousandNodes(t *testing.T) {
 				return false
 			}
 		}
+
 		return true
 	}
 	require.True(t, s.RunUntil(heard, 10*time.Second))
+
 	t.Logf("%d events, %v of virtual time", s.ran, s.Now())
 }

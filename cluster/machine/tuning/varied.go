@@ -37,6 +37,7 @@ func Set(choice string) error {
 			return fmt.Errorf("tuning %q: %w", word, err)
 		}
 	}
+
 	current.Store(&values)
 	return nil
 }
@@ -48,10 +49,12 @@ func apply(values reflect.Value, word string) (err error) {
 	if field := values.FieldByName(name); field.IsValid() {
 		return parse(field, text)
 	}
+
 	seed, wrong := strconv.ParseUint(text, 10, 64)
 	if word != "off" && (name != "random" || wrong != nil) {
 		return fmt.Errorf("say off, random=SEED, or FIELD=VALUE for a field of %v", values.Type())
 	}
+
 	random := rand.New(rand.NewPCG(seed, 0))
 	for about, field := range values.Fields() {
 		// A bool has no tag, and its only extreme is 0, which is false.
@@ -62,6 +65,7 @@ func apply(values reflect.Value, word string) (err error) {
 			err = cmp.Or(err, parse(field, extremes[i]))
 		}
 	}
+
 	return err
 }
 
@@ -71,5 +75,6 @@ func parse(field reflect.Value, text string) (err error) {
 	} else {
 		_, err = fmt.Sscanln(text, field.Addr().Interface())
 	}
+
 	return err
 }

@@ -21,12 +21,14 @@ func Example() {
 	s := sim.New(1, overlaytest.SimConfig())
 	m := meshtest.New(s, mesh.Config{Name: "test", Grains: []grains.Kind{variable.GCounterKind(Visits)}})
 	defer m.Close()
+
 	m.Grow(20)
 	for _, id := range s.Nodes() {
 		if err := Visits.On(m.Node(id)).Add(ctx, 1); err != nil {
 			fmt.Println(err)
 		}
 	}
+
 	s.RunFor(20 * time.Second)
 	fmt.Println(Visits.On(m.Node(7)).Value(ctx))
 	// Output: 20 <nil>

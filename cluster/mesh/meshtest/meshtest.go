@@ -45,9 +45,11 @@ func New(s *sim.Sim[overlaytest.Packet], c mesh.Config) *Mesh {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
+
 	m := &Mesh{Overlay: overlaytest.New(s, c.Overlay), config: c, worlds: map[machine.NodeID]*world{}}
 	m.Overlay.OnStart = m.start
 	m.Overlay.OnEvent = func(n *overlaytest.Node, e overlay.Event) { m.worlds[n.ID()].event(e) }
+
 	return m
 }
 
@@ -76,27 +78,33 @@ func (m *Mesh) Close() {
 // start opens a mesh node each time the simulator starts an overlay node. A restarted node gets a copy of its store, unless
 // it has lost its disk.
 func (m *Mesh) start(n *overlaytest.Node) {
-	r, c := &world{overlay: n, diskNumber: n.Env.DiskNumber()}, m.config
+	r := &world{overlay: n, diskNumber: n.Env.DiskNumber()}
+	c := m.config
 	if m.Disks {
 		c.Store = store.NewMemory()
 	}
+
 	if before := m.worlds[n.ID()]; before != nil {
 		if before.disk != nil && before.diskNumber == r.diskNumber {
 			c.Store = before.disk.Copy() // without what Close still writes
 		}
 		_ = before.node.Close() // it has crashed
 	}
+
 	if m.Configure != nil {
 		m.Configure(n.ID(), &c)
 	}
 	if len(m.worlds) > 0 {
 		c.Join = "the simulator" // it is not the founder
 	}
+
 	r.disk, _ = c.Store.(*store.Memory)
 	var err error
-	if r.node, err = mesh.OpenIn(context.Background(), c, r); err != nil {
+	r.node, err = mesh.OpenIn(context.Background(), c, r)
+	if err != nil {
 		panic(err)
 	}
+
 	m.worlds[n.ID()] = r
 }
 
@@ -118,6 +126,7 @@ func (r *world) Start(period time.Duration, event func(overlay.Event), tick func
 		tick()
 		env.Every(period, tick)
 	})
+
 	return r.overlay, env.Incarnation(), nil
 }
 

@@ -28,11 +28,13 @@ func TestTablesFindTheDifference(t *testing.T) {
 				silo.Flip(name)
 			}
 		}
+
 		var cells Table
 		var names []uint64
 		for ok := false; !ok; names, ok = cells.Differing(silo) {
 			cells = append(cells, guest.Upto(len(cells)+1+len(cells)/16)...)
 		}
+
 		require.Len(t, names, differing)
 		require.Len(t, intersect(names, want), differing)
 		require.LessOrEqual(t, len(cells), 20+differing*17/10)
@@ -44,22 +46,26 @@ func intersect(a, b []uint64) (both []uint64) {
 	for _, name := range b {
 		in[name] = true
 	}
+
 	for _, name := range a {
 		if in[name] {
 			both = append(both, name)
 		}
 	}
+
 	return both
 }
 
 // Silos and devices of all builds and machines must agree on these.
 func TestCellsOfANameNeverChange(t *testing.T) {
 	t.Parallel()
+
 	name, _ := Seed(1).Hash("barolo")
 	var cells []uint32
 	for w := (walk{name: name}); w.at < MaxCells; w.next() {
 		cells = append(cells, w.at)
 	}
+
 	require.Equal(t, []uint32{0, 2, 3, 6, 14, 28, 91, 220, 355, 387, 888, 959, 1235, 1433, 4952, 5630, 9057, 9470, 34472}, cells)
 }
 
@@ -80,9 +86,11 @@ var full = &Message{
 
 func TestMessageSurvives(t *testing.T) {
 	t.Parallel()
+
 	m, err := Decode(full.Encode())
 	require.NoError(t, err)
 	require.Equal(t, full, m)
+
 	for _, bad := range [][]byte{wire.AppendBytes(nil, 15, []byte{1}), (&Message{Entries: make([][]byte, maxEntries+1)}).Encode()} {
 		_, err = Decode(bad)
 		require.ErrorIs(t, err, wire.ErrDecode)
@@ -97,9 +105,11 @@ func FuzzDecode(f *testing.F) {
 			require.ErrorIs(t, err, wire.ErrDecode)
 			return
 		}
+
 		again, err := Decode(m.Encode())
 		require.NoError(t, err)
 		require.Equal(t, m.Encode(), again.Encode())
+
 		names, _ := Table(m.Cells).Differing(make(Table, len(m.Cells)))
 		require.LessOrEqual(t, len(names), len(m.Cells))
 		_, _ = m.Whole.After(m.Seed, m.Batch)

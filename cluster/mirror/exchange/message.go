@@ -49,13 +49,17 @@ type Message struct {
 	Builds bool `pb:"23"`
 	Seed   Seed `pb:"4"`
 
-	State   `pb:"5=Version 6=Whole.Count 7=Whole.Sum 8=Frontier.Ingress 9=Frontier.Number"` // after Batch
-	Batch   []byte                                                                          `pb:"13"`                                              // a change or a piece, with weights of ±1; of Page, the Query's From
-	Drop    []uint64                                                                        `pb:"14,put=appendNames,add=decodeNames,type=fixed64"` // packed
-	Cells   []Cell                                                                          `pb:"15,put=appendCells,add=decodeCells,type=bytes"`   // in one field: 8 bytes of names and 4 of checks each
-	Entries [][]byte                                                                        `pb:"16,counted,limit=maxEntries"`                     // of a page
-	Want    uint64                                                                          `pb:"10"`                                              // how many cells in all; of Page, its size, and in the answer the total
-	Part    uint64                                                                          `pb:"11"`                                              // of a snapshot, from 0
+	State `pb:"5=Version 6=Whole.Count 7=Whole.Sum 8=Frontier.Ingress 9=Frontier.Number"` // after Batch
+	// a change or a piece, with weights of ±1; of Page, the Query's From
+	Batch []byte   `pb:"13"`
+	Drop  []uint64 `pb:"14,put=appendNames,add=decodeNames,type=fixed64"` // packed
+	// in one field: 8 bytes of names and 4 of checks each
+	Cells   []Cell   `pb:"15,put=appendCells,add=decodeCells,type=bytes"`
+	Entries [][]byte `pb:"16,counted,limit=maxEntries"` // of a page
+	// how many cells in all; of Page, its size, and in the answer the total
+	Want uint64 `pb:"10"`
+	// of a snapshot, from 0
+	Part uint64 `pb:"11"`
 
 	More    bool                `pb:"17"` // of a request for a Page, the Query's After
 	Reset   bool                `pb:"18"` // the operator has started again
@@ -118,9 +122,11 @@ func packed[T any](f wire.Field, size int, read func([]byte) T) ([]T, error) {
 	if len(b)%size != 0 {
 		return nil, f.Errorf("%d bytes are no values of %d bytes each", len(b), size)
 	}
+
 	all := make([]T, len(b)/size)
 	for i := range all {
 		all[i] = read(b[i*size:])
 	}
+
 	return all, nil
 }

@@ -47,6 +47,7 @@ func (w Whole) After(s Seed, batch []byte) (Whole, error) {
 		_, part := s.Hash(it.Elem)
 		w.Add(part, it.Weight)
 	}
+
 	return w, err
 }
 
@@ -58,7 +59,10 @@ type Cell struct {
 
 func cellOf(name uint64) Cell { return Cell{name, uint32(mix(^name))} }
 
-func (c *Cell) flip(d Cell) { c.names, c.checks = c.names^d.names, c.checks^d.checks }
+func (c *Cell) flip(d Cell) {
+	c.names = c.names ^ d.names
+	c.checks = c.checks ^ d.checks
+}
 
 // pure says whether the cell holds exactly one name. It errs once in 2³² times.
 func (c Cell) pure() bool { return c != Cell{} && c == cellOf(c.names) }
@@ -104,23 +108,29 @@ func (t Table) Differing(other Table) (names []uint64, ok bool) {
 	var pure []uint32
 	for i := range rest {
 		rest[i] = t[i]
-		if rest[i].flip(other[i]); rest[i].pure() {
+		rest[i].flip(other[i])
+		if rest[i].pure() {
 			pure = append(pure, uint32(i))
 		}
 	}
+
 	// Each name empties one cell for good. Cells that no set has made could go round for ever.
 	for len(pure) > 0 && len(names) < len(t) {
 		c := rest[pure[0]]
-		if pure = pure[1:]; !c.pure() {
+		pure = pure[1:]
+		if !c.pure() {
 			continue
 		}
+
 		names = append(names, c.names)
 		for w := (walk{name: c.names}); int(w.at) < len(rest); w.next() {
-			if rest[w.at].flip(c); rest[w.at].pure() {
+			rest[w.at].flip(c)
+			if rest[w.at].pure() {
 				pure = append(pure, w.at)
 			}
 		}
 	}
+
 	return names, len(rest) > 0 && rest[0] == Cell{}
 }
 
@@ -145,6 +155,7 @@ func (e *Encoder) Upto(n int) []Cell {
 			cells[int(w.at)-e.made].flip(c)
 		}
 	}
+
 	e.made = n
 	return cells
 }
@@ -156,10 +167,14 @@ func Pieces(elems iter.Seq[string], size int) (pieces [][]byte) {
 	for elem := range elems {
 		if bytes > 0 && bytes+len(elem) > size {
 			pieces = append(pieces, flow.AppendBatch(nil, items, follow.Opaque))
-			items, bytes = items[:0], 0
+			items = items[:0]
+			bytes = 0
 		}
-		items, bytes = append(items, flow.Weighted[string]{Elem: elem, Weight: 1}), bytes+len(elem)+ItemOverhead
+
+		items = append(items, flow.Weighted[string]{Elem: elem, Weight: 1})
+		bytes = bytes + len(elem) + ItemOverhead
 	}
+
 	return append(pieces, flow.AppendBatch(nil, items, follow.Opaque))
 }
 

@@ -28,9 +28,11 @@ func (p Plain[L]) Append(b []byte, deltas []L) ([]byte, int) {
 	for _, d := range deltas {
 		batch.Join(d)
 	}
+
 	if p.Entries == nil {
 		return p.Codec.Append(b, batch), batch.Size()
 	}
+
 	return p.Codec.Append(b, batch), p.Entries(batch)
 }
 
@@ -53,6 +55,7 @@ func (c *counterCoder) Append(b []byte, deltas []*crdt.GCounter) (_ []byte, entr
 			lists[i] = append(lists[i], spanning.Row{Actor: id, Count: count})
 		}
 	}
+
 	rows := spanning.Merge(lists)
 	return c.packer.Pack(b, rows), len(rows)
 }

@@ -14,6 +14,7 @@ func Example() {
 	for id, state := range counters {
 		nodes[id] = New(Config[*crdt.GCounter]{Self: id, Incarnation: 1, State: state, Coder: NewCounterCoder})
 	}
+
 	var step func(machine.NodeID, Input)
 	step = func(id machine.NodeID, in Input) {
 		for _, e := range nodes[id].Step(0, in, nil) {
@@ -27,10 +28,12 @@ func Example() {
 	step(2, Up{Peer: 1})
 	step(1, Changed[*crdt.GCounter]{Delta: counters[1].Add(1, 3)})
 	step(2, Changed[*crdt.GCounter]{Delta: counters[2].Add(2, 4)})
+
 	for range 5 { // periods
 		step(1, Tick{})
 		step(2, Tick{})
 	}
+
 	fmt.Println(counters[1].Value(), counters[2].Value())
 	// Output: 7 7
 }

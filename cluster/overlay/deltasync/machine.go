@@ -154,9 +154,11 @@ func New[L crdt.Lattice[L]](cfg Config[L]) *Machine[L] {
 		Send:        func(to machine.NodeID, frame []byte, entries int) { m.out = append(m.out, Send{to, frame, entries}) },
 		Failed:      func(peer machine.NodeID, err error) { m.out = append(m.out, Failed{peer, err}) },
 	}
+
 	if cfg.Mode == Tree {
 		m.net.Name = cfg.Self
 	}
+
 	return m
 }
 
@@ -182,7 +184,9 @@ func (m *Machine[L]) Step(_ time.Duration, in Input, out []Effect) []Effect {
 	default:
 		panic(fmt.Sprintf("deltasync: a machine of %T cannot take %T", m.cfg.State, in))
 	}
-	out, m.out = m.out, nil
+
+	out = m.out
+	m.out = nil
 	return out
 }
 
@@ -190,9 +194,13 @@ func (m *Machine[L]) Step(_ time.Duration, in Input, out []Effect) []Effect {
 func (m *Machine[L]) apply(l *link[L], kind byte, body []byte) (err error) {
 	switch kind {
 	case recordWant:
-		l.State.wanted, l.State.digest, l.State.encoder = true, body, nil
+		l.State.wanted = true
+		l.State.digest = body
+		l.State.encoder = nil
 	case recordStop:
-		l.State.wanted, l.State.digest, l.State.encoder = false, nil, nil
+		l.State.wanted = false
+		l.State.digest = nil
+		l.State.encoder = nil
 		l.Write(recordEnd, nil, 0)
 	case recordEnd:
 		l.State.decoder = nil
@@ -200,13 +208,16 @@ func (m *Machine[L]) apply(l *link[L], kind byte, body []byte) (err error) {
 		if kind == recordFirst {
 			l.State.decoder = m.cfg.Coder()
 		}
+
 		if l.State.decoder == nil {
 			return fmt.Errorf("%w: a batch comes before the first", ErrMalformed)
 		}
+
 		delta, err := l.State.decoder.Decode(body)
 		if err != nil {
 			return fmt.Errorf("%w: %w", ErrMalformed, err)
 		}
+
 		if news := m.cfg.State.Join(delta); !news.IsEmpty() {
 			m.novelties = append(m.novelties, novelty[L]{news, l.Peer})
 			m.out = append(m.out, Joined[L]{news})
@@ -214,6 +225,7 @@ func (m *Machine[L]) apply(l *link[L], kind byte, body []byte) (err error) {
 	default:
 		err = fmt.Errorf("%w: a record of kind %d", ErrMalformed, kind)
 	}
+
 	return err
 }
 
@@ -223,10 +235,13 @@ func (m *Machine[L]) ask(l *link[L]) error {
 	if want == l.State.asked {
 		return nil
 	}
-	if l.State.asked = want; !want {
+
+	l.State.asked = want
+	if !want {
 		l.Write(recordStop, nil, 0)
 		return nil
 	}
+
 	return l.WriteLarge(recordWant, m.cfg.State.Digest(), 0)
 }
 
@@ -239,16 +254,20 @@ func (m *Machine[L]) serve(l *link[L]) error {
 		if m.cfg.State.IsEmpty() {
 			return nil
 		}
+
 		body, entries := m.cfg.Coder().Append(nil, []L{m.cfg.State})
 		defer l.Write(recordEnd, nil, 0)
+
 		return l.WriteLarge(recordFirst, body, entries)
 	case l.State.wanted:
 		lacking, err := m.cfg.State.Since(l.State.digest)
 		if err != nil {
 			return fmt.Errorf("%w: %w", ErrMalformed, err)
 		}
+
 		l.State.wanted, l.State.digest, l.State.encoder = false, nil, m.cfg.Coder()
-		kind, deltas = recordFirst, []L{lacking}
+		kind = recordFirst
+		deltas = []L{lacking}
 	case l.State.encoder != nil:
 		for _, n := range m.novelties {
 			if n.from != l.Peer {
@@ -256,9 +275,11 @@ func (m *Machine[L]) serve(l *link[L]) error {
 			}
 		}
 	}
+
 	if len(deltas) == 0 {
 		return nil
 	}
+
 	body, entries := l.State.encoder.Append(nil, deltas)
 	return l.WriteLarge(kind, body, entries)
 }

@@ -64,15 +64,18 @@ func newWorld[L crdt.Lattice[L]](t *testing.T, s *sim.Sim[[]byte], size int, mod
 			n := &node[L]{w: w, env: env, actor: crdt.Actor(env.Rand().Uint64()>>1 + 1)}
 			n.Machine = New(Config[L]{Self: id, Incarnation: env.Incarnation(), State: empty(), Coder: coder, Mode: mode})
 			w.nodes[id] = n
+
 			env.After(time.Duration(env.Rand().Int64N(int64(period))), func() {
 				for _, peer := range neighbours(id, size) {
 					n.do(Up{peer})
 				}
 				env.Every(period, func() { n.do(Tick{}) })
 			})
+
 			return n
 		})
 	}
+
 	return w
 }
 
@@ -90,6 +93,7 @@ func count(w *world[*crdt.GCounter], periods int) {
 				n.do(Changed[*crdt.GCounter]{n.cfg.State.Add(n.actor, 1)})
 			}
 		}
+
 		w.RunFor(period)
 	}
 }
@@ -101,6 +105,7 @@ func entriesOfOneRound(w *world[*crdt.GCounter]) int {
 	count(w, 1)
 	w.RunFor(20 * period)
 	require.True(w.t, w.equal())
+
 	return w.entries
 }
 
@@ -146,8 +151,10 @@ func TestReplicasConvergeAfterFaults(t *testing.T) {
 					case 3:
 						s.Heal()
 					}
+
 					count(w, 1+s.Rand().IntN(6))
 				}
+
 				s.Heal()
 				require.True(t, s.RunUntil(w.equal, 200*period))
 			})
@@ -161,9 +168,11 @@ func TestASilentPeerPinsLittleAndCatchesUp(t *testing.T) {
 	count(w, 5)
 	s.Partition([]machine.NodeID{2})
 	count(w, 100)
+
 	for _, l := range w.nodes[1].net.Links() {
 		require.LessOrEqual(t, l.Backlog(), 17*(3+8), "17 batches of a byte for each row")
 	}
+
 	s.Heal()
 	require.True(t, s.RunUntil(w.equal, 30*period))
 	require.EqualValues(t, 8*105, w.nodes[2].cfg.State.Value())
@@ -188,18 +197,22 @@ func TestCounterCoderReturnsTheJoin(t *testing.T) {
 	for range 200 {
 		actors = append(actors, crdt.Actor(r.Uint64()|1))
 	}
+
 	counts := []uint64{1, 2, 3, 4, 1000, 1 << 63, math.MaxUint64}
 	encoder, decoder := NewCounterCoder(), NewCounterCoder()
 	for range 300 {
-		want, deltas := crdt.NewGCounter(), []*crdt.GCounter{nil}
+		want := crdt.NewGCounter()
+		deltas := []*crdt.GCounter{nil}
 		for range r.IntN(4) {
 			d := crdt.NewGCounter()
 			for range r.IntN(30) {
 				d.Add(actors[r.IntN(len(actors))], counts[r.IntN(len(counts))])
 			}
+
 			want.Join(d)
 			deltas = append(deltas, d)
 		}
+
 		b, entries := encoder.Append(nil, deltas)
 		got, err := decoder.Decode(b)
 		require.NoError(t, err)

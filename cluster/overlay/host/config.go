@@ -60,6 +60,7 @@ func (c Config) check() error {
 	if err := c.Overlay.Check(); err != nil {
 		return err
 	}
+
 	switch {
 	case len(c.Name) > overlay.MaxAddr:
 		return wrong("Name", "has %d bytes: use at most %d", len(c.Name), overlay.MaxAddr)
@@ -77,21 +78,25 @@ func (c Config) check() error {
 			return wrong("Advertise", "is empty, and Listen %q stands for all addresses of this machine. Set it to the one that others reach", c.Listen)
 		}
 	}
+
 	if c.Advertise != "" {
 		if err := c.checkAddr("Advertise", c.Advertise); err != nil {
 			return err
 		}
 	}
+
 	for _, addr := range c.Join {
 		if err := c.checkAddr("Join", addr); err != nil {
 			return err
 		}
 	}
+
 	for _, addr := range c.Monitors {
 		if err := c.checkAddr("Monitors", addr); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -107,6 +112,7 @@ func (c Config) checkAddr(field, addr string) error {
 		return wrong("TLS", "is empty, and %q (%s) is not a loopback address: anybody on the network could read and write everything. "+
 			"Set TLS, or use 127.0.0.1. If you trust everybody on the network, set TrustNetwork", addr, field)
 	}
+
 	return nil
 }
 

@@ -56,6 +56,7 @@ func (n *Node) newConn(peer overlay.Peer) *conn {
 	if n.stopped || len(n.conns) >= n.cfg.Connections {
 		return nil
 	}
+
 	c := &conn{peer: peer, work: make(chan struct{}, 1), heard: time.Now()}
 	n.conns[c] = struct{}{}
 	return c
@@ -68,17 +69,22 @@ func (n *Node) transmit(to overlay.Peer, packet []byte) {
 		if to.Addr == "" {
 			return
 		}
-		if c = n.newConn(to); c == nil {
+
+		c = n.newConn(to)
+		if c == nil {
 			return
 		}
+
 		n.routes[to.ID] = c
 		n.running.Go(func() { n.connect(c) })
 	}
+
 	// room is in quarters of the limits.
 	room := 4
 	if len(packet) <= smallPacket {
 		room = 5
 	}
+
 	before := len(c.out)
 	if before+len(packet) <= maxConnQueue/4*room && n.queued+len(packet) <= maxNodeQueue/4*room {
 		c.out = append(binary.AppendUvarint(c.out, uint64(len(packet))), packet...)
@@ -93,14 +99,17 @@ func (n *Node) connect(c *conn) {
 		socket.Close()
 		err = fmt.Errorf("the node there advertises %q", other.peer.Addr)
 	}
+
 	if err != nil {
 		n.cfg.Logger.Debug("a node of the overlay cannot be reached", slog.String("addr", c.peer.Addr), slog.Any("error", err))
 		backoff.Sleep(n.ctx, n.cfg.Overlay.Heartbeat/4) // so that not each packet dials
 		n.ended(c)
 		return
 	}
+
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	n.serve(c, socket, other)
 }
 
@@ -110,16 +119,19 @@ func (n *Node) accept() {
 		if errors.Is(err, net.ErrClosed) {
 			return
 		}
+
 		if err != nil {
 			n.cfg.Logger.Warn("the overlay cannot accept a connection", slog.Any("error", err))
 			backoff.Sleep(n.ctx, time.Second)
 			continue
 		}
+
 		host, _, _ := net.SplitHostPort(raw.RemoteAddr().String())
 		if !n.countGreeting(host, 1) {
 			raw.Close()
 			continue
 		}
+
 		n.running.Go(func() {
 			socket, other, err := n.greet(n.ctx, raw, raw.RemoteAddr().String(), tls.Server)
 			n.countGreeting(host, -1)
@@ -127,8 +139,10 @@ func (n *Node) accept() {
 				n.cfg.Logger.Debug("the overlay has refused a connection", slog.Any("error", err))
 				return
 			}
+
 			n.mu.Lock()
 			defer n.mu.Unlock()
+
 			n.adopt(socket, other)
 		})
 	}
@@ -138,13 +152,17 @@ func (n *Node) accept() {
 func (n *Node) countGreeting(host string, by int) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	if n.greeting[""]+by > maxGreeting || n.greeting[host]+by > maxGreeting/2 {
 		return false
 	}
+
 	n.greeting[""] += by
-	if n.greeting[host] += by; n.greeting[host] == 0 {
+	n.greeting[host] += by
+	if n.greeting[host] == 0 {
 		delete(n.greeting, host)
 	}
+
 	return true
 }
 
@@ -156,6 +174,7 @@ func (n *Node) adopt(socket net.Conn, other hello) {
 		socket.Close()
 		return
 	}
+
 	// The peer has restarted, so the old connection leads nowhere. A route to the same incarnation stays in use.
 	if old := n.routes[c.peer.ID]; old != nil && old.socket != nil && old.incarnation != other.incarnation {
 		n.finish(old)
@@ -163,25 +182,32 @@ func (n *Node) adopt(socket net.Conn, other hello) {
 	if n.routes[c.peer.ID] == nil {
 		n.routes[c.peer.ID] = c
 	}
+
 	n.serve(c, socket, other)
 }
 
 // serve starts the reader and the writer of a connection. The caller holds mu.
 func (n *Node) serve(c *conn, socket net.Conn, other hello) {
-	c.socket, c.incarnation, c.heard = socket, other.incarnation, time.Now()
+	c.socket = socket
+	c.incarnation = other.incarnation
+	c.heard = time.Now()
+
 	if c.finished {
 		socket.SetDeadline(time.Now().Add(finishTime))
 	}
+
 	n.running.Go(func() {
 		written := make(chan struct{})
 		go func() {
 			defer close(written)
 			n.write(c, socket)
 		}()
+
 		n.read(c, socket)
 		n.mu.Lock()
 		n.lose(c)
 		n.mu.Unlock()
+
 		<-written
 		socket.Close()
 		n.ended(c)
@@ -195,6 +221,7 @@ func (n *Node) read(c *conn, socket net.Conn) {
 		if err != nil || size > overlay.MaxPacket {
 			return
 		}
+
 		var packet []byte
 		if size <= 64<<10 {
 			packet = make([]byte, size)
@@ -202,9 +229,11 @@ func (n *Node) read(c *conn, socket net.Conn) {
 		} else { // memory is taken as the bytes come
 			packet, err = io.ReadAll(io.LimitReader(r, int64(size)))
 		}
+
 		if err != nil || len(packet) != int(size) {
 			return
 		}
+
 		n.receive(c, packet)
 	}
 }
@@ -214,15 +243,18 @@ func (n *Node) read(c *conn, socket net.Conn) {
 func (n *Node) receive(c *conn, packet []byte) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	for n.eventBytes > maxEventBytes && !n.stopped {
 		n.changed.Wait()
 	}
+
 	c.heard = time.Now()
 	if route := n.routes[c.peer.ID]; route != nil {
 		route.heard = c.heard
 	} else if !c.finished {
 		n.routes[c.peer.ID] = c
 	}
+
 	_ = n.step(overlay.Receive{From: c.peer, Packet: packet}) // fails only after Stop
 }
 
@@ -231,17 +263,21 @@ func (n *Node) write(c *conn, socket net.Conn) {
 		<-c.work
 		n.mu.Lock()
 		out := c.out
-		c.out, finished = nil, c.finished
+		c.out = nil
+		finished = c.finished
 		n.queued -= len(out)
 		n.mu.Unlock()
+
 		if len(out) == 0 {
 			continue
 		}
+
 		if _, err := socket.Write(out); err != nil {
 			socket.Close()
 			return
 		}
 	}
+
 	if half, ok := socket.(interface{ CloseWrite() error }); ok {
 		_ = half.CloseWrite() // the peer answers by closing, or the deadline ends the reader
 	}
@@ -255,6 +291,7 @@ func (n *Node) finish(c *conn) {
 	if !c.finished && c.socket != nil {
 		c.socket.SetDeadline(time.Now().Add(finishTime))
 	}
+
 	c.finished = true
 	c.wake()
 }
@@ -262,7 +299,8 @@ func (n *Node) finish(c *conn) {
 // lose finishes a connection that has broken, and tells the machine if it was in use. The caller holds mu.
 func (n *Node) lose(c *conn) {
 	inUse := n.routes[c.peer.ID] == c
-	if n.finish(c); inUse {
+	n.finish(c)
+	if inUse {
 		_ = n.step(overlay.Unreachable{Node: c.peer.ID}) // fails only after Stop
 	}
 }
@@ -270,6 +308,7 @@ func (n *Node) lose(c *conn) {
 func (n *Node) ended(c *conn) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	n.lose(c)
 	n.queued -= len(c.out)
 	c.out = nil
@@ -280,6 +319,7 @@ func (n *Node) ended(c *conn) {
 func (n *Node) closeSilent() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	for c := range n.conns {
 		if c.socket != nil && time.Since(c.heard) > 2*n.cfg.Overlay.Timeout {
 			n.finish(c)

@@ -29,15 +29,18 @@ func (n *Node) joinAddr(addr string) {
 	if n.contacts[addr] != nil {
 		return
 	}
+
 	ctx, cancel := context.WithCancel(n.ctx)
 	c := &contact{cancel: cancel}
 	n.contacts[addr] = c
+
 	n.running.Go(func() {
 		for {
 			n.resolve(ctx, addr, &c.err, func(p overlay.Peer) overlay.Input {
 				c.peer = p
 				return overlay.Join{Contact: p}
 			})
+
 			for alone := false; !alone; alone = len(n.Neighbours(overlay.Everybody)) == 0 {
 				if !backoff.Sleep(ctx, 2*n.cfg.Overlay.Timeout) {
 					return
@@ -57,6 +60,7 @@ func (n *Node) reportToAddr(addr string) {
 func (n *Node) Forget(addr string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	if c := n.contacts[addr]; c != nil {
 		c.cancel()
 		delete(n.contacts, addr)
@@ -80,23 +84,29 @@ func (n *Node) resolve(ctx context.Context, addr string, last *error, input func
 		if err == nil {
 			n.adopt(socket, other)
 		}
+
 		if ctx.Err() != nil {
 			n.mu.Unlock()
 			return
 		}
+
 		if err == nil {
 			err = n.step(input(other.peer))
 		}
+
 		news := *last == nil || isForeign(err) != isForeign(*last)
 		*last = err
 		n.changed.Broadcast()
 		n.mu.Unlock()
+
 		if err == nil || errors.Is(err, errSelf) || errors.Is(err, ErrStopped) {
 			return
 		}
+
 		if news {
 			n.cfg.Logger.Warn("a node of the overlay cannot be reached, and is tried again", slog.String("addr", addr), slog.Any("error", err))
 		}
+
 		if !backoff.Sleep(ctx, wait) {
 			return
 		}
@@ -116,16 +126,20 @@ func (n *Node) Joined(ctx context.Context) error {
 		defer n.mu.Unlock()
 		n.changed.Broadcast()
 	})()
+
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	for ; len(n.machine.Neighbours(overlay.Everybody)) == 0; n.changed.Wait() {
 		var errs []error
 		hope := false // some contact has not refused this node, and may still let it in
 		for _, addr := range slices.Sorted(maps.Keys(n.contacts)) {
 			if err := n.contacts[addr].err; !errors.Is(err, errSelf) {
-				errs, hope = append(errs, err), hope || !isForeign(err)
+				errs = append(errs, err)
+				hope = hope || !isForeign(err)
 			}
 		}
+
 		switch {
 		case n.stopped:
 			return ErrStopped
@@ -136,5 +150,6 @@ func (n *Node) Joined(ctx context.Context) error {
 				slices.Sorted(maps.Keys(n.contacts)), errors.Join(append(errs, ctx.Err())...))
 		}
 	}
+
 	return nil
 }

@@ -12,6 +12,7 @@ import (
 func ExampleStart() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
+
 	prices := overlay.GroupNamed("prices")
 	node, err := Start(Config{
 		Listen: "127.0.0.1:7101",
@@ -28,13 +29,16 @@ func ExampleStart() {
 		return
 	}
 	defer node.Stop()
+
 	if err := node.Joined(ctx); err != nil {
 		fmt.Println(err)
 		return
 	}
+
 	if err := node.Broadcast(prices, []byte("merlot 12.50")); err != nil {
 		fmt.Println(err)
 		return
 	}
+
 	<-ctx.Done()
 }

@@ -46,14 +46,17 @@ func readHello(r io.Reader, addr string) (hello, error) {
 	if string(head[:len(magic)]) != magic {
 		return hello{}, &Foreign{Addr: addr, Reason: "it is no overlay node of this version, or only one of the two has TLS"}
 	}
+
 	fixed := head[len(magic):]
 	if _, err := io.ReadFull(r, fixed); err != nil {
 		return hello{}, err
 	}
+
 	texts := make([]byte, int(fixed[17])+int(fixed[18]))
 	if _, err := io.ReadFull(r, texts); err != nil {
 		return hello{}, err
 	}
+
 	return hello{
 		name: string(texts[:fixed[17]]), membership: overlay.Membership(fixed[0]),
 		peer:        overlay.Peer{ID: machine.NodeID(binary.BigEndian.Uint64(fixed[1:])), Addr: string(texts[fixed[17]:])},
@@ -65,31 +68,40 @@ func (n *Node) dial(ctx context.Context, addr string) (net.Conn, hello, error) {
 	if err := n.cfg.checkAddr("a peer", addr); err != nil {
 		return nil, hello{}, err
 	}
+
 	socket, err := (&net.Dialer{Timeout: helloTime}).DialContext(ctx, "tcp", addr)
 	if err != nil {
 		return nil, hello{}, err
 	}
+
 	return n.greet(ctx, socket, addr, tls.Client)
 }
 
 // greet exchanges hellos, and returns what to use in place of raw. It closes raw on errors. end is tls.Client or tls.Server.
 func (n *Node) greet(ctx context.Context, raw net.Conn, addr string, end func(net.Conn, *tls.Config) *tls.Conn) (socket net.Conn, other hello, err error) {
 	defer context.AfterFunc(ctx, func() { raw.Close() })()
+
 	defer func() {
 		if err != nil {
 			raw.Close()
 		}
 	}()
-	if socket = raw; n.keys != nil {
+
+	socket = raw
+	if n.keys != nil {
 		socket = n.keys.secure(raw, end, n.cfg.Logger)
 	}
+
 	raw.SetDeadline(time.Now().Add(helloTime))
-	if _, err = socket.Write(n.hello.encode()); err == nil {
+	_, err = socket.Write(n.hello.encode())
+	if err == nil {
 		other, err = readHello(socket, addr)
 	}
+
 	if err != nil {
 		return nil, hello{}, explain(err, addr)
 	}
+
 	raw.SetDeadline(time.Time{})
 	return socket, other, n.hello.meet(other, addr)
 }
@@ -104,6 +116,7 @@ func explain(err error, addr string) error {
 	case errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || op != nil && op.Op != "remote error":
 		return fmt.Errorf("%s did not say hello: it is busy, is no overlay node, or only one of the two has TLS: %w", addr, err)
 	}
+
 	return &Foreign{Addr: addr, Reason: "TLS failed: give both nodes certificates of the same CA", Cause: err}
 }
 
@@ -124,5 +137,6 @@ func (h hello) meet(other hello, addr string) error {
 	default:
 		return nil
 	}
+
 	return &Foreign{Addr: addr, Reason: reason}
 }

@@ -33,6 +33,7 @@ type watched struct {
 // start starts a node with quick heartbeats, and a timeout that a busy machine does not reach.
 func start(t *testing.T, cfg Config) *watched {
 	t.Helper()
+
 	w := &watched{}
 	if cfg.Listen == "" && !cfg.Overlay.Client {
 		cfg.Listen = "127.0.0.1:0"
@@ -40,6 +41,7 @@ func start(t *testing.T, cfg Config) *watched {
 	if cfg.Overlay.Timeout == 0 {
 		cfg.Overlay.Timeout = patience
 	}
+
 	cfg.Overlay.Heartbeat, cfg.Overlay.Retain, cfg.Logger = 50*time.Millisecond, 2*patience, slog.New(slog.DiscardHandler)
 	if cfg.OnEvent == nil {
 		cfg.OnEvent = func(e overlay.Event) {
@@ -48,10 +50,12 @@ func start(t *testing.T, cfg Config) *watched {
 			w.events = append(w.events, e)
 		}
 	}
+
 	var err error
 	w.Node, err = Start(cfg)
 	require.NoError(t, err)
 	t.Cleanup(w.Stop)
+
 	return w
 }
 
@@ -65,7 +69,11 @@ func await[E overlay.Event](t *testing.T, w *watched, is func(E) bool) {
 	eventually(t, fmt.Sprintf("%T at %v", *new(E), w.Self()), func() bool {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		return slices.ContainsFunc(w.events, func(e overlay.Event) bool { got, ok := e.(E); return ok && is(got) })
+
+		return slices.ContainsFunc(w.events, func(e overlay.Event) bool {
+			got, ok := e.(E)
+			return ok && is(got)
+		})
 	})
 }
 
@@ -96,7 +104,8 @@ func TestEachMembershipOverTLS(t *testing.T) {
 			g := overlay.GroupNamed("red")
 			cfg := Config{Overlay: overlay.Config{Membership: m}, TLS: certificate(t, CertificateName)}
 			nodes := []*watched{start(t, cfg)}
-			cfg.Join, cfg.Groups = []string{nodes[0].Self().Addr}, []overlay.Group{g}
+			cfg.Join = []string{nodes[0].Self().Addr}
+			cfg.Groups = []overlay.Group{g}
 			cfg.Overlay.Client = m == overlay.ClientServer // without a port
 			for range 3 {
 				nodes = append(nodes, start(t, cfg))
@@ -105,7 +114,8 @@ func TestEachMembershipOverTLS(t *testing.T) {
 			require.NoError(t, nodes[3].Broadcast(overlay.Everybody, []byte("all")))
 			require.NoError(t, nodes[2].Broadcast(g, []byte("red")))
 			for i, n := range nodes {
-				if n.delivers(t, []byte("all")); i > 0 {
+				n.delivers(t, []byte("all"))
+				if i > 0 {
 					n.delivers(t, []byte("red"))
 				}
 			}
@@ -152,6 +162,7 @@ func TestContactUnderAnotherNameThatRestarts(t *testing.T) {
 
 func TestLeaveAndJoinAgain(t *testing.T) {
 	t.Parallel()
+
 	a, b := start(t, Config{}), start(t, Config{})
 	require.NoError(t, b.Join(overlay.Peer{Addr: a.Self().Addr}))
 	require.NoError(t, joined(t, b))
@@ -159,11 +170,13 @@ func TestLeaveAndJoinAgain(t *testing.T) {
 	require.ErrorIs(t, b.Broadcast(overlay.Everybody, nil), overlay.ErrLeft)
 	require.NoError(t, b.Join(a.Self()))
 	require.NoError(t, b.Broadcast(overlay.Everybody, []byte("back")))
+
 	a.delivers(t, []byte("back"))
 }
 
 func TestStrangersAreRefused(t *testing.T) {
 	t.Parallel()
+
 	ours := certificate(t, CertificateName)
 	for reason, pair := range map[string][2]Config{
 		"the same Name":     {{Name: "a"}, {Name: "b"}},
@@ -173,6 +186,7 @@ func TestStrangersAreRefused(t *testing.T) {
 	} {
 		t.Run(reason, func(t *testing.T) {
 			t.Parallel()
+
 			there := start(t, pair[0])
 			pair[1].Join = []string{there.Self().Addr}
 			err := joined(t, start(t, pair[1]))
@@ -181,6 +195,7 @@ func TestStrangersAreRefused(t *testing.T) {
 			require.Empty(t, there.Neighbours(overlay.Everybody))
 		})
 	}
+
 	t.Run("without TLS", func(t *testing.T) {
 		_, _, err := start(t, Config{}).dial(t.Context(), start(t, Config{TLS: ours}).Self().Addr)
 		require.ErrorContains(t, err, "only one of the two has TLS")
@@ -190,17 +205,23 @@ func TestStrangersAreRefused(t *testing.T) {
 // Each end checks the other, also if the other is content.
 func TestEachEndChecksCertificates(t *testing.T) {
 	t.Parallel()
+
 	ca, err := certtest.New(t.TempDir())
 	require.NoError(t, err)
+
 	issue := func(name string, dns ...string) TLS {
 		cert, key, err := ca.Issue(name, dns...)
 		require.NoError(t, err)
 		return TLS{Cert: cert, Key: key, CA: ca.File}
 	}
+
 	ours := issue("ours", CertificateName, "other.example")
-	otherName, otherCA := issue("other", "other.example"), certificate(t, CertificateName)
-	otherName.Name, otherCA.CA = "other.example", ca.File
+	otherName := issue("other", "other.example")
+	otherCA := certificate(t, CertificateName)
+	otherName.Name = "other.example"
+	otherCA.CA = ca.File
 	member := start(t, Config{TLS: ours})
+
 	meet := func(a, b *watched) error {
 		socket, _, err := a.dial(t.Context(), b.Self().Addr)
 		if err == nil {
@@ -208,6 +229,7 @@ func TestEachEndChecksCertificates(t *testing.T) {
 		}
 		return err
 	}
+
 	for _, files := range []TLS{otherName, otherCA} {
 		stranger := start(t, Config{TLS: files})
 		require.Error(t, meet(stranger, member))
@@ -219,6 +241,7 @@ func TestEachEndChecksCertificates(t *testing.T) {
 	for from, to := range map[string]string{ours.Cert: otherCA.Cert, ours.Key: otherCA.Key} {
 		require.NoError(t, os.Rename(from, to))
 	}
+
 	require.NoError(t, meet(renewed, member))
 	require.NoError(t, os.WriteFile(otherCA.Key, nil, 0o600))
 	require.NoError(t, meet(renewed, member))
@@ -227,6 +250,7 @@ func TestEachEndChecksCertificates(t *testing.T) {
 // None of these settings gets as far as a socket.
 func TestWrongSettings(t *testing.T) {
 	t.Parallel()
+
 	const here = "127.0.0.1:0"
 	for _, c := range []struct {
 		field string
@@ -246,19 +270,23 @@ func TestWrongSettings(t *testing.T) {
 		require.ErrorAs(t, c.cfg.withDefaults().check(), &wrong, "%+v", c.cfg)
 		require.Equal(t, c.field, wrong.Field, wrong)
 	}
+
 	require.NoError(t, Config{Listen: "192.0.2.1:7100", TrustNetwork: true}.withDefaults().check())
 	_, err := Start(Config{Listen: here, TLS: certificate(t, "other.example")})
 	require.ErrorContains(t, err, "without the DNS name "+CertificateName)
+
 	_, err = Start(Config{Listen: here, TLS: TLS{Cert: "node.pem"}})
 	require.ErrorAs(t, err, new(*overlay.ConfigError))
 }
 
 func TestBadPackets(t *testing.T) {
 	t.Parallel()
+
 	n := start(t, Config{})
 	socket, err := net.Dial("tcp", n.Self().Addr)
 	require.NoError(t, err)
 	defer socket.Close()
+
 	b := append(hello{peer: overlay.Peer{ID: 7}, incarnation: 1}.encode(), 2, 1, 0xff)
 	_, err = socket.Write(binary.AppendUvarint(b, overlay.MaxPacket+1))
 	require.NoError(t, err)
@@ -271,10 +299,12 @@ func TestBadPackets(t *testing.T) {
 
 func TestUnusedConnectionsEnd(t *testing.T) {
 	t.Parallel()
+
 	cfg := Config{Overlay: overlay.Config{Timeout: 200 * time.Millisecond}}
 	a, b := start(t, cfg), start(t, Config{})
 	require.NoError(t, a.Send(overlay.Peer{Addr: b.Self().Addr}, []byte("once")))
 	await(t, b, func(overlay.Received) bool { return true })
+
 	for _, w := range []*watched{a, b} {
 		eventually(t, "no connection", func() bool {
 			w.Node.mu.Lock()
@@ -286,12 +316,14 @@ func TestUnusedConnectionsEnd(t *testing.T) {
 
 func TestSlowHandlerHoldsBroadcastsBack(t *testing.T) {
 	t.Parallel()
+
 	release := make(chan struct{})
 	n := start(t, Config{Overlay: overlay.Config{RetainBytes: 1 << 30}, OnEvent: func(overlay.Event) { <-release }})
 	var err error
 	for i := 0; err == nil && i < 20; i++ {
 		err = n.Broadcast(overlay.Everybody, make([]byte, overlay.MaxPayload))
 	}
+
 	close(release)
 	require.ErrorIs(t, err, overlay.ErrBusy)
 	eventually(t, "room", func() bool { return n.Broadcast(overlay.Everybody, nil) == nil })
@@ -299,6 +331,7 @@ func TestSlowHandlerHoldsBroadcastsBack(t *testing.T) {
 
 func TestMonitorJoinsWhatIsApart(t *testing.T) {
 	t.Parallel()
+
 	monitor := start(t, Config{Overlay: overlay.Config{Monitor: &overlay.MonitorConfig{}}})
 	lone := start(t, Config{Monitors: []string{monitor.Self().Addr}})
 	require.NoError(t, joined(t, lone))

@@ -64,30 +64,38 @@ func Start(cfg Config) (*Node, error) {
 	if err := cfg.check(); err != nil {
 		return nil, err
 	}
+
 	n := &Node{cfg: cfg, started: time.Now(), conns: map[*conn]struct{}{}, routes: map[machine.NodeID]*conn{},
 		greeting: map[string]int{}, contacts: map[string]*contact{}}
 	n.Driver, n.changed.L = n.do, &n.mu
+
 	if err := n.open(); err != nil {
 		if n.listener != nil {
 			n.listener.Close()
 		}
 		return nil, err
 	}
+
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	n.timer = time.NewTimer(0)
 	n.running.Go(n.keepTime)
 	n.running.Go(n.handEvents)
+
 	if n.listener != nil {
 		n.running.Go(n.accept)
 	}
+
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	for _, addr := range cfg.Join {
 		n.joinAddr(addr)
 	}
+
 	for _, addr := range cfg.Monitors {
 		n.reportToAddr(addr)
 	}
+
 	return n, nil
 }
 
@@ -99,22 +107,29 @@ func (n *Node) open() (err error) {
 			return wrong("TLS", "cannot be used: %v", err)
 		}
 	}
+
 	// A client without an address has a random id, which must not be 0.
 	self := overlay.Peer{ID: machine.NodeID(rand.Uint64() | 1)}
 	if cfg.Listen != "" {
-		if n.listener, err = net.Listen("tcp", cfg.Listen); errors.Is(err, syscall.EADDRINUSE) {
+		n.listener, err = net.Listen("tcp", cfg.Listen)
+		if errors.Is(err, syscall.EADDRINUSE) {
 			return fmt.Errorf("overlay: %s is in use by another process: stop it, or listen on another port: %w", cfg.Listen, err)
 		} else if err != nil {
 			return wrong("Listen", "cannot be used: %v", err)
 		}
-		if self = PeerAt(n.listener.Addr().String()); cfg.Advertise != "" {
+
+		self = PeerAt(n.listener.Addr().String())
+		if cfg.Advertise != "" {
 			self = PeerAt(cfg.Advertise)
 		}
 	}
+
 	n.hello = hello{name: cfg.Name, membership: cfg.Overlay.Membership, peer: self, incarnation: nextIncarnation(n.started)}
-	if n.machine, err = overlay.New(self, n.hello.incarnation, cfg.Overlay, rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))); err != nil {
+	n.machine, err = overlay.New(self, n.hello.incarnation, cfg.Overlay, rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())))
+	if err != nil {
 		return err
 	}
+
 	for _, g := range cfg.Groups {
 		for _, e := range n.machine.Step(n.now(), overlay.Subscribe{Group: g}, nil) {
 			if refused, is := e.(overlay.Refused); is {
@@ -122,6 +137,7 @@ func (n *Node) open() (err error) {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -140,9 +156,11 @@ func (n *Node) now() time.Duration {
 func (n *Node) do(in overlay.Input) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	if n.stopped {
 		return ErrStopped
 	}
+
 	switch in := in.(type) {
 	case overlay.Join:
 		if err := n.cfg.checkAddr("Join", in.Contact.Addr); err != nil {
@@ -166,16 +184,20 @@ func (n *Node) do(in overlay.Input) error {
 		if in.To.ID == 0 && in.To.Addr != "" {
 			in.To = PeerAt(in.To.Addr)
 		}
+
 		if in.To.ID == n.hello.peer.ID && n.eventBytes > maxEventBytes {
 			return fmt.Errorf("overlay: OnEvent is behind: %w", overlay.ErrBusy)
 		}
+
 		if in.To.ID != 0 && in.To.ID != n.hello.peer.ID && n.routes[in.To.ID] == nil {
 			if err := n.cfg.checkAddr("Send", in.To.Addr); err != nil {
 				return err
 			}
 		}
+
 		return n.step(in)
 	}
+
 	return n.step(in)
 }
 
@@ -184,6 +206,7 @@ func (n *Node) step(in overlay.Input) (err error) {
 	if n.stopped {
 		return ErrStopped
 	}
+
 	now := n.now()
 	n.effects = n.machine.Step(now, in, n.effects[:0])
 	for _, e := range n.effects {
@@ -199,6 +222,7 @@ func (n *Node) step(in overlay.Input) (err error) {
 			n.changed.Broadcast()
 		}
 	}
+
 	clear(n.effects)
 	return err
 }
@@ -210,12 +234,14 @@ func sizeOf(e overlay.Event) int {
 	case overlay.Received:
 		return eventOverhead + len(e.Payload)
 	}
+
 	return eventOverhead
 }
 
 func (n *Node) keepTime() {
 	sweep := time.NewTicker(n.cfg.Overlay.Timeout / 2)
 	defer sweep.Stop()
+
 	for {
 		select {
 		case <-n.ctx.Done():
@@ -237,9 +263,11 @@ func (n *Node) handEvents() {
 		events := n.events
 		n.events = nil
 		n.mu.Unlock()
+
 		if len(events) == 0 {
 			return
 		}
+
 		size := 0
 		for _, e := range events {
 			if a, is := e.(overlay.Alert); is && a.Ended {
@@ -247,10 +275,13 @@ func (n *Node) handEvents() {
 			} else if is {
 				n.cfg.Logger.Warn("the overlay has a problem", slog.String("problem", a.String()))
 			}
-			if size += sizeOf(e); n.cfg.OnEvent != nil {
+
+			size += sizeOf(e)
+			if n.cfg.OnEvent != nil {
 				n.cfg.OnEvent(e)
 			}
 		}
+
 		n.mu.Lock()
 		n.eventBytes -= size
 		n.changed.Broadcast()
@@ -269,10 +300,12 @@ func (n *Node) Stop() {
 	}
 	n.changed.Broadcast()
 	n.mu.Unlock()
+
 	n.cancel()
 	if n.listener != nil {
 		n.listener.Close()
 	}
+
 	n.running.Wait()
 }
 

@@ -50,6 +50,7 @@ func child(settings []string) {
 	if err != nil {
 		panic(err)
 	}
+
 	fmt.Println(n.Self().Addr)
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
 		if lines.Text() == askMembers {
@@ -77,44 +78,56 @@ func TestProcesses(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("it reads the memory of processes from /proc")
 	}
+
 	t.Parallel()
+
 	var files TLS
 	if *withTLS {
 		files = certificate(t, CertificateName)
 	}
+
 	var all []process
-	contact, began := "", time.Now()
+	contact := ""
+	began := time.Now()
+
 	for i := range *processes {
 		cmd := exec.CommandContext(t.Context(), os.Args[0])
-		cmd.Env, cmd.Stderr = append(os.Environ(), "OVERLAY_TEST_NODE="+strings.Join([]string{contact, files.Cert, files.Key, files.CA}, "\n")), os.Stderr
+		cmd.Env = append(os.Environ(), "OVERLAY_TEST_NODE="+strings.Join([]string{contact, files.Cert, files.Key, files.CA}, "\n"))
+		cmd.Stderr = os.Stderr
 		in, err := cmd.StdinPipe()
 		require.NoError(t, err)
 		out, err := cmd.StdoutPipe()
 		require.NoError(t, err)
 		require.NoError(t, cmd.Start())
 		t.Cleanup(func() { _ = cmd.Wait() }) // the end of the test has killed it
-		if all = append(all, process{cmd, in, out.(*os.File), bufio.NewScanner(out)}); i == 0 {
+		all = append(all, process{cmd, in, out.(*os.File), bufio.NewScanner(out)})
+		if i == 0 {
 			contact = all[0].line(t)
 		}
 	}
+
 	for _, p := range all[1:] {
 		p.line(t)
 	}
+
 	reachesAll := func(text string) {
 		fmt.Fprintln(all[len(all)-1].in, text)
 		for _, p := range all {
 			require.Equal(t, text, p.line(t))
 		}
 	}
+
 	reachesAll("show formed")
 	t.Logf("%d processes have started, joined and got a broadcast in %v", len(all), time.Since(began))
 
 	if *linger > 0 {
 		every := time.NewTicker(100 * time.Millisecond)
 		defer every.Stop()
+
 		for i, end := 0, time.Now().Add(*linger); (<-every.C).Before(end); i++ {
 			fmt.Fprintln(all[i%len(all)].in, strings.Repeat("x", 100))
 		}
+
 		most := 0
 		for _, p := range all {
 			status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.cmd.Process.Pid))
@@ -123,6 +136,7 @@ func TestProcesses(t *testing.T) {
 			require.NoError(t, err)
 			most = max(most, kB<<10)
 		}
+
 		t.Logf("the largest had %.1f MB resident at its peak", float64(most)/1e6)
 		require.LessOrEqual(t, most, 20_000_000)
 	}
@@ -137,6 +151,7 @@ func TestProcesses(t *testing.T) {
 			if known >= min(len(all)-1, 4) {
 				break
 			}
+
 			require.True(t, time.Now().Before(end), "a node knows only %d others", known)
 		}
 	}
@@ -145,6 +160,7 @@ func TestProcesses(t *testing.T) {
 	for _, p := range all[:len(all)/3] {
 		require.NoError(t, p.cmd.Process.Kill())
 	}
+
 	all = all[len(all)/3:]
 	reachesAll("show after the kill")
 }

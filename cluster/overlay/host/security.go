@@ -46,23 +46,29 @@ type keys struct {
 func (k *keys) current() (*tls.Config, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
+
 	var contents [][]byte
 	var errs []error
 	for _, path := range []string{k.files.Cert, k.files.Key, k.files.CA} {
 		content, err := os.ReadFile(path)
-		contents, errs = append(contents, content), append(errs, err)
+		contents = append(contents, content)
+		errs = append(errs, err)
 	}
+
 	if slices.EqualFunc(contents, k.tried, bytes.Equal) {
 		return k.config, nil
 	}
+
 	k.tried = contents
 	if err := errors.Join(errs...); err != nil {
 		return k.config, err
 	}
+
 	config, err := k.files.parse(contents[0], contents[1], contents[2])
 	if err == nil {
 		k.config = config
 	}
+
 	return k.config, err
 }
 
@@ -84,10 +90,12 @@ func (t TLS) parse(certPEM, keyPEM, caPEM []byte) (*tls.Config, error) {
 	if cert.Leaf != nil && cert.Leaf.VerifyHostname(name) != nil {
 		return nil, fmt.Errorf("%s is a certificate without the DNS name %s, which other nodes require: issue one with that name", t.Cert, name)
 	}
+
 	roots := x509.NewCertPool()
 	if !roots.AppendCertsFromPEM(caPEM) {
 		return nil, fmt.Errorf("CA %s holds no certificate in PEM", t.CA)
 	}
+
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{cert}, SessionTicketsDisabled: true,
 		// VerifyConnection verifies, in the same way at both ends: a node accepts and dials with one certificate.
@@ -96,10 +104,12 @@ func (t TLS) parse(certPEM, keyPEM, caPEM []byte) (*tls.Config, error) {
 			if len(s.PeerCertificates) == 0 {
 				return errors.New("no certificate was shown")
 			}
+
 			options := x509.VerifyOptions{DNSName: name, Roots: roots, Intermediates: x509.NewCertPool(), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}
 			for _, c := range s.PeerCertificates[1:] {
 				options.Intermediates.AddCert(c)
 			}
+
 			_, err := s.PeerCertificates[0].Verify(options)
 			return err
 		},

@@ -29,10 +29,12 @@ func (p Packet) String() string {
 	if err != nil {
 		return err.Error()
 	}
+
 	texts := make([]string, len(messages))
 	for i, m := range messages {
 		texts[i] = m.String()
 	}
+
 	return strings.Join(texts, "; ")
 }
 
@@ -73,9 +75,11 @@ func Start(env *sim.Env[Packet], cfg overlay.Config, onEvent func(overlay.Event)
 	if err != nil {
 		panic(err)
 	}
+
 	n := &Node{Machine: m, Env: env, onEvent: onEvent}
 	n.Driver = n.step
 	_ = n.step(overlay.Tick{}) // a tick is never refused
+
 	return n
 }
 
@@ -91,6 +95,7 @@ func (n *Node) step(in overlay.Input) (err error) {
 	if !n.Env.Live() {
 		return fmt.Errorf("overlaytest: this incarnation of %v has ended: ask the cluster for the node again", n.ID())
 	}
+
 	n.effects = n.Step(n.Env.Now(), in, n.effects[:0])
 	for _, e := range n.effects {
 		switch e := e.(type) {
@@ -114,16 +119,22 @@ func (n *Node) step(in overlay.Input) (err error) {
 			}
 		}
 	}
-	if clear(n.effects); cap(n.effects) > 32 {
+
+	clear(n.effects)
+	if cap(n.effects) > 32 {
 		n.effects = nil
 	}
+
 	if !n.inEvents {
 		n.inEvents = true
 		for i := 0; i < len(n.events); i++ {
 			n.onEvent(n.events[i])
 		}
-		n.events, n.inEvents = nil, false
+
+		n.events = nil
+		n.inEvents = false
 	}
+
 	return err
 }
 
@@ -156,11 +167,14 @@ func New(s *sim.Sim[Packet], cfg overlay.Config) *Cluster {
 // Add starts a node with the next id, counted from 1, which joins the contacts.
 func (c *Cluster) Add(contacts ...machine.NodeID) *Node {
 	c.last++
-	id, cfg := c.last, c.cfg
+	id := c.last
+	cfg := c.cfg
 	cfg.Client = cfg.Membership == overlay.ClientServer && len(c.ids) >= c.Servers
+
 	if c.Configure != nil {
 		c.Configure(id, &cfg)
 	}
+
 	c.ids = append(c.ids, id)
 	c.Sim.AddNode(id, func(env *sim.Env[Packet]) sim.Handler[Packet] {
 		var n *Node
@@ -169,17 +183,22 @@ func (c *Cluster) Add(contacts ...machine.NodeID) *Node {
 				c.OnEvent(n, e)
 			}
 		})
-		n.onPacket, c.nodes[id] = c.count, n
+
+		n.onPacket = c.count
+		c.nodes[id] = n
 		if c.OnStart != nil {
 			c.OnStart(n)
 		}
+
 		for _, contact := range contacts {
 			if err := n.Join(overlay.Peer{ID: contact}); err != nil {
 				panic(err)
 			}
 		}
+
 		return n
 	})
+
 	return c.nodes[id]
 }
 
@@ -209,6 +228,7 @@ func (c *Cluster) Nodes() []*Node {
 			nodes = append(nodes, c.nodes[id])
 		}
 	}
+
 	return nodes
 }
 
@@ -222,8 +242,10 @@ func (c *Cluster) Snapshot() overlay.Snapshot {
 				r.Links = append(r.Links, p)
 			}
 		}
+
 		s.Nodes = append(s.Nodes, r)
 	}
+
 	s.Problems = s.Analyse()
 	return s
 }
@@ -235,6 +257,7 @@ func (c *Cluster) Connected() bool {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -252,6 +275,7 @@ func (c *Cluster) Stats() overlay.Stats {
 		sum.Retained += s.Retained
 		sum.Senders += s.Senders
 	}
+
 	return sum
 }
 
@@ -266,6 +290,7 @@ func (c *Cluster) count(p Packet) {
 	if c.counts == nil {
 		return
 	}
+
 	_, messages, _ := overlay.Decode(p)
 	for _, m := range messages {
 		n := c.counts[m.Kind]

@@ -42,15 +42,18 @@ func (m *Missing[ID, N]) Announced(now time.Duration, id ID, from N) bool {
 		if len(m.byID) >= m.Limit {
 			return false
 		}
+
 		if m.byID == nil {
 			m.byID = map[ID]*lack[ID, N]{}
 		}
 		if len(m.order) > 2*len(m.byID) {
 			m.sweep()
 		}
+
 		l = &lack[ID, N]{id: id, due: now + m.Wait}
 		m.byID[id], m.order = l, append(m.order, l)
 	}
+
 	l.announcers = with(l.announcers, from)
 	return true
 }
@@ -72,7 +75,8 @@ func (m *Missing[ID, N]) Arrived(id ID) {
 // Withdraw takes back one announcement. A payload without announcers is given up.
 func (m *Missing[ID, N]) Withdraw(id ID, from N) {
 	if l := m.byID[id]; l != nil {
-		if l.announcers = without(l.announcers, from); len(l.announcers) == 0 {
+		l.announcers = without(l.announcers, from)
+		if len(l.announcers) == 0 {
 			delete(m.byID, id)
 		}
 	}
@@ -99,6 +103,7 @@ func (m *Missing[ID, N]) Due(now time.Duration, graft func(id ID, from N)) {
 			l.tries++
 		}
 	}
+
 	m.sweep()
 }
 

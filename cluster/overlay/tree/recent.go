@@ -9,7 +9,8 @@ type Recent[K comparable, V any] struct {
 
 // Get returns the value of a key, unless it is forgotten.
 func (r *Recent[K, V]) Get(key K) (value V, found bool) {
-	if value, found = r.young[key]; !found {
+	value, found = r.young[key]
+	if !found {
 		value, found = r.old[key]
 	}
 	return value, found
@@ -23,6 +24,7 @@ func (r *Recent[K, V]) Put(key K, value V) {
 	if r.young == nil {
 		r.young = map[K]V{}
 	}
+
 	r.young[key] = value
 }
 

@@ -34,7 +34,10 @@ func (t *Tree[N]) Arrived(from N, duplicate bool) (prune bool) {
 
 // Adopt makes a neighbour the parent: one that has answered a graft, or the root itself. The next duplicate prunes the
 // former parent.
-func (t *Tree[N]) Adopt(parent N) { t.parent, t.hasParent = parent, true }
+func (t *Tree[N]) Adopt(parent N) {
+	t.parent = parent
+	t.hasParent = true
+}
 
 // Forget drops all about a neighbour that has left or restarted.
 func (t *Tree[N]) Forget(n N) {
@@ -72,10 +75,12 @@ func (f *Forest[R, N]) Of(root R) *Tree[N] {
 	if t := f.trees.young[root]; t != nil {
 		return t
 	}
+
 	t := f.trees.old[root]
 	if t == nil {
 		t = &Tree[N]{}
 	}
+
 	f.trees.Put(root, t)
 	return t
 }
@@ -85,6 +90,7 @@ func (f *Forest[R, N]) Forget(n N) {
 	for _, t := range f.trees.young {
 		t.Forget(n)
 	}
+
 	for _, t := range f.trees.old {
 		t.Forget(n)
 	}

@@ -10,17 +10,21 @@ import (
 
 func TestLinksBeginEagerAndFollowPrunesAndGrafts(t *testing.T) {
 	t.Parallel()
+
 	var tr Tree[string]
 	link := func() [2]bool { return [2]bool{tr.Eager("a"), tr.Grafted("a")} }
 	require.Equal(t, [2]bool{true, false}, link())
+
 	tr.Prune("a")
 	tr.Prune("a")
 	require.Equal(t, [2]bool{false, false}, link())
 	require.True(t, tr.Eager("b"))
+
 	tr.Graft("a")
 	require.Equal(t, [2]bool{true, true}, link())
 	tr.Prune("a")
 	require.Equal(t, [2]bool{false, false}, link())
+
 	tr.Forget("a")
 	require.Equal(t, [2]bool{true, false}, link())
 }
@@ -42,14 +46,17 @@ func TestPayloadsThatOvertakeEachOtherPruneOneLinkOfTwo(t *testing.T) {
 
 func TestAForestKeepsTheRootsThatAreUsed(t *testing.T) {
 	t.Parallel()
+
 	f := NewForest[int, string](4)
 	f.Of(-1).Prune("a")
 	f.Of(-2).Prune("a")
+
 	for root := range 100 {
 		require.True(t, f.Of(root).Eager("a"))
 		require.False(t, f.Of(-1).Eager("a"))
 		require.LessOrEqual(t, len(f.trees.young)+len(f.trees.old), 8)
 	}
+
 	require.True(t, f.Of(-2).Eager("a"))
 	f.trees.Age()
 	f.Forget("a")
@@ -58,11 +65,13 @@ func TestAForestKeepsTheRootsThatAreUsed(t *testing.T) {
 
 func TestRecentKeepsAKeyForTwoGenerations(t *testing.T) {
 	t.Parallel()
+
 	r := Recent[string, int]{Limit: 10}
 	r.Put("a", 1)
 	r.Age()
 	n, _ := r.Get("a")
 	require.Equal(t, 1, n)
+
 	r.Age()
 	_, found := r.Get("a")
 	require.False(t, found)
@@ -78,14 +87,17 @@ func grafts(m *Missing[string, string], first, last int) (all []string) {
 
 func TestAnnouncersAreGraftedInTurnAndEverMoreSeldom(t *testing.T) {
 	t.Parallel()
+
 	m := &Missing[string, string]{Wait: 3 * time.Second, Retry: time.Second, Limit: 2}
 	for _, from := range []string{"a", "b", "a"} {
 		require.True(t, m.Announced(0, "x", from))
 	}
+
 	require.True(t, m.Announced(0, "y", "a"))
 	require.False(t, m.Announced(0, "z", "a"))
 	m.Arrived("y")
 	require.Equal(t, []string{"3 x a", "4 x b", "5 x a", "7 x b", "9 x a"}, grafts(m, 0, 12))
+
 	m.Forget("b")
 	require.Equal(t, []string{"13 x a"}, grafts(m, 13, 20))
 	m.Withdraw("x", "a")
@@ -103,11 +115,14 @@ func TestAPayloadIsGivenUpAfterItsTries(t *testing.T) {
 
 func TestWhatHasArrivedTakesNoRoom(t *testing.T) {
 	t.Parallel()
+
 	m := &Missing[int, string]{Limit: 10}
 	m.Announced(0, -1, "a")
+
 	for id := range 1000 {
 		m.Announced(0, id, "a")
 		m.Arrived(id)
 	}
+
 	require.Less(t, len(m.order), 10)
 }

@@ -13,8 +13,13 @@ var (
 	stamps  = []wire.Stamp{{Silo: 1, Run: 2, Number: 3, View: 4, Hash: 5}}
 	request = &Request{
 		Op: Read, To: wire.NewID("k", "x"), Body: []byte{1}, Block: 2, ID: wire.BlockID{Client: 3, Seq: 4}, Answered: 5, Retry: true,
-		Method: wire.MethodInfo{Number: 6, Name: "M", Traits: wire.Traits{ReadOnly: true, Idempotent: true, OneWay: true}, Of: &wire.Interface{Fingerprint: 7, Lineage: 8}},
-		Level:  wire.All, Session: true, Tail: true, Stamps: stamps, Trail: 9, Number: 10, Once: "o", Silo: "s", Only: "y", Observer: 11, Key: "z",
+		Method: wire.MethodInfo{
+			Number: 6,
+			Name:   "M",
+			Traits: wire.Traits{ReadOnly: true, Idempotent: true, OneWay: true},
+			Of:     &wire.Interface{Fingerprint: 7, Lineage: 8},
+		},
+		Level: wire.All, Session: true, Tail: true, Stamps: stamps, Trail: 9, Number: 10, Once: "o", Silo: "s", Only: "y", Observer: 11, Key: "z",
 	}
 	reply = &Reply{
 		Status: State, Error: &crdt.NoRights{Actor: 1, Have: 2, Want: 3}, Body: []byte{1}, Number: 2, Trail: 3, Novelties: [][]byte{{4}, {}},
@@ -40,6 +45,7 @@ func TestAllFieldsTravel(t *testing.T) {
 func FuzzMessages(f *testing.F) {
 	f.Add(request.Append(nil))
 	f.Add(reply.Append(nil))
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if _, err := DecodeRequest(b); err != nil {
 			require.ErrorIs(t, err, wire.ErrNotExecuted)

@@ -15,6 +15,7 @@ func FuzzDecode(f *testing.F) {
 	} {
 		f.Add(b)
 	}
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if ticket, err := DecodeTicket(b); err == nil && (!bytes.Equal(b, ticket.Encode()) || ticket.Last() == math.MaxUint32) {
 			t.Fatalf("%x gives %+v", b, ticket)

@@ -48,12 +48,15 @@ func DecodeTicket(b []byte) (*Ticket, error) {
 	if len(b) != ticketSize || b[0] != ticketForm {
 		return nil, ErrTicket
 	}
+
 	t := &Ticket{First: Day(binary.BigEndian.Uint32(b[1:])), Group: [32]byte(b[5:])}
 	if t.Last()+1 < t.First {
 		return nil, ErrTicket
 	}
+
 	for i := range t.Seeds {
 		t.Seeds[i] = [32]byte(b[5+32+i*32:])
 	}
+
 	return t, nil
 }

@@ -36,9 +36,12 @@ func (c *checker) pipelined(m *Impl, of *types.Named) {
 		case qualifies && m.Workers == 0: // no other call waits for an activation of a stateless worker
 			m.OneTransaction = append(m.OneTransaction, method.Name())
 		case hasDirective && field != nil:
-			c.report(method.Pos(), "method %s.%s is //grain:pipelined, but the field %s is not a txn.State, so no lock protects it from other calls: remove the directive or the field", m.Name, method.Name(), field.Name())
+			c.report(method.Pos(), "method %s.%s is //grain:pipelined, but the field %s is not a txn.State, "+
+				"so no lock protects it from other calls: remove the directive or the field", m.Name, method.Name(), field.Name())
 		case hasDirective:
-			c.report(method.Pos(), "method %s.%s is //grain:pipelined, so it must use its context only in \"return txn.Atomic(ctx, …)\" or AtomicValue, without defer, go or a loop over an iterator: move its other work into the atomic block, or remove the directive", m.Name, method.Name())
+			c.report(method.Pos(), "method %s.%s is //grain:pipelined, so it must use its context only in \"return txn.Atomic(ctx, "+
+				"…)\" or AtomicValue, without defer, go or a loop over an iterator: move its other work into the atomic block, or remove the directive",
+				m.Name, method.Name())
 		}
 	}
 
@@ -63,6 +66,7 @@ func unguardedField(m *Impl) *types.Var {
 			return f
 		}
 	}
+
 	return nil
 }
 
@@ -70,13 +74,16 @@ func unguardedField(m *Impl) *types.Var {
 // that. A method that has not used its context cannot have read or changed anything of the cluster before the block.
 func (c *checker) isOneBlock(body *ast.BlockStmt, ctx *types.Var) bool {
 	// other is set by anything that disqualifies the method: another use of ctx, or code that may run after the return.
-	blocks, other := 0, false
+	blocks := 0
+	other := false
 	var visit func(ast.Node) bool
+
 	uses := func(n ast.Node) bool {
 		id, ok := n.(*ast.Ident)
 		other = other || ok && c.p.Info.Uses[id] == ctx
 		return true
 	}
+
 	visit = func(n ast.Node) bool {
 		switch n := n.(type) {
 		case *ast.DeferStmt, *ast.GoStmt:
@@ -95,8 +102,10 @@ func (c *checker) isOneBlock(body *ast.BlockStmt, ctx *types.Var) bool {
 				return false
 			}
 		}
+
 		return uses(n)
 	}
+
 	ast.Inspect(body, visit)
 	return blocks > 0 && !other
 }
@@ -116,6 +125,7 @@ func (c *checker) returnedBlock(s *ast.ReturnStmt, ctx *types.Var) *ast.CallExpr
 	if len(s.Results) != 1 {
 		return nil
 	}
+
 	call, ok := ast.Unparen(s.Results[0]).(*ast.CallExpr)
 	if !ok || c.beginsBlock(call) == nil {
 		return nil
@@ -123,6 +133,7 @@ func (c *checker) returnedBlock(s *ast.ReturnStmt, ctx *types.Var) *ast.CallExpr
 	if first, ok := ast.Unparen(call.Args[0]).(*ast.Ident); !ok || c.p.Info.Uses[first] != ctx {
 		return nil
 	}
+
 	return call
 }
 

@@ -50,33 +50,40 @@ func Check(program *load.Program, p *load.Package) (*Model, []load.Problem) {
 	if p.Types == nil {
 		return &Model{Package: p, Fset: program.Fset}, p.Problems
 	}
+
 	c.problems = append(c.problems, p.Problems...)
 	if p.Unparsed {
 		// After a syntax error declarations are missing, so further checks would report false problems.
 		return &Model{Package: p, Fset: program.Fset}, c.problems
 	}
+
 	c.directives = c.readDirectives()
 	c.m = &Model{
 		Package: p, Fset: program.Fset, Prefix: load.Prefix(p.Types),
 		Types: &Types{pkg: p.Types, names: map[string]string{}, entries: map[string]*Type{}, was: c.directives.was},
 	}
+
 	c.readInits()
 	for _, t := range load.TypeNames(program.Fset, p.Types) {
 		c.iface(t)
 		c.observer(t)
 	}
+
 	for _, t := range load.TypeNames(program.Fset, p.Types) {
 		c.impl(t)
 	}
+
 	// Errors need numbers only if grains or sagas can return them. Sagas are known after variables.
 	if len(c.m.Interfaces) > 0 {
 		c.errors()
 	}
+
 	c.latticeStructs()
 	c.variables()
 	if len(c.m.Interfaces) == 0 && len(c.m.Sagas) > 0 {
 		c.errors()
 	}
+
 	c.migrations()
 	c.drops()
 	c.replicas()
@@ -92,6 +99,7 @@ func Check(program *load.Program, p *load.Package) (*Model, []load.Problem) {
 	c.goroutines()
 	c.parallelFields()
 	c.directives.unused(c)
+
 	// The type errors of a package that has nothing to generate are left to the compiler.
 	if !c.m.Empty() || len(c.problems) > 0 {
 		for _, e := range p.TypeErrors {
@@ -100,6 +108,7 @@ func Check(program *load.Program, p *load.Package) (*Model, []load.Problem) {
 			}
 		}
 	}
+
 	reportImports(c)
 	c.sort()
 	return c.m, c.problems
@@ -112,6 +121,7 @@ func (c *checker) explained(e load.Problem) load.Problem {
 	if !undefined {
 		return e
 	}
+
 	if of, get := strings.CutPrefix(name, "Get"); get {
 		for _, iface := range []string{of, load.Lower(of)} {
 			if o, ok := c.p.Types.Scope().Lookup(iface).(*types.TypeName); ok && types.IsInterface(o.Type()) {
@@ -120,15 +130,19 @@ func (c *checker) explained(e load.Problem) load.Problem {
 			}
 		}
 	}
+
 	for _, l := range c.m.Lattices {
 		if name == "layout"+load.Upper(l.Name) {
-			e.Text += fmt.Sprintf(": a name of %s, which grainc does not read: do without it; a mutator returns &%s{…} with the deltas of its fields, and one that says nothing is as good as nil", load.GeneratedFile, l.Name)
+			e.Text += fmt.Sprintf(": a name of %s, which grainc does not read: do without it; "+
+				"a mutator returns &%s{…} with the deltas of its fields, and one that says nothing is as good as nil", load.GeneratedFile, l.Name)
 			return e
 		}
 	}
+
 	if c.ownName(name) {
 		e.Text += fmt.Sprintf(": a name of %s, which grainc does not read: do without it, or declare what you need under another name", load.GeneratedFile)
 	}
+
 	return e
 }
 
@@ -139,11 +153,13 @@ func (c *checker) ownName(name string) bool {
 			return true
 		}
 	}
+
 	for _, t := range c.m.Types.All {
 		if prefix, ok := strings.CutSuffix(name, t.Name); ok && slices.Contains([]string{"append", "decode", "clone", "codec"}, prefix) {
 			return true
 		}
 	}
+
 	return name == "errorTable" && len(c.m.Errors) > 0
 }
 
@@ -169,6 +185,7 @@ func (c *checker) sort() {
 		}
 		return a.Pos.Offset - b.Pos.Offset
 	})
+
 	c.problems = slices.CompactFunc(c.problems, func(a, b load.Problem) bool { return a.String() == b.String() })
 }
 
@@ -179,6 +196,7 @@ func (c *checker) readInits() {
 			if !ok || g.Tok != token.VAR {
 				continue
 			}
+
 			for _, s := range g.Specs {
 				v := s.(*ast.ValueSpec)
 				for i, name := range v.Names {
@@ -211,28 +229,34 @@ func (c *checker) iface(t *types.TypeName) {
 	if !types.IsInterface(t.Type()) {
 		return
 	}
+
 	key, ok := load.KeyOf(t.Type())
 	if !ok {
 		return
 	}
+
 	named := t.Type().(*types.Named)
 	if named.TypeParams().Len() > 0 {
 		c.report(t.Pos(), "grain interface %s is generic: a kind of grains is one type, so declare an interface for each instance", t.Name())
 		return
 	}
+
 	c.keys(t, key)
 	i := &Interface{Name: t.Name(), Was: c.directives.was(t.Pos()), Kind: c.kind(t), Type: t.Type(), Key: key, Pos: t.Pos(), Version: c.version(t.Pos())}
 	i.Reentrant = c.directives.has(t.Pos(), "//grain:", "reentrant")
 	c.keyType(t.Pos(), "the key of "+t.Name(), key)
+
 	for _, f := range c.methods(named) {
 		if m := c.method(i, f); m != nil {
 			i.Methods = append(i.Methods, m)
 		}
 	}
+
 	i.GRPC = isGRPC(c, i)
 	if i.GRPC {
 		nameRequests(i)
 	}
+
 	c.m.Interfaces = append(c.m.Interfaces, i)
 }
 
@@ -244,6 +268,7 @@ func (c *checker) methods(named *types.Named) []*types.Func {
 	for f := range iface.ExplicitMethods() {
 		all = append(all, f)
 	}
+
 	slices.SortFunc(all, func(a, b *types.Func) int { return load.InSource(c.program.Fset, a.Pos(), b.Pos()) })
 	var inherited []*types.Func
 	for f := range iface.Methods() {
@@ -252,6 +277,7 @@ func (c *checker) methods(named *types.Named) []*types.Func {
 		}
 		inherited = append(inherited, f)
 	}
+
 	slices.SortFunc(inherited, func(a, b *types.Func) int { return strings.Compare(a.Name(), b.Name()) })
 	return append(all, inherited...)
 }
@@ -264,24 +290,31 @@ func (c *checker) method(i *Interface, f *types.Func) *Method {
 	if f.Pkg() != c.p.Types {
 		pos = i.Pos // an interface of another package, whose source is not here
 	}
+
 	before := len(c.problems)
-	traits, was := c.traits(i, f), c.directives.was(f.Pos())
+	traits := c.traits(i, f)
+	was := c.directives.was(f.Pos())
 	limits := c.limits(f.Pos(), traits.Durable || traits.Reminder)
 	ordered := isOrdered(c, f)
 	traits.OneWay = traits.OneWay || ordered
+
 	if !f.Exported() {
 		c.report(pos, "method %s is not exported, so no other package could implement it: rename it to %s", full, load.Upper(f.Name()))
 	}
 	if f.Name() == "Key" {
-		c.report(pos, "method %s has the name of the method Key, which grainc writes for implementations and which returns the key of the grain: rename it, say to %sKey", full, i.Name)
+		c.report(pos, "method %s has the name of the method Key, which grainc writes for implementations and which returns the key of the "+
+			"grain: rename it, say to %sKey", full, i.Name)
 	}
+
 	if grpcStream(sig) != nil {
 		return streamingMethod(c, pos, full, &Method{Name: f.Name(), Pos: pos, Traits: traits, Limits: limits, Ordered: ordered, Was: was}, sig)
 	}
+
 	params, results := sig.Params(), sig.Results()
 	if params.Len() == 0 || !isContext(params.At(0).Type()) {
 		c.report(pos, "method %s must take a context first: %s(ctx context.Context, …)", full, f.Name())
 	}
+
 	element := c.iteratorElement(pos, full, results)
 	// An iterator of a wrong form has been reported. It counts as a stream, so that its results get no second report.
 	if element != nil || len(c.problems) > before && returnsIterator(results) {
@@ -291,28 +324,35 @@ func (c *checker) method(i *Interface, f *types.Func) *Method {
 	} else if results.Len() > 2 {
 		c.report(pos, "method %s returns %d values and an error: return one struct of them and an error", full, results.Len()-1)
 	}
+
 	if sig.Variadic() {
 		c.report(pos, "method %s is variadic: take a slice", full)
 	}
+
 	if len(c.problems) > before {
 		return nil
 	}
+
 	m := &Method{Name: f.Name(), Pos: pos, Traits: traits, Limits: limits, Ordered: ordered, Was: was}
 	for n := 1; n < params.Len(); n++ {
 		v := params.At(n)
 		m.Params = append(m.Params, Param{v.Name(), c.typeOf(pos, fmt.Sprintf("argument %s of %s", argName(v, n), full), v.Type())})
 	}
+
 	if element != nil {
 		m.Result = c.typeOf(pos, "an element of the iterator of "+full, element)
 	} else if results.Len() == 2 {
 		m.Result = c.typeOf(pos, "the result of "+full, results.At(0).Type())
 	}
+
 	if len(c.problems) == before {
 		c.conflicts(pos, full, m)
 	}
+
 	if len(c.problems) > before {
 		return nil
 	}
+
 	return m
 }
 
@@ -331,6 +371,7 @@ func wantResults(c *checker, results *types.Tuple) string {
 	if results.Len() == 2 && isError(results.At(0).Type()) {
 		return fmt.Sprintf("(%s, error)", c.show(results.At(1).Type()))
 	}
+
 	return fmt.Sprintf("(%s, error)", c.show(results.At(0).Type()))
 }
 
@@ -366,9 +407,11 @@ func (c *checker) refuse(pos token.Pos, what string, r *encodingError) {
 		c.unresolved = pos // see reportImports
 		return
 	}
+
 	if r.path != "" {
 		what += ", in " + r.path
 	}
+
 	c.report(pos, "%s: %s", what, r.text)
 }
 
@@ -378,7 +421,8 @@ func (c *checker) keyType(pos token.Pos, what string, t types.Type) {
 		c.unresolved = pos // see reportImports
 	}
 	if reason := notAKey(t, false); reason != "" {
-		c.report(pos, "%s (%s) %s: a key is a string, an int64, a [16]byte, a type made of one of them, or a struct of them with exported fields", what, c.show(t), reason)
+		c.report(pos, "%s (%s) %s: a key is a string, an int64, a [16]byte, a type made of one of them, or a struct of them with exported fields",
+			what, c.show(t), reason)
 	}
 }
 
@@ -387,6 +431,7 @@ func notAKey(t types.Type, inside bool) string {
 	if _, ok := load.Is(t, "time", "Time"); ok {
 		return "contains a time.Time"
 	}
+
 	switch u := t.Underlying().(type) {
 	case *types.Basic:
 		if u.Kind() == types.String || u.Kind() == types.Int64 || u.Kind() == types.Invalid {
@@ -408,14 +453,18 @@ func notAKey(t types.Type, inside bool) string {
 				return reason + " (field " + f.Name() + ")"
 			}
 		}
+
 		if u.NumFields() > 0 {
 			return ""
 		}
+
 		return "has no field"
 	}
+
 	if inside {
 		return "contains a " + t.String()
 	}
+
 	return "is no key"
 }
 
@@ -439,6 +488,7 @@ func (c *checker) errors() {
 			if _, ok := n.Underlying().(*types.Struct); !ok {
 				continue
 			}
+
 			// With value receivers, both T and *T are errors. Each form gets an entry, and arrives as it was sent.
 			var forms []types.Type
 			if types.Implements(n, errorType) {
@@ -447,15 +497,18 @@ func (c *checker) errors() {
 			if ptr := types.NewPointer(n); types.Implements(ptr, errorType) {
 				forms = append(forms, ptr)
 			}
+
 			for _, form := range forms {
 				def := &ErrorDef{Name: c.show(form), Pos: o.Pos()}
 				if was := c.directives.was(o.Pos()); was != "" {
 					def.Was = strings.TrimSuffix(def.Name, name) + was
 				}
+
 				def.Type = c.storedType(o.Pos(), "error "+name, form)
 				c.m.Errors = append(c.m.Errors, def)
 			}
 		}
 	}
+
 	slices.SortStableFunc(c.m.Errors, func(a, b *ErrorDef) int { return load.InSource(c.program.Fset, a.Pos, b.Pos) })
 }

@@ -36,7 +36,8 @@ func (m *Model) constants(t *Type) (all []wire.Constant) {
 	}
 
 	slices.SortFunc(declared, func(a, b *types.Const) int {
-		first, second := m.Fset.Position(a.Pos()), m.Fset.Position(b.Pos())
+		first := m.Fset.Position(a.Pos())
+		second := m.Fset.Position(b.Pos())
 		return cmp.Or(cmp.Compare(first.Filename, second.Filename), cmp.Compare(first.Offset, second.Offset))
 	})
 

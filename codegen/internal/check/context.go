@@ -15,19 +15,23 @@ func (c *checker) contexts() {
 	if c.p.Info == nil {
 		return
 	}
+
 	for _, f := range c.p.Files {
 		ast.Inspect(f, func(n ast.Node) bool {
 			call, ok := n.(*ast.CallExpr)
 			if !ok {
 				return true
 			}
+
 			to := c.beginsBlock(call)
 			if to == nil {
 				return true
 			}
+
 			if lit := c.literalOf(call.Args[2]); lit != nil {
 				c.blockContexts(to.Name(), lit)
 			}
+
 			return true
 		})
 	}
@@ -39,10 +43,12 @@ func (c *checker) literalOf(e ast.Expr) *ast.FuncLit {
 	if lit, ok := e.(*ast.FuncLit); ok {
 		return lit
 	}
+
 	id, ok := e.(*ast.Ident)
 	if !ok {
 		return nil
 	}
+
 	v, ok := c.p.Info.Uses[id].(*types.Var)
 	if !ok {
 		return nil
@@ -50,31 +56,38 @@ func (c *checker) literalOf(e ast.Expr) *ast.FuncLit {
 	if lit, ok := c.inits[v].(*ast.FuncLit); ok {
 		return lit
 	}
+
 	for _, f := range c.p.Files {
 		if f.FileStart > v.Pos() || v.Pos() >= f.FileEnd {
 			continue
 		}
+
 		var found *ast.FuncLit
 		ast.Inspect(f, func(n ast.Node) bool {
 			var names, values []ast.Expr
 			switch n := n.(type) {
 			case *ast.AssignStmt:
-				names, values = n.Lhs, n.Rhs
+				names = n.Lhs
+				values = n.Rhs
 			case *ast.ValueSpec:
 				for _, name := range n.Names {
 					names = append(names, name)
 				}
 				values = n.Values
 			}
+
 			for i, name := range names {
 				if id, ok := name.(*ast.Ident); ok && c.p.Info.Defs[id] == v && len(values) == len(names) {
 					found, _ = ast.Unparen(values[i]).(*ast.FuncLit)
 				}
 			}
+
 			return found == nil
 		})
+
 		return found
 	}
+
 	return nil
 }
 
@@ -85,15 +98,18 @@ func (c *checker) blockContexts(atomic string, lit *ast.FuncLit) {
 	if params := lit.Type.Params.List; len(params) == 1 && len(params[0].Names) == 1 && params[0].Names[0].Name != "_" {
 		own = "pass " + params[0].Names[0].Name + ", which the block's function is given"
 	}
+
 	ast.Inspect(lit.Body, func(n ast.Node) bool {
 		call, ok := n.(*ast.CallExpr)
 		if !ok {
 			return true
 		}
+
 		for _, arg := range call.Args {
 			if t := c.p.Info.TypeOf(arg); t == nil || !isContext(t) {
 				continue
 			}
+
 			switch arg := ast.Unparen(arg).(type) {
 			case *ast.Ident:
 				if o, ok := c.p.Info.Uses[arg].(*types.Var); ok && (o.Pos() < lit.Pos() || o.Pos() >= lit.End()) {
@@ -109,6 +125,7 @@ func (c *checker) blockContexts(atomic string, lit *ast.FuncLit) {
 				}
 			}
 		}
+
 		return true
 	})
 }

@@ -12,9 +12,12 @@ func (c *checker) dependencies() {
 		switch local := localPart(use.Type); {
 		case local == nil:
 		case isTypeParameter(local):
-			c.report(use.Pos, "the type of this txn.Dependency depends on the type parameter %s, so grainc cannot add a parameter for it to Grains: call txn.Dependency with a concrete type, and pass the result to the generic code", local.Name())
+			c.report(use.Pos, "the type of this txn.Dependency depends on the type parameter %s, "+
+				"so grainc cannot add a parameter for it to Grains: call txn.Dependency with a concrete type, and pass the result to the generic code",
+				local.Name())
 		default:
-			c.report(use.Pos, "the type %s of this txn.Dependency is declared inside a function, so Grains cannot have a parameter of it: declare it at package level", local.Name())
+			c.report(use.Pos, "the type %s of this txn.Dependency is declared inside a function, so Grains cannot have a parameter of it: "+
+				"declare it at package level", local.Name())
 		}
 	}
 }
@@ -62,10 +65,12 @@ func localPart(t types.Type) *types.TypeName {
 			parts = append(parts, m.Type())
 		}
 	}
+
 	for _, part := range parts {
 		if local := localPart(part); local != nil {
 			return local
 		}
 	}
+
 	return nil
 }

@@ -27,8 +27,9 @@ type directiveSpec struct {
 }
 
 const (
-	aMethod    = "a method of a grain interface"
-	anything   = "what has a number: a method of a grain interface, a grain interface, an encoded struct, a struct of lattices or a field of one, a state, a subscribed method, or an error"
+	aMethod  = "a method of a grain interface"
+	anything = "what has a number: a method of a grain interface, a grain interface, an encoded struct, " +
+		"a struct of lattices or a field of one, a state, a subscribed method, or an error"
 	aHandler   = "a method with //grain:durable, //grain:reminder or //grain:subscribe"
 	aGrainImpl = "a struct that embeds grains.Implements"
 	aReceiver  = "a method of a struct that embeds grains.Implements"
@@ -109,6 +110,7 @@ func directiveOf(line *ast.Comment) *directive {
 			return &directive{pos: line.Pos(), prefix: prefix, text: name, spec: specOf(prefix, name), arg: strings.TrimSpace(arg)}
 		}
 	}
+
 	return nil
 }
 
@@ -118,6 +120,7 @@ func specOf(prefix, name string) *directiveSpec {
 			return w
 		}
 	}
+
 	return nil
 }
 
@@ -127,28 +130,35 @@ func specOf(prefix, name string) *directiveSpec {
 func misspelt(text string) string {
 	line, isLine := strings.CutPrefix(text, "//")
 	if block, is := strings.CutPrefix(text, "/*"); is {
-		line, isLine = strings.TrimSpace(strings.TrimSuffix(block, "*/")), !strings.Contains(block, "\n")
+		line = strings.TrimSpace(strings.TrimSuffix(block, "*/"))
+		isLine = !strings.Contains(block, "\n")
 	}
+
 	head, rest, _ := strings.Cut(strings.TrimLeft(line, " \t"), ":")
 	fields := strings.Fields(rest)
 	if !isLine || len(fields) == 0 {
 		return ""
 	}
+
 	head = strings.ToLower(head)
 	if head == "grains" {
 		head = "grain"
 	}
+
 	w := specOf("//"+head+":", strings.ToLower(fields[0]))
 	if w == nil || strings.HasPrefix(text, w.String()) {
 		return ""
 	}
+
 	wants := 1
 	if w.arg != "" {
 		wants = 2
 	}
+
 	if len(fields) != wants {
 		return ""
 	}
+
 	fields[0] = w.String()
 	return strings.Join(fields, " ")
 }
@@ -156,9 +166,11 @@ func misspelt(text string) string {
 // readDirectives reads the directives of all files, and reports those that are misspelt or written twice.
 func (c *checker) readDirectives() *directives {
 	d := &directives{
-		fset: c.program.Fset, at: map[token.Pos][]*directive{}, exportedDecls: map[token.Pos]exportedKind{}, own: map[string]bool{}, reported: map[token.Pos]bool{},
+		fset: c.program.Fset, at: map[token.Pos][]*directive{}, exportedDecls: map[token.Pos]exportedKind{},
+		own: map[string]bool{}, reported: map[token.Pos]bool{},
 		others: map[string]map[int][]*directive{},
 	}
+
 	for _, f := range c.p.Files {
 		d.own[d.fset.Position(f.Pos()).Filename] = true
 		for _, g := range f.Comments {
@@ -169,9 +181,11 @@ func (c *checker) readDirectives() *directives {
 				}
 			}
 		}
+
 		d.read(f)
 		d.exported(f)
 	}
+
 	for _, at := range d.at {
 		for n, one := range at {
 			if one.text != "dropped" && slices.ContainsFunc(at[:n], func(o *directive) bool { return o.prefix == one.prefix && o.text == one.text }) {
@@ -180,6 +194,7 @@ func (c *checker) readDirectives() *directives {
 			}
 		}
 	}
+
 	return d
 }
 
@@ -194,9 +209,11 @@ func (d *directives) read(f *ast.File) {
 			}
 		}
 	}
+
 	if len(byComment) == 0 {
 		return
 	}
+
 	ast.Inspect(f, func(n ast.Node) bool {
 		switch n := n.(type) {
 		case *ast.FuncDecl:
@@ -211,6 +228,7 @@ func (d *directives) read(f *ast.File) {
 				if len(n.Specs) == 1 {
 					doc = n.Doc
 				}
+
 				switch s := s.(type) {
 				case *ast.TypeSpec:
 					d.attach(byComment, s.Name.Pos(), doc, s.Doc, s.Comment)
@@ -221,6 +239,7 @@ func (d *directives) read(f *ast.File) {
 				}
 			}
 		}
+
 		return true
 	})
 }
@@ -232,11 +251,13 @@ func (d *directives) exported(f *ast.File) {
 		if !ok {
 			continue
 		}
+
 		for _, s := range g.Specs {
 			t, ok := s.(*ast.TypeSpec)
 			if !ok || !t.Name.IsExported() {
 				continue
 			}
+
 			var fields *ast.FieldList
 			as := exportedMethod
 			switch u := t.Type.(type) {
@@ -249,6 +270,7 @@ func (d *directives) exported(f *ast.File) {
 			default:
 				continue
 			}
+
 			for _, field := range fields.List {
 				for _, name := range field.Names {
 					if name.IsExported() {
@@ -266,6 +288,7 @@ func (d *directives) attach(byComment map[token.Pos]*directive, name token.Pos, 
 		if g == nil {
 			continue
 		}
+
 		for _, line := range g.List {
 			if one := byComment[line.Pos()]; one != nil {
 				one.name = name
@@ -281,11 +304,13 @@ func (d *directives) of(name token.Pos) []*directive {
 	if !p.IsValid() || d.own[p.Filename] || !filepath.IsAbs(p.Filename) || load.IsGenerated(p.Filename) {
 		return d.at[name]
 	}
+
 	lines, known := d.others[p.Filename]
 	if !known {
 		lines = directivesIn(p.Filename)
 		d.others[p.Filename] = lines
 	}
+
 	return lines[p.Line]
 }
 
@@ -297,6 +322,7 @@ func directivesIn(file string) map[int][]*directive {
 	if f == nil {
 		return nil
 	}
+
 	d := &directives{at: map[token.Pos][]*directive{}}
 	d.read(f)
 	lines := map[int][]*directive{}
@@ -304,6 +330,7 @@ func directivesIn(file string) map[int][]*directive {
 		line := fset.Position(name).Line
 		lines[line] = append(lines[line], at...)
 	}
+
 	return lines
 }
 
@@ -314,6 +341,7 @@ func (d *directives) find(name token.Pos, prefix, text string) *directive {
 			return one
 		}
 	}
+
 	return nil
 }
 
@@ -323,6 +351,7 @@ func (d *directives) was(name token.Pos) string {
 	if one == nil || len(strings.Fields(one.arg)) != 1 {
 		return ""
 	}
+
 	one.used = true
 	return one.arg
 }
@@ -333,6 +362,7 @@ func (d *directives) argument(name token.Pos, text string) *directive {
 	if one == nil || one.arg == "" {
 		return nil
 	}
+
 	one.used = true
 	return one
 }
@@ -346,6 +376,7 @@ func (d *directives) has(name token.Pos, prefix, text string) bool {
 	if one == nil || one.arg != "" {
 		return false
 	}
+
 	one.used = true
 	return true
 }
@@ -384,14 +415,18 @@ func nearest(prefix, text string) string {
 		if w.prefix != prefix {
 			continue
 		}
+
 		all = append(all, w.name)
 		if n := distance(strings.ToLower(text), w.name); n < least {
-			best, least = w, n
+			best = w
+			least = n
 		}
 	}
+
 	if 2*least > len(best.name) {
 		return "the words are " + strings.Join(all, ", ")
 	}
+
 	return fmt.Sprintf("did you mean %s?", best.example())
 }
 
@@ -401,18 +436,22 @@ func distance(a, b string) int {
 	for j := range row {
 		row[j] = j
 	}
+
 	for i := range len(a) {
 		diagonal := row[0]
 		row[0] = i + 1
+
 		for j := range len(b) {
 			cost := diagonal
 			if a[i] != b[j] {
 				cost++
 			}
+
 			diagonal = row[j+1]
 			row[j+1] = min(cost, row[j]+1, row[j+1]+1)
 		}
 	}
+
 	return row[len(b)]
 }
 

@@ -27,11 +27,13 @@ func (c *checker) drops() {
 		if one.spec == nil || one.text != "dropped" || one.arg == "" {
 			continue
 		}
+
 		one.used = true
 		if what, name, _ := strings.Cut(one.arg, " "); name != "" && slices.Contains(droppable, what) {
 			c.m.Drops[what+" "+strings.TrimSpace(name)] = one.pos
 			continue
 		}
+
 		c.report(one.pos, "//grain:dropped %s: write what is dropped (%s), then its name: %s", one.arg, strings.Join(droppable, ", "), one.spec.example())
 	}
 }
@@ -61,7 +63,8 @@ func (n *numberer) reportRemoved(pos token.Pos, s *lock.Section, what, of string
 		case !slices.Contains(missing, e):
 			n.refuseStaleDrop(name)
 		case (stores == nil || stores(e)) && !n.isDropped(name) && !n.failedAt(e):
-			n.report(pos, "%s is gone, so %s: if it has a new name, write //grain:was %s above that; if it is not needed any more, write //grain:dropped %s", name, orphaned[what], e.Name, name)
+			n.report(pos, "%s is gone, so %s: if it has a new name, write //grain:was %s above that; if it is not needed any more, write //grain:dropped %s",
+				name, orphaned[what], e.Name, name)
 		}
 	}
 }
@@ -91,6 +94,7 @@ func (n *numberer) reportOrphans() {
 	for _, s := range n.f.Unused("view ") {
 		n.f.Remove(s) // a view can be computed again
 	}
+
 	// Each of these has one section, whose title is also its name in //grain:dropped.
 	for _, what := range []string{"variable", "stream", "process", "saga", "signal", "files"} {
 		unused := n.f.Unused(what + " ")
@@ -105,13 +109,17 @@ func (n *numberer) reportOrphans() {
 				if what == "variable" {
 					keep += " (dataflow.Move carries its data to another one)"
 				}
-				n.report(token.NoPos, "%s is gone, so %s: %s; if it is not needed any more, or has moved to another package with its lines of %s, write //grain:dropped %s", title, orphaned[what], keep, lock.Name, title)
+
+				n.report(token.NoPos, "%s is gone, so %s: %s; if it is not needed any more, "+
+					"or has moved to another package with its lines of %s, write //grain:dropped %s", title, orphaned[what], keep, lock.Name, title)
 			}
 		}
 	}
+
 	for _, i := range n.m.Impls {
 		n.refuseStaleDrop("kind " + i.ClusterKind)
 	}
+
 	// A kind of grains has up to five sections, and one "//grain:dropped kind" covers them all. n.lost keeps it to one
 	// report for each kind.
 	for _, prefix := range []string{"interface ", "state ", "subscriptions ", "place ", "group "} {
@@ -120,14 +128,18 @@ func (n *numberer) reportOrphans() {
 			if prefix == "interface " {
 				kind = s.Kind
 			}
+
 			switch {
 			case s.Dropped || !stores(s) || slices.Contains(n.lost, kind): // dropped before, nothing to lose, or reported
 			case n.isDropped("kind " + kind):
 				s.Dropped = true
-			case (prefix == "place " || prefix == "group ") && slices.ContainsFunc(n.m.Impls, func(i *Impl) bool { return i.ClusterKind == kind }): // the kind is still there: numberer.place or group has reported the change
+				// the kind is still there: numberer.place or group has reported the change
+			case (prefix == "place " || prefix == "group ") && slices.ContainsFunc(n.m.Impls, func(i *Impl) bool { return i.ClusterKind == kind }):
 			default:
 				n.lost = append(n.lost, kind)
-				n.report(token.NoPos, "kind %s is gone, so what its grains have stored would not be found: if its interface or its package has a new name, write //grain:kind %[1]s above the interface; if it is not needed any more, or has moved to another package with its lines of %s, write //grain:dropped kind %[1]s", kind, lock.Name)
+				n.report(token.NoPos, "kind %s is gone, so what its grains have stored would not be found: "+
+					"if its interface or its package has a new name, write //grain:kind %[1]s above the interface; "+
+					"if it is not needed any more, or has moved to another package with its lines of %s, write //grain:dropped kind %[1]s", kind, lock.Name)
 			}
 		}
 	}
@@ -149,16 +161,20 @@ func (n *numberer) kind(s *lock.Section, i *Interface) {
 			n.report(i.Pos, "the kind %s belongs to %s, whose stored calls would reach other methods of %s: give %[3]s another kind", i.Kind, title, i.Name)
 		}
 	}
+
 	was := s.Kind
-	if s.Kind = i.Kind; was == "" || was == i.Kind || n.isDropped("kind "+was) {
+	s.Kind = i.Kind
+	if was == "" || was == i.Kind || n.isDropped("kind "+was) {
 		return
 	}
+
 	changed := fmt.Sprintf("grains of %s were of the kind %s and are now of the kind %s", i.Name, was, i.Kind)
 	fix := fmt.Sprintf("write //grain:kind %s above the interface; if those grains are not needed any more, write //grain:dropped kind %[1]s", was)
 	if !n.hasStored(s, was) {
 		n.warn(i.Pos, "%s, so builds that run would call other grains: %s", changed, fix)
 		return
 	}
+
 	n.lost = append(n.lost, was)
 	n.report(i.Pos, "%s, so what they have stored would not be found: %s", changed, fix)
 }
@@ -182,26 +198,35 @@ func (n *numberer) upgrade(previous string) {
 	for _, match := range generatedInterface.FindAllStringSubmatch(previous, -1) {
 		kinds[match[1]] = match[2]
 	}
+
 	for _, title := range n.f.Titles("interface ") {
-		s, name := n.f.Peek(title), strings.TrimPrefix(title, "interface ")
+		s := n.f.Peek(title)
+		name := strings.TrimPrefix(title, "interface ")
 		s.Kind = cmp.Or(kinds[load.Upper(name)], n.guessKind(name))
 		s.Dropped = previous != "" && kinds[load.Upper(name)] == "" && stores(s)
 	}
+
 	for _, i := range n.m.Impls {
 		n.f.RenameSections([]lock.Rename{{Name: "state " + i.ClusterKind, Was: "state " + i.Kind}, {Name: "place " + i.ClusterKind, Was: "place " + i.Kind}})
 	}
+
 	if previous == "" {
 		return
 	}
+
 	for _, title := range slices.Concat(n.f.Titles("state "), n.f.Titles("place ")) {
 		_, kind, _ := strings.Cut(title, " ")
 		n.f.Peek(title).Dropped = stores(n.f.Peek(title)) && !strings.Contains(previous, fmt.Sprintf(".NewKind(%q,", kind))
 	}
+
 	// Generated code names sagas and signals by their Go variables, so only their number tells whether any was gone.
-	sagas, signals, hosted := n.f.Titles("saga "), n.f.Titles("signal "), strings.Count(previous, ".SagaKinds(")
+	sagas := n.f.Titles("saga ")
+	signals := n.f.Titles("signal ")
+	hosted := strings.Count(previous, ".SagaKinds(")
 	for _, title := range sagas {
 		n.f.Peek(title).Dropped = hosted < len(sagas)
 	}
+
 	for _, title := range signals {
 		n.f.Peek(title).Dropped = hosted == 0 || strings.Count(previous, ".Codec(codec") < hosted*len(signals)
 	}
@@ -215,5 +240,6 @@ func (n *numberer) guessKind(name string) string {
 			return i.Kind
 		}
 	}
+
 	return n.m.Prefix + "." + name
 }

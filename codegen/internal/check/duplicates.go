@@ -19,6 +19,7 @@ func ofFlow(info *types.Info, e ast.Expr) (*ast.CallExpr, string) {
 			return call, f.Name()
 		}
 	}
+
 	return nil, ""
 }
 
@@ -31,9 +32,11 @@ func (c *checker) unmarked(op string, input ast.Expr) ast.Expr {
 	if mark != "All" && mark != "Once" {
 		return input
 	}
+
 	if mark == "All" && !takesAll(op) {
 		c.report(input.Pos(), "flow.%s cannot take flow.All: write it at the input of a CountBy, SumBy or AverageBy", op)
 	}
+
 	return ast.Unparen(call.Args[0])
 }
 
@@ -42,16 +45,19 @@ func (c *checker) warnOfDuplicates(v *types.Var, op string, call *ast.CallExpr) 
 	if !takesAll(op) && op != "FoldBy" || len(call.Args) < 2 {
 		return
 	}
+
 	s := duplicateSearch{c: c, seen: map[searchState]bool{}}
 	l, found := s.find(c.p, call.Args[1], reader{v.Name(), op, call.Args[1]})
 	if !found {
 		return
 	}
+
 	input := types.ExprString(l.input)
 	fix := "write flow.All(" + input + ") to count every contribution, or flow.Once(" + input + ") if once is meant"
 	if !takesAll(l.op) {
 		fix = "if each is to count in " + v.Name() + ", keep an id in the elements; then write flow.Once(" + input + ") in " + l.name
 	}
+
 	c.warn(call.Args[1].Pos(), "the %s %s counts equal elements once, and %s may give it equal ones: %s", l.op, l.name, l.merger, fix)
 }
 
@@ -92,8 +98,10 @@ func (s duplicateSearch) find(p *load.Package, e ast.Expr, r reader) (loss, bool
 	if call == nil || s.seen[searchState{call, all}] {
 		return loss{}, false
 	}
+
 	s.seen[searchState{call, all}] = true
-	inputs, once := call.Args[1:], false
+	inputs := call.Args[1:]
+	once := false
 	switch op {
 	case "All":
 		return s.find(p, call.Args[0], reader{})
@@ -106,23 +114,28 @@ func (s duplicateSearch) find(p *load.Package, e ast.Expr, r reader) (loss, bool
 		}
 	case "Filter": // it passes elements on unchanged, so the reader stays
 	case "DifferenceNonMonotone": // only the elements of its first input reach the output
-		inputs, once = inputs[:min(1, len(inputs))], true
+		inputs = inputs[:min(1, len(inputs))]
+		once = true
 	case "Join", "Product", "Intersection", "TopBy", "OrderBy":
 		once = true
 	default: // Once and Distinct say what is meant, and the others make one element for each group
 		return loss{}, false
 	}
+
 	for _, in := range inputs {
 		if t := p.Info.TypeOf(in); t == nil || !isNode(t) {
 			continue
 		}
+
 		if once {
 			r = reader{name, op, in}
 		}
+
 		if l, found := s.find(p, in, r); found {
 			return l, true
 		}
 	}
+
 	return loss{}, false
 }
 
@@ -132,18 +145,26 @@ func (s duplicateSearch) declared(p *load.Package, e ast.Expr) (*load.Package, *
 		if sel, ok := ast.Unparen(e).(*ast.SelectorExpr); ok {
 			e = sel.Sel
 		}
+
 		id, ok := ast.Unparen(e).(*ast.Ident)
 		if !ok {
 			call, op := ofFlow(p.Info, e)
 			return p, call, op
 		}
+
 		v := p.Info.Uses[id]
 		if v == nil || v.Pkg() == nil || seen[v] {
 			return nil, nil, ""
 		}
-		if p, e, seen[v] = s.c.program.Source[v.Pkg().Path()], nil, true; p == nil || p.Info == nil {
+
+		p = s.c.program.Source[v.Pkg().Path()]
+		e = nil
+		seen[v] = true
+
+		if p == nil || p.Info == nil {
 			return nil, nil, ""
 		}
+
 		for _, init := range p.Info.InitOrder {
 			if init.Lhs[0] == v {
 				e = init.Rhs
@@ -158,6 +179,7 @@ func sequenceSort(t types.Type) string {
 	if !ok || named.TypeArgs().Len() == 0 {
 		return ""
 	}
+
 	if handle, ok := types.Unalias(named.TypeArgs().At(named.TypeArgs().Len() - 1)).(*types.Pointer); ok {
 		for name, sort := range map[string]string{"ListHandle": "list", "MovableListHandle": "list", "TextHandle": "text"} {
 			if _, is := load.Is(handle.Elem(), variablePath, name); is {
@@ -165,5 +187,6 @@ func sequenceSort(t types.Type) string {
 			}
 		}
 	}
+
 	return ""
 }

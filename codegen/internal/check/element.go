@@ -28,18 +28,21 @@ func (c *checker) isPlain(pos token.Pos, what string, t types.Type) bool {
 	if reason == "" {
 		return true
 	}
+
 	c.incomparable = c.incomparable || !types.Comparable(t)
 	s, isStruct := t.Underlying().(*types.Struct)
 	if _, isTime := load.Is(types.Unalias(t), "time", "Time"); !isStruct || isTime || marshalerOf(t) != 0 {
 		c.report(pos, "%s (%s) %s: %s", what, c.show(t), reason, fix)
 		return false
 	}
+
 	for f := range s.Fields() {
 		if reason, fix := notAnElement(f.Type(), nil); reason != "" && !c.faulty[f] {
 			c.faulty[f] = true
 			c.report(pos, "%s (%s) %s (%s): %s; only the value of a map, a register or a list may have such a field", what, c.show(t), reason, f.Name(), fix)
 		}
 	}
+
 	return false
 }
 
@@ -54,10 +57,13 @@ func (c *checker) value(pos token.Pos, what string, t types.Type) *Type {
 	if k == nil || !c.noReferences(pos, what, k) {
 		return nil
 	}
+
 	if k.has(Error, Proto) {
-		c.report(pos, "%s (%s) holds an error or a protobuf message, whose encoding differs between builds: use a string, or a struct of your own", what, c.show(t))
+		c.report(pos, "%s (%s) holds an error or a protobuf message, whose encoding differs between builds: use a string, or a struct of your own",
+			what, c.show(t))
 		return nil
 	}
+
 	return k
 }
 
@@ -89,5 +95,6 @@ func (t *Type) has(one, other Class) bool {
 			return true
 		}
 	}
+
 	return false
 }

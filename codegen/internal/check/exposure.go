@@ -64,6 +64,7 @@ func (n *normalizer) visibilityOf(f *types.Func, call *ast.CallExpr) visibility 
 		if !strings.HasSuffix(f.Name(), "f") {
 			return seesMethods
 		}
+
 		// The format is the parameter before the variadic one. Only a constant format is known to print no names.
 		if at := f.Signature().Params().Len() - 2; call != nil && 0 <= at && at < len(call.Args) {
 			format := n.info.Types[call.Args[at]].Value
@@ -72,6 +73,7 @@ func (n *normalizer) visibilityOf(f *types.Func, call *ast.CallExpr) visibility 
 			}
 		}
 	}
+
 	return seesNames
 }
 
@@ -81,12 +83,14 @@ func (n *normalizer) noteCall(call *ast.CallExpr) {
 	if f == nil || f.Pkg() == nil || n.ours(f.Pkg()) {
 		return
 	}
+
 	ast.Inspect(call.Fun, func(x ast.Node) bool {
 		if id, ok := x.(*ast.Ident); ok && n.info.Uses[id] == f {
 			n.inKnownCall[id] = true
 		}
 		return true
 	})
+
 	if takesInterface(f.Origin().Signature().Params()) {
 		for _, arg := range call.Args {
 			n.expose(n.info.TypeOf(arg), n.visibilityOf(f, call))
@@ -102,9 +106,11 @@ func (n *normalizer) noteReference(id *ast.Ident, o types.Object) {
 	if !ok || f.Pkg() == nil || n.ours(f.Pkg()) {
 		return
 	}
+
 	if !n.inKnownCall[id] && takesInterface(f.Origin().Signature().Params()) {
 		n.all = max(n.all, n.visibilityOf(f, nil))
 	}
+
 	if path := f.Pkg().Path(); !slices.Contains([]string{"cmp", "slices", "maps", "iter", flowPath}, path) {
 		for t := range n.info.Instances[id].TypeArgs.Types() {
 			n.expose(t, seesNames)
@@ -123,28 +129,35 @@ func takesInterface(t types.Type) bool {
 
 // expose records that another module gets values of t, and so of the types that t is made of.
 func (n *normalizer) expose(t types.Type, s visibility) {
-	if t = types.Unalias(t); t == nil {
+	t = types.Unalias(t)
+	if t == nil {
 		return
 	}
+
 	if types.IsInterface(t) { // or a type parameter
 		n.all = max(n.all, s)
 		return
 	}
+
 	if named, ok := t.(*types.Named); ok {
 		if had, _ := n.visibilities.At(t).(visibility); had >= s {
 			return
 		}
+
 		n.visibilities.Set(t, s)
 		for arg := range named.TypeArgs().Types() {
 			n.expose(arg, s)
 		}
+
 		if !n.ours(named.Obj().Pkg()) {
 			return
 		}
 	}
+
 	if fields, ok := t.(*types.Struct); ok && s == seesNames {
 		n.names(fields)
 	}
+
 	for _, part := range componentsOf(t.Underlying()) {
 		n.expose(part, s)
 	}
@@ -155,6 +168,7 @@ func (n *normalizer) writeExposed() {
 	for i, t := range n.named {
 		s, _ := n.visibilities.At(t).(visibility)
 		s = max(s, n.all)
+
 		first := func(method string) bool {
 			was := n.written[exposedPart{i, method}]
 			n.written[exposedPart{i, method}] = true
@@ -166,6 +180,7 @@ func (n *normalizer) writeExposed() {
 				n.names(fields)
 			}
 		}
+
 		for m := range types.NewMethodSet(types.NewPointer(t)).Methods() {
 			// A method counts if the code may call it through an interface, or if another module may. Index is the path
 			// through embedded fields.
@@ -184,6 +199,7 @@ func (n *normalizer) names(t types.Type) {
 			n.put("%s %q", s.Field(i).Name(), s.Tag(i))
 		}
 	}
+
 	for _, part := range componentsOf(t) {
 		n.names(types.Unalias(part))
 	}

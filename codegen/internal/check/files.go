@@ -33,12 +33,16 @@ func (c *checker) fileStore(v *types.Var, call *ast.CallExpr) string {
 			c.report(call.Args[0].Pos(), "%s must be declared in one go, files.By[K](files.Of(\"name\", limits)), so that its name can be read", v.Name())
 			return ""
 		}
+
 		call = inner
 	}
+
 	called := c.declaredName(v, call)
 	if called != "" && !isStreamName(called) {
-		c.report(call.Args[0].Pos(), "the name of %s is %q: the name of a store has up to 64 letters, digits, hyphens and underscores, as in \"photos\"", v.Name(), called)
+		c.report(call.Args[0].Pos(),
+			"the name of %s is %q: the name of a store has up to 64 letters, digits, hyphens and underscores, as in \"photos\"", v.Name(), called)
 	}
+
 	c.m.FileStores = append(c.m.FileStores, &FileStore{Name: v.Name(), DeclaredName: called, Pos: v.Pos(), Key: key})
 	return called
 }

@@ -32,6 +32,7 @@ func (ts *Types) shapesOf(roots []*Type) *shapes {
 	for _, t := range roots {
 		s.add(t)
 	}
+
 	s.hash = make([]uint64, len(s.types))
 	next := make([]uint64, len(s.types))
 	for range rounds {
@@ -40,6 +41,7 @@ func (ts *Types) shapesOf(roots []*Type) *shapes {
 		}
 		s.hash, next = next, s.hash
 	}
+
 	return s
 }
 
@@ -47,8 +49,10 @@ func (s *shapes) add(t *Type) {
 	if _, known := s.index[t]; known {
 		return
 	}
+
 	s.index[t] = len(s.types)
 	s.types = append(s.types, t)
+
 	for _, part := range parts(t) {
 		s.add(part)
 	}
@@ -68,17 +72,21 @@ func (s *shapes) level(t *Type) uint64 {
 	case Ref:
 		b = append(b, keyForm(t.Ref)...)
 	}
+
 	for _, part := range []*Type{t.Key, t.Elem} {
 		if part != nil {
 			b = binary.BigEndian.AppendUint64(b, s.of(part))
 		}
 	}
+
 	fields := slices.Clone(t.Fields)
 	slices.SortFunc(fields, func(a, b *Field) int { return int(a.Number) - int(b.Number) })
+
 	for _, f := range fields {
 		b = binary.AppendUvarint(b, uint64(f.Number))
 		b = binary.BigEndian.AppendUint64(b, s.of(f.Type))
 	}
+
 	return hash64(b)
 }
 
@@ -94,24 +102,30 @@ func (m *Model) fingerprint(i *Interface) uint64 {
 	for _, method := range i.Methods {
 		roots = append(roots, method.types()...)
 	}
+
 	s := m.Types.shapesOf(roots)
 	methods := slices.Clone(i.Methods)
 	slices.SortFunc(methods, func(a, b *Method) int { return int(a.Number) - int(b.Number) })
 	var b strings.Builder
 	fmt.Fprintf(&b, "key %s\n", keyForm(i.Key))
+
 	for _, method := range methods {
 		fmt.Fprintf(&b, "%d %s %v", method.Number, method.Name, method.Traits.Names())
 		if method.Ordered {
 			b.WriteString(" ordered")
 		}
+
 		for _, p := range method.Params {
 			fmt.Fprintf(&b, " %016x", s.of(p.Type))
 		}
+
 		if method.Result != nil {
 			fmt.Fprintf(&b, " returns %016x", s.of(method.Result))
 		}
+
 		b.WriteByte('\n')
 	}
+
 	return hash64([]byte(b.String()))
 }
 
@@ -121,9 +135,11 @@ func (m *Method) types() []*Type {
 	for _, p := range m.Params {
 		all = append(all, p.Type)
 	}
+
 	if m.Result != nil {
 		all = append(all, m.Result)
 	}
+
 	return all
 }
 
@@ -140,5 +156,6 @@ func keyForm(t types.Type) string {
 		}
 		return "(" + strings.Join(all, " ") + ")"
 	}
+
 	return t.Underlying().String()
 }

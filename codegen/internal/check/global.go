@@ -28,14 +28,17 @@ func leadsToOption(program *load.Program, p *load.Package, e ast.Expr, option st
 		if is || v == nil || v.Pkg() == nil || v.Parent() != v.Pkg().Scope() || seen[v] {
 			return !is
 		}
+
 		seen[v] = true
 		if v.Pkg().Path() == variablePath {
 			is = v.Name() == option
 		} else if home, init := initOf(program, p, v); init != nil {
 			is = leadsToOption(program, home, init, option, seen)
 		}
+
 		return !is
 	})
+
 	return is
 }
 
@@ -44,13 +47,16 @@ func initOf(program *load.Program, p *load.Package, v *types.Var) (*load.Package
 	if v.Pkg() != p.Types {
 		p = program.Source[v.Pkg().Path()]
 	}
+
 	if p == nil || p.Info == nil {
 		return nil, nil
 	}
+
 	for _, file := range p.Files {
 		if v.Pos() < file.FileStart || v.Pos() > file.FileEnd {
 			continue
 		}
+
 		for n := range ast.Preorder(file) {
 			if spec, ok := n.(*ast.ValueSpec); ok {
 				if i := slices.IndexFunc(spec.Names, func(name *ast.Ident) bool { return p.Info.Defs[name] == v }); i >= 0 && i < len(spec.Values) {
@@ -59,6 +65,7 @@ func initOf(program *load.Program, p *load.Package, v *types.Var) (*load.Package
 			}
 		}
 	}
+
 	return nil, nil
 }
 
@@ -66,12 +73,15 @@ func initOf(program *load.Program, p *load.Package, v *types.Var) (*load.Package
 // or a handwritten lattice without the method Effect.
 func (c *checker) globalType(v *Variable) {
 	if hasBoundedCounter(v.Value(), map[*LatticeStruct]bool{}) {
-		c.report(v.Pos, "%s has a bounded counter, which cannot be global, since a region that is cut off could not borrow rights: remove variable.Global, and give each region its share", v.Name)
+		c.report(v.Pos, "%s has a bounded counter, which cannot be global, since a region that is cut off could not borrow rights: "+
+			"remove variable.Global, and give each region its share", v.Name)
 	}
+
 	for _, l := range v.Lattices {
 		if l.isOwn() && l.Struct == nil && !hasEffect(types.Unalias(l.Go)) {
 			own := c.show(l.Go)
-			c.report(v.Pos, "%s cannot be global, because the ledger makes all global changes and cannot make those of %s: add func (%[2]s) Effect(m *crdt.Minter, own %[2]s) (%[2]s, error), which may return the receiver if its deltas need no identity", v.Name, own)
+			c.report(v.Pos, "%s cannot be global, because the ledger makes all global changes and cannot make those of %s: "+
+				"add func (%[2]s) Effect(m *crdt.Minter, own %[2]s) (%[2]s, error), which may return the receiver if its deltas need no identity", v.Name, own)
 		}
 	}
 }
@@ -80,10 +90,12 @@ func hasBoundedCounter(l *Lattice, seen map[*LatticeStruct]bool) bool {
 	if l == nil || seen[l.Struct] {
 		return false
 	}
+
 	if l.Struct != nil {
 		seen[l.Struct] = true
 		return slices.ContainsFunc(l.Struct.Fields, func(f *LatticeField) bool { return hasBoundedCounter(f.Lattice, seen) })
 	}
+
 	return l.name == "BoundedCounter" && !l.isOwn() || slices.ContainsFunc(l.Args, func(a any) bool {
 		part, _ := a.(*Lattice)
 		return hasBoundedCounter(part, seen)
@@ -98,15 +110,18 @@ func (c *checker) globalsOfRule(v *types.Var, call *ast.CallExpr) {
 	switch callee(c.p.Info, call).Name() {
 	case "Invariant", "Trigger", "TriggerEach":
 		if global(1) {
-			c.report(v.Pos(), "%s watches a global variable, so each region would run its action: act in the grain that writes the variable, or watch one that is not global", v.Name())
+			c.report(v.Pos(), "%s watches a global variable, so each region would run its action: "+
+				"act in the grain that writes the variable, or watch one that is not global", v.Name())
 		}
 	case "Bind", "Move", "MoveEach":
 		writes = global(2)
 	default:
 		writes = slices.ContainsFunc(call.Args, c.writesGlobal)
 	}
+
 	if writes {
-		c.report(v.Pos(), "%s writes a global variable, and each region would run it: write that variable in a grain, or let %[1]s write one that is not global", v.Name())
+		c.report(v.Pos(),
+			"%s writes a global variable, and each region would run it: write that variable in a grain, or let %[1]s write one that is not global", v.Name())
 	}
 }
 
@@ -120,17 +135,20 @@ func (c *checker) writesGlobal(e ast.Expr) bool {
 	} else {
 		return false
 	}
+
 	for n := range ast.Preorder(body) {
 		method, ok := n.(*ast.SelectorExpr)
 		if !ok || !slices.Contains(writeMethods, method.Sel.Name) {
 			continue
 		}
+
 		if bound, ok := method.X.(*ast.CallExpr); ok {
 			if at, ok := bound.Fun.(*ast.SelectorExpr); ok && (at.Sel.Name == "On" || at.Sel.Name == "At") && isGlobal(c.program, c.p, at.X) {
 				return true
 			}
 		}
 	}
+
 	return false
 }
 
@@ -140,8 +158,10 @@ func (n *numberer) global(v *Variable, s *lock.Section) {
 	case len(s.Entries) == 0 || s.Global == v.Global:
 		s.Global = v.Global
 	case v.Global:
-		n.report(v.Pos, "%s has data of one cluster alone, so it cannot become global: declare a global variable with another name, and copy the data in a grain (or, if nothing was ever stored, delete its section in %s)", s.Title, lock.Name)
+		n.report(v.Pos, "%s has data of one cluster alone, so it cannot become global: declare a global variable with another name, "+
+			"and copy the data in a grain (or, if nothing was ever stored, delete its section in %s)", s.Title, lock.Name)
 	default:
-		n.report(v.Pos, "%s is global, and other regions would go on writing it: keep variable.Global in its declaration, and declare another variable beside it (or, if nothing was ever stored, delete its section in %s)", s.Title, lock.Name)
+		n.report(v.Pos, "%s is global, and other regions would go on writing it: keep variable.Global in its declaration, "+
+			"and declare another variable beside it (or, if nothing was ever stored, delete its section in %s)", s.Title, lock.Name)
 	}
 }

@@ -27,6 +27,7 @@ func (c *checker) variables() {
 			vars = append(vars, v)
 		}
 	}
+
 	slices.SortFunc(vars, func(a, b *types.Var) int { return load.InSource(c.program.Fset, a.Pos(), b.Pos()) })
 	names := map[string]string{}
 	for _, v := range vars {
@@ -34,15 +35,18 @@ func (c *checker) variables() {
 		if !load.IsShared(t) && !load.IsRule(t) && !load.IsSignal(t) && !load.IsFileStore(t) || c.isGenerated(v.Pos()) {
 			continue
 		}
+
 		call := c.declaration(v)
 		if call == nil {
 			continue
 		}
+
 		// called is the declared name. It stays "" after a report, and for what has no name of its own.
 		called := ""
 		switch {
 		case load.IsRule(t):
-			if called = c.declaredName(v, call); called != "" {
+			called = c.declaredName(v, call)
+			if called != "" {
 				c.m.Rules = append(c.m.Rules, &Rule{v.Name(), called, v.Pos()})
 				c.globalsOfRule(v, call)
 			}
@@ -59,12 +63,15 @@ func (c *checker) variables() {
 		default:
 			called = c.variable(v, call)
 		}
+
 		if called == "" {
 			continue
 		}
+
 		if other := names[called]; other != "" {
 			c.report(v.Pos(), "%s and %s both have the name %q: names are unique in a cluster, so give one of them another", other, v.Name(), called)
 		}
+
 		names[called] = v.Name()
 	}
 }
@@ -81,10 +88,12 @@ func (c *checker) declaration(v *types.Var) *ast.CallExpr {
 	if load.IsSaga(v.Type()) && (init == nil || (sagaReader{c}).isSagaRef(init)) {
 		return nil // sagaReferences checks these
 	}
+
 	if init == nil {
 		c.report(v.Pos(), "%s is not declared by a call of its own, so nothing can be known of it: initialise it where it is declared", v.Name())
 		return nil
 	}
+
 	init = ast.Unparen(init)
 	switch x := init.(type) {
 	case *ast.Ident, *ast.SelectorExpr:
@@ -97,11 +106,14 @@ func (c *checker) declaration(v *types.Var) *ast.CallExpr {
 			}
 		}
 	}
+
 	if load.IsSaga(v.Type()) || load.IsSignal(v.Type()) {
 		c.report(init.Pos(), "%s must be declared by a direct call of package txn, so that its name can be read", v.Name())
 		return nil
 	}
-	c.report(init.Pos(), "%s must be declared by a direct call of package variable, flow, dataflow, stream, presence or files, so that its name and functions can be read", v.Name())
+
+	c.report(init.Pos(), "%s must be declared by a direct call of package variable, flow, dataflow, stream, presence or files, "+
+		"so that its name and functions can be read", v.Name())
 	return nil
 }
 
@@ -124,6 +136,7 @@ func function(info *types.Info, e ast.Expr) *types.Func {
 	case *ast.IndexListExpr:
 		return function(info, x.X)
 	}
+
 	return nil
 }
 
@@ -132,15 +145,18 @@ func (c *checker) declaredName(v *types.Var, call *ast.CallExpr) string {
 	if len(call.Args) == 0 {
 		return ""
 	}
+
 	value := c.p.Info.Types[call.Args[0]].Value
 	if value == nil || value.Kind() != constant.String {
 		c.report(call.Args[0].Pos(), "the name of %s must be a constant, since it is known to all nodes", v.Name())
 		return ""
 	}
+
 	name := constant.StringVal(value)
 	if name == "" {
 		c.report(call.Args[0].Pos(), "%s has an empty name: give it one that is unique in the cluster", v.Name())
 	}
+
 	return name
 }
 
@@ -157,26 +173,31 @@ func (c *checker) variable(v *types.Var, call *ast.CallExpr) string {
 		m.Key = args[0]
 		args = args[1:]
 		suffix = "By"
+
 		if len(call.Args) == 1 {
 			in, ok := ast.Unparen(call.Args[0]).(*ast.CallExpr)
 			if !ok {
 				c.report(call.Args[0].Pos(), "%s must be declared in one go, variable.By[K](variable.Set[E](\"name\")), so that its name can be read", v.Name())
 				return ""
 			}
+
 			inner = in
 		}
 	}
+
 	m.DeclaredName = c.declaredName(v, inner)
 	ptr, ok := types.Unalias(args[0]).(*types.Pointer)
 	if !ok {
 		c.unknownHandle(v, args[0])
 		return m.DeclaredName
 	}
+
 	handle, ok := types.Unalias(ptr.Elem()).(*types.Named)
 	if !ok || handle.Obj().Pkg() == nil || handle.Obj().Pkg().Path() != variablePath {
 		c.unknownHandle(v, args[0])
 		return m.DeclaredName
 	}
+
 	of := slices.Collect(handle.TypeArgs().Types())
 	switch handle.Obj().Name() {
 	case "SetHandle":
@@ -212,13 +233,18 @@ func (c *checker) variable(v *types.Var, call *ast.CallExpr) string {
 		c.unknownHandle(v, args[0])
 		return m.DeclaredName
 	}
+
 	m.Func += suffix
-	if m.Global = isGlobal(c.program, c.p, call); m.Global {
+	m.Global = isGlobal(c.program, c.p, call)
+	if m.Global {
 		c.globalType(m)
 	}
-	if m.MergesFields = leadsToOption(c.program, c.p, call, "MergeFields", map[*types.Var]bool{}); m.MergesFields {
+
+	m.MergesFields = leadsToOption(c.program, c.p, call, "MergeFields", map[*types.Var]bool{})
+	if m.MergesFields {
 		checkMergingType(c, m)
 	}
+
 	c.m.Variables = append(c.m.Variables, m)
 	return m.DeclaredName
 }
@@ -231,13 +257,17 @@ func (c *checker) replicas() {
 			if !ok || len(call.Args) != 1 {
 				return true
 			}
+
 			to := callee(c.p.Info, call)
 			if to == nil || to.Pkg() == nil || to.Pkg().Path() != variablePath || to.Name() != "Replicas" || to.Signature().Recv() != nil {
 				return true
 			}
+
 			if many := c.p.Info.Types[call.Args[0]].Value; many != nil && many.Kind() == constant.Int && constant.Sign(many) < 1 {
-				c.report(call.Args[0].Pos(), "variable.Replicas(%s) would keep a variable nowhere: say on how many silos it is, 1 or more, or variable.Everywhere", many)
+				c.report(call.Args[0].Pos(),
+					"variable.Replicas(%s) would keep a variable nowhere: say on how many silos it is, 1 or more, or variable.Everywhere", many)
 			}
+
 			return true
 		})
 	}
@@ -252,7 +282,8 @@ func (c *checker) lattices(l *Lattice) []*Lattice {
 }
 
 func (c *checker) unknownHandle(v *types.Var, t types.Type) {
-	c.report(v.Pos(), "%s is a variable of a kind that grainc does not know (%s): declare it by a function of package variable, and run the grainc of the module's version", v.Name(), c.show(t))
+	c.report(v.Pos(), "%s is a variable of a kind that grainc does not know (%s): declare it by a function of package variable, "+
+		"and run the grainc of the module's version", v.Name(), c.show(t))
 }
 
 // node reads a flow.Node, and returns its declared name. It leaves out flow.From and flow.Each: such a source is hosted with
@@ -262,19 +293,24 @@ func (c *checker) node(v *types.Var, call *ast.CallExpr) string {
 	if f.Name() == "From" || f.Name() == "Each" {
 		return ""
 	}
+
 	if f.Name() == "All" || f.Name() == "Once" {
 		c.report(call.Pos(), "flow.%s declares no node: remove %s, and write the call where an operator takes its input", f.Name(), v.Name())
 		return ""
 	}
+
 	args, _ := load.Is(v.Type(), flowPath, "Node")
 	n := &Node{Name: v.Name(), Pos: v.Pos(), DeclaredName: c.declaredName(v, call), Paged: f.Name() == "OrderBy" || f.Name() == "StoreBy"}
 	n.Elem = c.viewElement(v.Pos(), v.Name(), args[0])
+
 	for _, arg := range call.Args[min(1, len(call.Args)):] {
 		c.nodeArg(v, n, c.unmarked(f.Name(), arg))
 	}
+
 	c.innerKey(v.Name(), f.Name(), call)
 	c.warnOfDuplicates(v, f.Name(), call)
 	c.m.Nodes = append(c.m.Nodes, n)
+
 	return n.DeclaredName
 }
 
@@ -286,36 +322,46 @@ func (c *checker) nodeArg(v *types.Var, n *Node, arg ast.Expr) {
 	if t == nil {
 		return
 	}
+
 	if isNode(t) {
 		inner, ok := arg.(*ast.CallExpr)
 		if !ok {
 			return
 		}
+
 		if f := callee(c.p.Info, inner); f == nil || f.Name() != "From" && f.Name() != "Each" {
 			c.report(arg.Pos(), "this input of %s is a node without a variable, so it could not be hosted: declare a package-level variable for it", v.Name())
 		}
+
 		return
 	}
+
 	if _, ok := t.Underlying().(*types.Signature); !ok {
 		return
 	}
+
 	if lit, ok := arg.(*ast.FuncLit); ok {
 		s := &sourceCollector{c: c, node: v.Name(), seen: map[*types.Func]bool{}}
 		n.functions = append(n.functions, s.literal(c.p, lit))
 		n.functions = append(n.functions, s.rest()...)
 		return
 	}
+
 	f := function(c.p.Info, arg)
 	if f == nil {
-		c.report(arg.Pos(), "a function of %s is neither a function literal nor a declared function, so what it does cannot be read: pass one of these", v.Name())
+		c.report(arg.Pos(),
+			"a function of %s is neither a function literal nor a declared function, so what it does cannot be read: pass one of these", v.Name())
 		return
 	}
+
 	if sel, ok := arg.(*ast.SelectorExpr); ok {
 		if s := c.p.Info.Selections[sel]; s != nil && s.Kind() == types.MethodVal {
-			c.report(arg.Pos(), "a function of %s is a method of a value, which it captures: use the method of the type, (T).%s, or a function literal", v.Name(), f.Name())
+			c.report(arg.Pos(), "a function of %s is a method of a value, which it captures: use the method of the type, (T).%s, or a function literal",
+				v.Name(), f.Name())
 			return
 		}
 	}
+
 	s := &sourceCollector{c: c, node: v.Name(), seen: map[*types.Func]bool{}, at: arg.Pos()}
 	s.call(f)
 	n.functions = append(n.functions, f.FullName())
@@ -331,6 +377,7 @@ func (s *sourceCollector) captures(p *load.Package, body ast.Node, at token.Pos)
 		if !ok {
 			return true
 		}
+
 		switch o := p.Info.Uses[id].(type) {
 		case *types.Var:
 			s.variable(p, o, id, body, at)
@@ -341,6 +388,7 @@ func (s *sourceCollector) captures(p *load.Package, body ast.Node, at token.Pos)
 				s.texts = append(s.texts, fmt.Sprintf("const %s.%s = %s", o.Pkg().Path(), o.Name(), o.Val().ExactString()))
 			}
 		}
+
 		return true
 	})
 }
@@ -352,6 +400,7 @@ func (s *sourceCollector) variable(p *load.Package, o *types.Var, id *ast.Ident,
 	if o.IsField() || o.Pkg() == nil {
 		return
 	}
+
 	level := o.Parent() == o.Pkg().Scope() // o is declared at package level
 	if level && s.c.program.Source[o.Pkg().Path()] == nil {
 		return // of another module: binary.BigEndian, say
@@ -359,16 +408,22 @@ func (s *sourceCollector) variable(p *load.Package, o *types.Var, id *ast.Ident,
 	if !level && body.Pos() <= o.Pos() && o.Pos() < body.End() {
 		return
 	}
-	pos, where := id.Pos(), "a function of "+s.node
+
+	pos := id.Pos()
+	where := "a function of " + s.node
 	if p != s.c.p {
 		pos = at
 	}
+
 	// body is a declared function. Only a literal can capture a local variable.
 	if at.IsValid() && !level {
 		return
 	}
+
 	if s.within != "" {
 		where += " (in " + s.within + ")"
 	}
-	s.c.report(pos, "%s uses the variable %s: functions of a graph are pure, since every node computes them by itself; pass it as data, or make it a constant or a function", where, strings.TrimPrefix(o.Name(), " "))
+
+	s.c.report(pos, "%s uses the variable %s: functions of a graph are pure, since every node computes them by itself; pass it as data, "+
+		"or make it a constant or a function", where, strings.TrimPrefix(o.Name(), " "))
 }

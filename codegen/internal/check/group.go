@@ -24,7 +24,9 @@ func (c *checker) group(t *types.TypeName, m *Impl) {
 	if one == nil {
 		return
 	}
+
 	fields := keyFields(m.Key)
+
 	// A wire.Grouping is the position of a field of the key, from 1. So an unknown name gives 0, which is wire.Ungrouped.
 	switch field := wire.Grouping(slices.Index(fields, one.arg) + 1); {
 	case m.Workers > 0:
@@ -47,16 +49,20 @@ func (c *checker) group(t *types.TypeName, m *Impl) {
 // group refuses a change of a kind's //grain:group. It must be called before Number has added the kind's other sections to
 // the lock file: see wasPlaced.
 func (n *numberer) group(i *Impl) {
-	title, had := "group "+i.ClusterKind, wire.Ungrouped
+	title := "group " + i.ClusterKind
+	had := wire.Ungrouped
 	if n.f.Has(title) {
 		for _, e := range n.f.Peek(title).Entries {
 			field, _ := strconv.Atoi(e.Shape) // a line that was edited is no grouping
 			had = wire.Grouping(field)
 		}
 	}
+
 	// Only a grouped kind has the section. Without it, the kind is new, or was placed without groups: wasPlaced tells which.
 	if (had != wire.Ungrouped || n.wasPlaced(i)) && had != i.Group {
-		n.report(i.Pos, "grains of %s were placed %v and are now placed %v, so two builds would look for a grain on different silos, and for its state in different ledgers: keep //grain:group as it was, and declare another interface for the new groups (or, if no cluster has had these grains, delete their sections in %s)", i.Kind, had, i.Group, lock.Name)
+		n.report(i.Pos, "grains of %s were placed %v and are now placed %v, so two builds would look for a grain on different silos, "+
+			"and for its state in different ledgers: keep //grain:group as it was, and declare another interface for the new groups (or, "+
+			"if no cluster has had these grains, delete their sections in %s)", i.Kind, had, i.Group, lock.Name)
 	} else if i.Group != wire.Ungrouped {
 		n.assignNumbers(n.f.Section(title), "grouping ", []numbered{{pos: i.Pos, name: "field", shape: strconv.Itoa(int(i.Group)), fix: "restore it"}})
 	}

@@ -54,6 +54,7 @@ func (i *Interface) Unimplemented() (all []types.Type) {
 			all = append(all, t.Type())
 		}
 	}
+
 	return all
 }
 
@@ -102,7 +103,8 @@ func methodOf(t types.Type, name string) *types.Signature {
 // a report.
 func streamingMethod(c *checker, pos token.Pos, full string, m *Method, sig *types.Signature) *Method {
 	stream := grpcStream(sig)
-	send, receive := methodOf(stream, "Send"), methodOf(stream, "Recv")
+	send := methodOf(stream, "Send")
+	receive := methodOf(stream, "Recv")
 
 	const fix = "declare the service's other methods in the grain interface instead of embedding it, and write //grain:grpc above the interface"
 	switch {

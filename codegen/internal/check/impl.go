@@ -21,48 +21,59 @@ func (c *checker) impl(t *types.TypeName) {
 	if !ok {
 		return
 	}
+
 	if ptr, pointer := types.Unalias(iface).(*types.Pointer); pointer {
 		if _, grain := load.KeyOf(ptr.Elem()); grain {
 			c.report(t.Pos(), "%s embeds grains.Implements[%s], of a pointer: write grains.Implements[%s]", t.Name(), c.show(iface), c.show(ptr.Elem()))
 			return
 		}
 	}
+
 	named := t.Type().(*types.Named)
 	if named.TypeParams().Len() > 0 {
 		c.report(t.Pos(), "%s implements a grain and is generic: declare a struct for each instance", t.Name())
 		return
 	}
+
 	key, ok := load.KeyOf(iface)
 	if !ok {
 		c.report(t.Pos(), "%s embeds grains.Implements[%s], which is no grain interface: embed grains.Keyed[K] in %s", t.Name(), c.show(iface), c.show(iface))
 		return
 	}
+
 	of, ok := types.Unalias(iface).(*types.Named)
 	if !ok || of.TypeArgs().Len() > 0 {
 		c.report(t.Pos(), "%s implements %s: declare that interface under a name of its own, without type parameters", t.Name(), c.show(iface))
 		return
 	}
+
 	m := &Impl{
 		Name: t.Name(), Pos: t.Pos(), Type: t.Type(), Iface: iface, Key: key, Constructor: load.Constructor(t),
 		Kind: load.Prefix(of.Obj().Pkg()) + "." + of.Obj().Name(), IdleAfter: c.idle(t.Pos()), Workers: c.workers(t.Pos()),
 	}
+
 	for _, i := range c.m.Interfaces {
 		if i.Type == of {
 			m.Local, m.Kind = i, i.Kind // for another package's interface, the generated methods carry the kind
 		}
 	}
-	if m.ClusterKind = m.Kind; m.Local == nil {
+
+	m.ClusterKind = m.Kind
+	if m.Local == nil {
 		m.ClusterKind = c.kind(of.Obj())
 	}
 	if m.Local == nil && !of.Obj().Exported() {
 		c.report(t.Pos(), "%s implements %s of another package, which is not exported: export it there", t.Name(), c.show(iface))
 	}
+
 	for _, other := range c.m.Impls {
 		if types.Identical(other.Iface, iface) {
-			c.report(t.Pos(), "%s is implemented twice, by %s and by %s: a silo could not choose; remove one or move it to another package", c.show(iface), other.Name, t.Name())
+			c.report(t.Pos(), "%s is implemented twice, by %s and by %s: a silo could not choose; remove one or move it to another package",
+				c.show(iface), other.Name, t.Name())
 			return
 		}
 	}
+
 	c.lacking(t, of)
 	lackingUnimplemented(c, t, of)
 	c.ownKey(t, named, of)
@@ -104,12 +115,14 @@ func (c *checker) ownKey(t *types.TypeName, named *types.Named, of *types.Named)
 	if o, _, _ := types.LookupFieldOrMethod(of, false, c.p.Types, "Key"); o != nil {
 		return // which is reported where the interface is
 	}
+
 	const reason = "has the name of the method Key, which grainc writes for it and which returns the key of the grain"
 	for m := range named.Methods() {
 		if m.Name() == "Key" && !c.isGenerated(m.Pos()) {
 			c.report(m.Pos(), "method Key of %s %s: remove it, or rename it", t.Name(), reason)
 		}
 	}
+
 	for f := range named.Underlying().(*types.Struct).Fields() {
 		if f.Name() == "Key" {
 			c.report(f.Pos(), "field Key of %s %s: rename it", t.Name(), reason)
@@ -127,14 +140,17 @@ func (c *checker) states(m *Impl, s *types.Struct) {
 		what, of, event := stateOf(f.Type())
 		if of == nil {
 			if inside := holdsState(f.Type(), map[types.Type]bool{}); inside != "" {
-				c.report(f.Pos(), "field %s of %s holds a %s inside of another type, where no silo would find it: make the %s a field of %s itself", f.Name(), m.Name, inside, inside, m.Name)
+				c.report(f.Pos(), "field %s of %s holds a %s inside of another type, where no silo would find it: make the %s a field of %s itself",
+					f.Name(), m.Name, inside, inside, m.Name)
 			}
 			continue
 		}
+
 		if f.Embedded() || f.Name() == "_" {
 			c.report(f.Pos(), "the %s of %s has no name of its own: give the field a name", what, m.Name)
 			continue
 		}
+
 		s := &State{Durable: what != transactionalState, Name: f.Name(), Was: c.directives.was(f.Pos()), Pos: f.Pos()}
 		s.Type = c.typeOf(f.Pos(), "the state "+f.Name()+" of "+m.Name, of)
 		if event != nil {
@@ -142,6 +158,7 @@ func (c *checker) states(m *Impl, s *types.Struct) {
 		} else {
 			s.Expire = c.expire(f.Pos())
 		}
+
 		m.States = append(m.States, s)
 	}
 }
@@ -164,6 +181,7 @@ func stateOf(t types.Type) (what string, of, event types.Type) {
 	if args, ok := load.Is(t, grainsPath, "Journal"); ok {
 		return journal, args[0], args[1]
 	}
+
 	return "", nil, nil
 }
 
@@ -176,6 +194,7 @@ func holdsState(t types.Type, seen map[types.Type]bool) string {
 	if seen[t] {
 		return ""
 	}
+
 	seen[t] = true
 	switch u := t.Underlying().(type) {
 	case *types.Pointer:
@@ -192,12 +211,14 @@ func holdsState(t types.Type, seen map[types.Type]bool) string {
 				return ""
 			}
 		}
+
 		for f := range u.Fields() {
 			if what := holdsState(f.Type(), seen); what != "" {
 				return what
 			}
 		}
 	}
+
 	return ""
 }
 
@@ -211,28 +232,35 @@ func (c *checker) constructors() {
 			c.exportedConstructor(m, want)
 			continue
 		}
+
 		sig := f.Signature()
 		if sig.Results().Len() != 1 || !types.Identical(sig.Results().At(0).Type(), want) {
-			c.report(f.Pos(), "%s is taken for the constructor of %s and must return *%s alone: what can fail belongs into OnActivate(ctx) error", f.Name(), m.Name, m.Name)
+			c.report(f.Pos(), "%s is taken for the constructor of %s and must return *%s alone: what can fail belongs into OnActivate(ctx) error",
+				f.Name(), m.Name, m.Name)
 			continue
 		}
+
 		if sig.Variadic() || sig.TypeParams().Len() > 0 {
 			c.report(f.Pos(), "constructor %s is variadic or generic: its parameters become those of Grains, so give each a name and a type", f.Name())
 			continue
 		}
+
 		for v := range sig.Params().Variables() {
 			if v.Name() == "" || v.Name() == "_" {
 				c.report(v.Pos(), "a parameter of constructor %s has no name: it becomes a parameter of Grains, so give it one", f.Name())
 			}
 		}
+
 		all = append(all, f)
 	}
+
 	c.m.Deps = load.Dependencies(all, c.p.StepDependencies())
 	params := load.Dependencies(all, nil)
 	for n, d := range params {
 		for _, other := range params[:n] {
 			if other.Name == d.Name && d.Name != "" && d.Name != "_" {
-				c.report(all[0].Pos(), "constructors take %s both as %s and as %s: they become one parameter of Grains, so rename one", d.Name, c.show(other.Type), c.show(d.Type))
+				c.report(all[0].Pos(), "constructors take %s both as %s and as %s: they become one parameter of Grains, so rename one",
+					d.Name, c.show(other.Type), c.show(d.Type))
 			}
 		}
 	}
@@ -243,6 +271,7 @@ func (c *checker) exportedConstructor(m *Impl, made types.Type) {
 	name := load.Upper(m.Name)
 	f, ok := c.p.Types.Scope().Lookup("New" + name).(*types.Func)
 	if ok && f.Signature().Results().Len() > 0 && types.Identical(f.Signature().Results().At(0).Type(), made) {
-		c.warn(f.Pos(), "%s is not called for grains: they are made by new(%s), since there is no new%s; call it new%s, or write that", f.Name(), m.Name, name, name)
+		c.warn(f.Pos(), "%s is not called for grains: they are made by new(%s), since there is no new%s; call it new%s, or write that",
+			f.Name(), m.Name, name, name)
 	}
 }

@@ -58,5 +58,6 @@ func hasInvalidType(t types.Type) bool {
 			}
 		}
 	}
+
 	return false
 }

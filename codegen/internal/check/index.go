@@ -26,6 +26,7 @@ func (c *checker) indexes(t *types.TypeName, m *Impl) {
 		if at < 0 || row == nil {
 			continue
 		}
+
 		c.m.Nodes = append(c.m.Nodes, &Node{
 			Name: x.Name + "Index", DeclaredName: m.Kind + "." + x.State.Name(), Pos: x.State.Pos(), Index: &Index{x, m, m.States[at]},
 			Elem: c.element(x.State.Pos(), "the index of "+x.State.Name(), row),
@@ -42,17 +43,21 @@ func (c *checker) row(x load.Index) types.Type {
 			c.report(column.Field.Pos(), "the indexed field %s %s: %s, or index other fields", column.Field.Name(), reason, fix)
 		}
 	}
+
 	if column, clash := x.Clash(); clash {
 		c.report(column.Field.Pos(), "%sRow has a field %s of its own: rename the indexed one", x.Name, column.Name)
 	}
+
 	scope := c.p.Types.Scope()
 	for _, name := range []string{x.Name + "Row", x.Name + "Index"} {
 		if o := scope.Lookup(name); o != nil && !c.isGenerated(o.Pos()) {
 			c.report(o.Pos(), "grainc writes %s for the index of %s: rename this one", name, x.State.Name())
 		}
 	}
+
 	if row := scope.Lookup(x.Name + "Row"); row != nil && len(c.problems) == before {
 		return row.Type()
 	}
+
 	return nil
 }

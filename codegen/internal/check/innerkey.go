@@ -23,22 +23,28 @@ func (c *checker) innerKey(view, operator string, call *ast.CallExpr) {
 		if i >= len(call.Args) {
 			return
 		}
+
 		arg := call.Args[i]
 		f, ok := c.p.Info.TypeOf(arg).(*types.Signature)
 		if !ok || f.Params().Len() != 1 || f.Results().Len() != 1 {
 			continue
 		}
-		element, key := f.Params().At(0).Type(), f.Results().At(0).Type()
+
+		element := f.Params().At(0).Type()
+		key := f.Results().At(0).Type()
 		search := pointerSearch{program: c.program, wanted: c.pointersIn(key), seen: map[*types.Func]bool{}}
 		if len(search.wanted) == 0 {
 			continue
 		}
+
 		if len(c.pointersIn(element)) > 0 {
 			c.report(arg.Pos(), "a key of %s (%s) contains a pointer, which compares by address: use the value that it points to", view, c.show(key))
 			return
 		}
+
 		if made := search.find(c.p, arg); made != nil {
-			c.warn(arg.Pos(), "a key of %s (%s) contains %s, which has a new address in each call, so no two keys would match: use the value that it points to", view, c.show(key), types.ExprString(made))
+			c.warn(arg.Pos(), "a key of %s (%s) contains %s, which has a new address in each call, so no two keys would match: "+
+				"use the value that it points to", view, c.show(key), types.ExprString(made))
 			return
 		}
 	}
@@ -59,6 +65,7 @@ func (c *checker) pointersIn(t types.Type) (all []types.Type) {
 			}
 		}
 	}
+
 	return all
 }
 
@@ -80,18 +87,22 @@ func (s pointerSearch) find(p *load.Package, n ast.Node) (made ast.Expr) {
 		if makesPointer(p.Info, e) && s.wants(p.Info.TypeOf(e)) {
 			return e
 		}
+
 		f := function(p.Info, e)
 		if f == nil || f.Pkg() == nil || s.seen[f.Origin()] || s.program.Source[f.Pkg().Path()] == nil {
 			continue
 		}
+
 		s.seen[f.Origin()] = true
 		in := s.program.Source[f.Pkg().Path()]
 		if decl := declarationOf(in, f.Origin()); decl != nil {
-			if made = s.find(in, decl); made != nil {
+			made = s.find(in, decl)
+			if made != nil {
 				return made
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -113,9 +124,11 @@ func makesPointer(info *types.Info, e ast.Expr) bool {
 				return isGeneric
 			}
 		}
+
 		id, _ := ast.Unparen(e.Fun).(*ast.Ident)
 		return info.Uses[id] == types.Universe.Lookup("new")
 	}
+
 	return false
 }
 
@@ -132,5 +145,6 @@ func isLocal(info *types.Info, e ast.Expr) bool {
 		v, ok := info.Uses[e].(*types.Var)
 		return ok && v.Kind() != types.PackageVar
 	}
+
 	return false
 }

@@ -47,16 +47,21 @@ func (n *numberer) jsonNames(s *lock.Section, fields []jsonField) {
 		if len(e.JSON) > 0 {
 			locked = e.JSON[0]
 		}
+
 		name, tag := locked, *f.json
 		if tag != "" && tag != transcode.Hidden {
 			name = tag
 		}
+
 		name = unused(name, taken)
 		if name != locked && n.servedJSON && !e.IsNew() {
-			n.warn(f.pos, "field %s of %s was %q in JSON and is now %q, so clients that read the old name will miss it: keep the name, unless there are none", f.name, s.Title, locked, name)
+			n.warn(f.pos, "field %s of %s was %q in JSON and is now %q, so clients that read the old name will miss it: keep the name, unless there are none",
+				f.name, s.Title, locked, name)
 		}
+
 		taken = append(taken, name)
-		if e.JSON = nil; name != usual {
+		e.JSON = nil
+		if name != usual {
 			e.JSON = []string{name}
 		}
 		if tag != transcode.Hidden {
@@ -72,6 +77,7 @@ func (n *numberer) jsonParams(s *lock.Section, methods []*Method) {
 		if e == nil {
 			continue
 		}
+
 		var names []string
 		for at, p := range m.Params {
 			if p.Name == "" || p.Name == "_" {
@@ -79,13 +85,18 @@ func (n *numberer) jsonParams(s *lock.Section, methods []*Method) {
 			}
 			names = append(names, unused(transcode.LowerCamel(p.Name), names))
 		}
+
 		// The counts differ if no names are locked yet, or if the signature has changed, which assignNumbers has reported.
-		if m.JSON = names; len(e.JSON) == len(names) {
+		m.JSON = names
+		if len(e.JSON) == len(names) {
 			positions := earlierPositions(e, names)
 			n.checkPositions(s, m, positions)
 			m.JSON = keptNames(e.JSON, names, positions)
 		}
-		if e.JSON, e.Params = m.JSON, names; slices.Equal(m.JSON, names) {
+
+		e.JSON = m.JSON
+		e.Params = names
+		if slices.Equal(m.JSON, names) {
 			e.Params = nil
 		}
 	}
@@ -103,6 +114,7 @@ func earlierPositions(e *lock.Entry, names []string) []int {
 			}
 		}
 	}
+
 	return positions
 }
 
@@ -112,6 +124,7 @@ func someMoved(positions []int) bool {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -121,6 +134,7 @@ func keptNames(locked, names []string, positions []int) (kept []string) {
 	if !someMoved(positions) {
 		return locked
 	}
+
 	for at, was := range positions {
 		if was >= 0 {
 			kept = append(kept, locked[was])
@@ -128,6 +142,7 @@ func keptNames(locked, names []string, positions []int) (kept []string) {
 			kept = append(kept, unused(names[at], slices.Concat(locked, kept)))
 		}
 	}
+
 	return kept
 }
 
@@ -136,20 +151,26 @@ func keptNames(locked, names []string, positions []int) (kept []string) {
 func (n *numberer) checkPositions(s *lock.Section, m *Method, positions []int) {
 	if someMoved(positions) {
 		if len(s.Entry(m.Name).Arguments) == 0 { // For a stored call it is an error.
-			n.warn(m.Pos, "parameters of method %s of %s have changed places, so calls from another build, by gRPC or with an array would have their arguments mixed up: keep the order, unless there are none", m.Name, s.Title)
+			n.warn(m.Pos, "parameters of method %s of %s have changed places, so calls from another build, "+
+				"by gRPC or with an array would have their arguments mixed up: keep the order, unless there are none", m.Name, s.Title)
 		}
 		return
 	}
+
 	renamed := map[string]string{} // by their shapes
 	for at, p := range m.Params {
 		if positions[at] >= 0 {
 			continue
 		}
+
 		shape := n.m.Types.Shape(p.Type)
 		if other, found := renamed[shape]; found {
-			n.warn(m.Pos, "parameters %s and %s of method %s of %s both have new names, and get the arguments that callers send for their places: check that they have not changed places, or rename one at a time", other, p.Name, m.Name, s.Title)
+			n.warn(m.Pos, "parameters %s and %s of method %s of %s both have new names, "+
+				"and get the arguments that callers send for their places: check that they have not changed places, or rename one at a time",
+				other, p.Name, m.Name, s.Title)
 			return
 		}
+
 		renamed[shape] = p.Name
 	}
 }
@@ -172,6 +193,7 @@ func (n *numberer) jsonErrors(s *lock.Section) {
 		if e == nil {
 			continue
 		}
+
 		switch {
 		case len(e.JSON) > 0:
 			d.JSON = e.JSON[0]
@@ -180,6 +202,7 @@ func (n *numberer) jsonErrors(s *lock.Section) {
 		default:
 			d.JSON = unused(n.m.Prefix+"."+strings.TrimPrefix(d.Name, "*"), taken)
 		}
+
 		e.JSON, names[d.Pos], taken = []string{d.JSON}, d.JSON, append(taken, d.JSON)
 	}
 }

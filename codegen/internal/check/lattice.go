@@ -73,11 +73,13 @@ func (c *checker) latticeStructs() {
 		if !c.directives.lattice(t.Pos()) {
 			continue
 		}
+
 		s, isStruct := t.Type().Underlying().(*types.Struct)
 		named, _ := t.Type().(*types.Named)
 		switch {
 		case !isStruct:
-			c.report(t.Pos(), "%s is marked //crdt:lattice and is no struct: mark a struct whose fields are lattices, or write the methods of crdt.Lattice by hand", t.Name())
+			c.report(t.Pos(),
+				"%s is marked //crdt:lattice and is no struct: mark a struct whose fields are lattices, or write the methods of crdt.Lattice by hand", t.Name())
 			continue
 		case named.TypeParams().Len() > 0:
 			c.report(t.Pos(), "%s is marked //crdt:lattice and is generic: declare a struct for each instance", t.Name())
@@ -86,17 +88,21 @@ func (c *checker) latticeStructs() {
 			c.report(t.Pos(), "%s is marked //crdt:lattice and has no fields: give it some, such as Name *crdt.Register[string]", t.Name())
 			continue
 		}
+
 		m := &LatticeStruct{Name: t.Name(), Was: c.directives.was(t.Pos()), Type: t, Handwritten: map[string]bool{}}
 		c.handwritten(m, named)
 		c.m.Lattices = append(c.m.Lattices, m)
 		c.structs[named] = m
 	}
+
 	for _, m := range c.m.Lattices {
 		c.latticeFields(m, m.Type.Type().Underlying().(*types.Struct))
 	}
+
 	for _, m := range c.m.Lattices {
 		if path := m.cycle(m, map[*LatticeStruct]bool{}); path != "" {
-			c.report(m.Type.Pos(), "the lattice %s contains itself, by %s: nothing would ever be its empty state; hold the keys of others, and a family of variables for them", m.Name, path)
+			c.report(m.Type.Pos(), "the lattice %s contains itself, by %s: nothing would ever be its empty state; hold the keys of others, "+
+				"and a family of variables for them", m.Name, path)
 		}
 	}
 }
@@ -109,13 +115,17 @@ func (c *checker) latticeFields(m *LatticeStruct, s *types.Struct) {
 			c.report(f.Pos(), "a field of the lattice %s has no name of its own: give it one, by which it keeps its number", m.Name)
 			continue
 		}
+
 		for _, method := range load.LatticeMethods(m.Name, "crdt") {
 			if method.Name == f.Name() {
-				c.report(f.Pos(), "field %s of the lattice %s has the name of a method that grainc writes for it: give the field another name", f.Name(), m.Name)
+				c.report(f.Pos(), "field %s of the lattice %s has the name of a method that grainc writes for it: give the field another name",
+					f.Name(), m.Name)
 			}
 		}
+
 		if tag, ok := reflect.StructTag(s.Tag(i)).Lookup("crdt"); ok {
-			c.report(f.Pos(), "the tag crdt:%q of field %s of the lattice %s means nothing: remove it; fields have their numbers from the lock file, and keep them over a rename by //grain:was", tag, f.Name(), m.Name)
+			c.report(f.Pos(), "the tag crdt:%q of field %s of the lattice %s means nothing: remove it; "+
+				"fields have their numbers from the lock file, and keep them over a rename by //grain:was", tag, f.Name(), m.Name)
 		}
 		if l := c.nestedLattice(f.Pos(), fmt.Sprintf("field %s of the lattice %s", f.Name(), m.Name), f.Type()); l != nil {
 			m.Fields = append(m.Fields, &LatticeField{Name: f.Name(), Was: c.directives.was(f.Pos()), Var: f, Lattice: l, JSON: jsonTag(s.Tag(i))})
@@ -131,8 +141,11 @@ func (c *checker) nestedLattice(pos token.Pos, what string, t types.Type) *Latti
 	if l == nil || l.Struct != nil || hasEffect(types.Unalias(t)) {
 		return l
 	}
+
 	own := c.show(t)
-	c.report(pos, "%s (%s) does not say what its changes are in another's name, so it could not be changed: add func (%s) Effect(m *crdt.Minter, own %s) (%s, error), which may return the receiver if its deltas need no identity", what, own, own, own, own)
+	c.report(pos, "%s (%s) does not say what its changes are in another's name, so it could not be changed: "+
+		"add func (%s) Effect(m *crdt.Minter, own %s) (%s, error), which may return the receiver if its deltas need no identity", what, own, own, own, own)
+
 	return nil
 }
 
@@ -143,10 +156,12 @@ func hasEffect(t types.Type) bool {
 	if !ok || f.Signature().Params().Len() != 2 {
 		return false
 	}
+
 	_, minter := pointed(types.Unalias(f.Signature().Params().At(0).Type()))
 	if minter == nil || minter.Obj().Pkg().Path() != crdtPath || minter.Obj().Name() != "Minter" {
 		return false
 	}
+
 	return types.Identical(f.Signature().Params().At(1).Type(), t) &&
 		same(f.Signature().Results(), []types.Type{t, types.Universe.Lookup("error").Type()})
 }
@@ -159,8 +174,11 @@ func (c *checker) handwritten(m *LatticeStruct, named *types.Named) {
 			if f.Name() != method.Name || c.isGenerated(f.Pos()) {
 				continue
 			}
-			if m.Handwritten[method.Name] = true; !method.Overridable {
-				c.report(f.Pos(), "method %s of %s is one that grainc writes for a struct marked //crdt:lattice: remove it, or the mark and write all of crdt.Lattice by hand", f.Name(), m.Name)
+
+			m.Handwritten[method.Name] = true
+			if !method.Overridable {
+				c.report(f.Pos(), "method %s of %s is one that grainc writes for a struct marked //crdt:lattice: remove it, "+
+					"or the mark and write all of crdt.Lattice by hand", f.Name(), m.Name)
 			}
 		}
 	}
@@ -171,6 +189,7 @@ func (m *LatticeStruct) cycle(to *LatticeStruct, seen map[*LatticeStruct]bool) s
 	if seen[m] {
 		return ""
 	}
+
 	seen[m] = true
 	for _, f := range m.Fields {
 		for _, next := range f.Lattice.structs(nil) {
@@ -182,6 +201,7 @@ func (m *LatticeStruct) cycle(to *LatticeStruct, seen map[*LatticeStruct]bool) s
 			}
 		}
 	}
+
 	return ""
 }
 
@@ -190,11 +210,13 @@ func (l *Lattice) structs(all []*LatticeStruct) []*LatticeStruct {
 	if l.Struct != nil {
 		all = append(all, l.Struct)
 	}
+
 	for _, a := range l.Args {
 		if part, ok := a.(*Lattice); ok {
 			all = part.structs(all)
 		}
 	}
+
 	return all
 }
 
@@ -205,14 +227,17 @@ func (c *checker) lattice(pos token.Pos, what string, t types.Type) *Lattice {
 		c.unresolved = pos // see reportImports
 		return nil
 	}
+
 	p, n := pointed(t)
 	if n == nil {
 		c.report(pos, "%s (%s) is no lattice: %s", what, c.show(t), c.latticeFix(t))
 		return nil
 	}
+
 	if args, known := crdtLattices[n.Obj().Name()]; known && n.Obj().Pkg().Path() == crdtPath {
 		return c.crdtLattice(pos, what, t, n, args)
 	}
+
 	return c.ownLattice(pos, what, p, n)
 }
 
@@ -224,7 +249,9 @@ func (c *checker) dotStore(pos token.Pos, what string, t types.Type) *Lattice {
 			return c.crdtLattice(pos, what, t, n, args)
 		}
 	}
-	c.report(pos, "%s (%s) is no dot store that grainc has a codec for: use *crdt.SetStore, *crdt.ValueStore, *crdt.CounterStore, *crdt.FlagStore or a *crdt.MapStore of them", what, c.show(t))
+
+	c.report(pos, "%s (%s) is no dot store that grainc has a codec for: use *crdt.SetStore, *crdt.ValueStore, *crdt.CounterStore, "+
+		"*crdt.FlagStore or a *crdt.MapStore of them", what, c.show(t))
 	return nil
 }
 
@@ -234,10 +261,12 @@ func pointed(t types.Type) (*types.Pointer, *types.Named) {
 	if !ok {
 		return nil, nil
 	}
+
 	n, ok := types.Unalias(p.Elem()).(*types.Named)
 	if !ok || n.Obj().Pkg() == nil {
 		return nil, nil
 	}
+
 	return p, n
 }
 
@@ -249,6 +278,7 @@ func (c *checker) latticeFix(t types.Type) string {
 			return "a lattice is a pointer, so make it *" + c.show(t)
 		}
 	}
+
 	switch u := t.Underlying().(type) {
 	case *types.Slice:
 		return fmt.Sprintf("use a set, *crdt.Set[%s], or *crdt.Register of what is always written as a whole", c.show(u.Elem()))
@@ -259,6 +289,7 @@ func (c *checker) latticeFix(t types.Type) string {
 			return fmt.Sprintf("use *crdt.Counter for what is counted, or *crdt.Register[%s] for what is written as a whole", c.show(t))
 		}
 	}
+
 	return fmt.Sprintf("use *crdt.Register[%s] for what is written as a whole, or another type of package crdt", c.show(t))
 }
 
@@ -266,11 +297,13 @@ func (c *checker) latticeFix(t types.Type) string {
 func (c *checker) crdtLattice(pos token.Pos, what string, t types.Type, n *types.Named, args string) *Lattice {
 	name := n.Obj().Name()
 	l := &Lattice{Go: t, Maker: name + "Codec", name: name}
+
 	// A lattice without type arguments needs only its decoder, such as crdt.DecodeCounter. A dot store always has a maker.
 	if _, isLattice := crdtLattices[name]; args == "" && isLattice {
 		l.Maker, l.Decoder, l.From = "", "Decode"+name, n.Obj().Pkg()
 		return l
 	}
+
 	for i, kind := range args {
 		of := n.TypeArgs().At(i)
 		in := fmt.Sprintf("%s, in %s", what, c.show(n))
@@ -280,29 +313,36 @@ func (c *checker) crdtLattice(pos token.Pos, what string, t types.Type, n *types
 			if kind == 's' {
 				read = c.dotStore
 			}
+
 			part := read(pos, in, of)
 			if part == nil {
 				return nil
 			}
+
 			l.Args = append(l.Args, part)
 			continue
 		case 'o':
 			if b, ok := of.Underlying().(*types.Basic); !ok || b.Info()&types.IsOrdered == 0 {
-				c.report(pos, "%s: %s has no order that replicas could share by cmp.Compare: use an integer or a string, or a lattice of your own that holds the register and its order", in, c.show(of))
+				c.report(pos, "%s: %s has no order that replicas could share by cmp.Compare: use an integer or a string, "+
+					"or a lattice of your own that holds the register and its order", in, c.show(of))
 				return nil
 			}
 		}
+
 		var part *Type
 		if kind == 'e' {
 			part = c.element(pos, in, of)
 		} else {
 			part = c.replicated(pos, in, c.storedType(pos, in, of))
 		}
+
 		if part == nil {
 			return nil
 		}
+
 		l.Args = append(l.Args, part)
 	}
+
 	return l
 }
 
@@ -313,6 +353,7 @@ func (ts *Types) LatticeShape(l *Lattice, renamedTypes map[string]string) string
 	if to, renamed := renamedTypes[name]; renamed && !l.isOwn() {
 		name = to
 	}
+
 	var shapes []string
 	for _, a := range l.Args {
 		switch a := a.(type) {
@@ -322,9 +363,11 @@ func (ts *Types) LatticeShape(l *Lattice, renamedTypes map[string]string) string
 			shapes = append(shapes, ts.LatticeShape(a, renamedTypes))
 		}
 	}
+
 	if len(shapes) == 0 {
 		return name
 	}
+
 	return name + "[" + strings.Join(shapes, ",") + "]"
 }
 
@@ -336,6 +379,7 @@ func (l *Lattice) Class() string {
 	if l.name == mergingMap {
 		return "Map"
 	}
+
 	return l.name
 }
 
@@ -352,9 +396,11 @@ func (c *checker) ownLattice(pos token.Pos, what string, t *types.Pointer, n *ty
 		}
 		return p.Path()
 	}), " ", "")
+
 	if l.Struct != nil {
 		return l
 	}
+
 	l.was = c.directives.was(n.Obj().Pos())
 	if lacking := missingMethod(t); lacking != "" {
 		fix := fmt.Sprintf("it lacks func (%s) %s", c.show(t), lacking)
@@ -362,23 +408,28 @@ func (c *checker) ownLattice(pos token.Pos, what string, t *types.Pointer, n *ty
 		if isStruct && n.Obj().Pkg() == c.p.Types && n.TypeArgs().Len() == 0 && strings.HasPrefix(lacking, "Join(") {
 			fix += "; if all its fields are lattices, mark it //crdt:lattice"
 		}
+
 		c.report(pos, "%s (%s) is no lattice: %s", what, c.show(t), fix)
 		return nil
 	}
+
 	if n.TypeArgs().Len() > 0 {
 		c.report(pos, "%s (%s) is a lattice with type parameters, whose codec cannot be found by name: declare a type without", what, c.show(t))
 		return nil
 	}
+
 	if f, ok := n.Obj().Pkg().Scope().Lookup(l.Decoder).(*types.Func); !ok || !decodes(f.Signature(), t) {
 		c.report(pos, "%s (%s) cannot be decoded: declare func %s(b []byte) (%s, error) beside it", what, c.show(t), l.Decoder, c.show(t))
 		return nil
 	}
+
 	return l
 }
 
 // missingMethod returns a method of crdt.Lattice, or Append, that a type lacks, with its signature.
 func missingMethod(t *types.Pointer) string {
-	bytes, errorType := types.NewSlice(types.Typ[types.Byte]), types.Universe.Lookup("error").Type()
+	bytes := types.NewSlice(types.Typ[types.Byte])
+	errorType := types.Universe.Lookup("error").Type()
 	basic := func(k types.BasicKind) types.Type { return types.Typ[k] }
 	for _, m := range []struct {
 		name            string
@@ -404,6 +455,7 @@ func missingMethod(t *types.Pointer) string {
 			return m.name + strings.ReplaceAll(m.text, "L", "*"+t.Elem().(*types.Named).Obj().Name())
 		}
 	}
+
 	return ""
 }
 
@@ -411,11 +463,13 @@ func same(tuple *types.Tuple, want []types.Type) bool {
 	if tuple.Len() != len(want) {
 		return false
 	}
+
 	for i, t := range want {
 		if !types.Identical(tuple.At(i).Type(), t) {
 			return false
 		}
 	}
+
 	return true
 }
 

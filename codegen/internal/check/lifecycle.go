@@ -23,17 +23,21 @@ func (c *checker) lifecycle(t *types.TypeName, of *types.Named) {
 		if !ok || f.Pkg() != c.p.Types {
 			continue
 		}
+
 		name := nearLifecycle(f.Name())
 		if o, _, _ := types.LookupFieldOrMethod(of, false, f.Pkg(), f.Name()); name == "" || o != nil && f.Name() != name {
 			continue // a method of the grain interface may have any name
 		}
+
 		got := strings.TrimPrefix(c.show(f.Signature()), "func")
 		_, pointer := f.Signature().Recv().Type().(*types.Pointer)
 		switch {
 		case f.Name() != name || !lifecycleSignature(f.Signature()):
-			c.report(f.Pos(), "method %s%s of %s would never be called: it should be func (*%s) %s(ctx context.Context) error", f.Name(), got, t.Name(), t.Name(), name)
+			c.report(f.Pos(), "method %s%s of %s would never be called: it should be func (*%s) %s(ctx context.Context) error",
+				f.Name(), got, t.Name(), t.Name(), name)
 		case !pointer:
-			c.report(f.Pos(), "method %s of %s gets a copy of the grain, and what it sets there is lost: it should be func (*%s) %s(ctx context.Context) error", name, t.Name(), t.Name(), name)
+			c.report(f.Pos(), "method %s of %s gets a copy of the grain, and what it sets there is lost: "+
+				"it should be func (*%s) %s(ctx context.Context) error", name, t.Name(), t.Name(), name)
 		}
 	}
 }
@@ -84,21 +88,25 @@ func (c *checker) handsOver(t *types.TypeName, of *types.Named) {
 		if o, _, _ := types.LookupFieldOrMethod(of, false, f.Pkg(), f.Name()); o != nil {
 			continue // a method of the grain interface may have any name
 		}
+
 		for name, want := range wants {
 			if !strings.EqualFold(f.Name(), name) {
 				continue
 			}
+
 			got[name] = f.Pos()
 			_, pointer := f.Signature().Recv().Type().(*types.Pointer)
 			switch {
 			case f.Pkg() != c.p.Types: // promoted from another package's type: it only counts for the pair
 			case f.Name() != name || !isHandOverSignature(name, f.Signature()):
-				c.report(f.Pos(), "method %s%s of %s would never be called: it should be func (*%s) %s%s", f.Name(), strings.TrimPrefix(c.show(f.Signature()), "func"), t.Name(), t.Name(), name, want)
+				c.report(f.Pos(), "method %s%s of %s would never be called: it should be func (*%s) %s%s",
+					f.Name(), strings.TrimPrefix(c.show(f.Signature()), "func"), t.Name(), t.Name(), name, want)
 			case !pointer:
 				c.report(f.Pos(), "method %s of %s gets a copy of the grain: it should be func (*%s) %s%s", name, t.Name(), t.Name(), name, want)
 			}
 		}
 	}
+
 	for _, one := range [][2]string{{"HandOver", "TakeOver"}, {"TakeOver", "HandOver"}} {
 		if pos, has := got[one[0]]; has && !got[one[1]].IsValid() {
 			c.report(pos, "%s has %s and no %s, so neither would be called: add func (*%s) %s%s", t.Name(), one[0], one[1], t.Name(), one[1], wants[one[1]])
@@ -115,6 +123,7 @@ func isHandOverSignature(name string, s *types.Signature) bool {
 	if name == "HandOver" {
 		return params.Len() == 1 && results.Len() == 2 && isBytes(results.At(0).Type())
 	}
+
 	return params.Len() == 2 && results.Len() == 1 && isBytes(params.At(1).Type())
 }
 
@@ -124,7 +133,8 @@ func isBytes(t types.Type) bool { return types.Identical(t, types.NewSlice(types
 // does not begin with "On" counts only if it differs in capitals alone: others are the application's helpers.
 func nearLifecycle(name string) string {
 	lower := strings.ToLower(name)
-	best, least := "", 3
+	best := ""
+	least := 3
 	for _, known := range []string{"OnActivate", "OnDeactivate"} {
 		n := distance(lower, strings.ToLower(known))
 		if name == known || n == 0 {
@@ -133,14 +143,18 @@ func nearLifecycle(name string) string {
 		if !strings.HasPrefix(name, "On") {
 			continue
 		}
+
 		// A name with the stem, such as OnActivation, may be four edits away. Any other may be two.
 		if stem := strings.TrimSuffix(strings.ToLower(known), "ate"); strings.HasPrefix(lower, stem) && n < 5 {
 			return known
 		}
+
 		if n < least {
-			best, least = known, n
+			best = known
+			least = n
 		}
 	}
+
 	return best
 }
 
@@ -158,6 +172,7 @@ func (c *checker) misplacedImplements(t *types.TypeName) {
 	if !ok || t.IsAlias() {
 		return
 	}
+
 	for f := range s.Fields() {
 		of := f.Type()
 		ptr, pointer := types.Unalias(of).(*types.Pointer)
@@ -165,7 +180,8 @@ func (c *checker) misplacedImplements(t *types.TypeName) {
 			of = ptr.Elem()
 		}
 		if args, ok := load.Is(of, grainsPath, "Implements"); ok && (pointer || !f.Embedded()) {
-			c.report(f.Pos(), "%s holds a grains.Implements that is not embedded by value, so it implements no grain: write grains.Implements[%s], without a name", t.Name(), c.show(args[0]))
+			c.report(f.Pos(), "%s holds a grains.Implements that is not embedded by value, so it implements no grain: "+
+				"write grains.Implements[%s], without a name", t.Name(), c.show(args[0]))
 		}
 	}
 }
@@ -178,6 +194,7 @@ func (c *checker) keys(t *types.TypeName, key types.Type) {
 		if !ok {
 			return
 		}
+
 		for e := range iface.EmbeddedTypes() {
 			if args, ok := load.Is(e, grainsPath, "Keyed"); ok {
 				if !types.Identical(args[0], key) {
@@ -185,8 +202,10 @@ func (c *checker) keys(t *types.TypeName, key types.Type) {
 				}
 				continue
 			}
+
 			visit(e)
 		}
 	}
+
 	visit(t.Type())
 }

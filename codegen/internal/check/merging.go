@@ -16,7 +16,8 @@ func checkMergingType(c *checker, v *Variable) {
 	if v.Class() != "Map" {
 		c.report(v.Pos, "%s is no Map, so it cannot merge by field: remove variable.MergeFields", v.Name)
 	} else if t := v.Values(); t != nil && (t.Class != Struct || len(t.Fields) == 0) {
-		c.report(v.Pos, "the values of %s are %s, and only a struct with fields can merge by field: use such a struct, or remove variable.MergeFields", v.Name, c.show(t.Go))
+		c.report(v.Pos, "the values of %s are %s, and only a struct with fields can merge by field: use such a struct, or remove variable.MergeFields",
+			v.Name, c.show(t.Go))
 	}
 }
 
@@ -26,7 +27,9 @@ func (n *numberer) switchesMerging(v *Variable, s *lock.Section) bool {
 	if locked == nil || v.Class() != "Map" {
 		return false
 	}
-	const fix = "declare a variable with another name, and carry the data over with dataflow.Move (or, if nothing was ever stored, delete its section in " + lock.Name + ")"
+
+	const fix = "declare a variable with another name, and carry the data over with dataflow.Move (or, if nothing was ever stored, delete its section in " +
+		lock.Name + ")"
 	switch {
 	case v.MergesFields && strings.HasPrefix(locked.Shape, "Map["):
 		n.report(v.Pos, "%s is stored with whole values, so it cannot get variable.MergeFields: %s", s.Title, fix)
@@ -35,5 +38,6 @@ func (n *numberer) switchesMerging(v *Variable, s *lock.Section) bool {
 	default:
 		return false
 	}
+
 	return true
 }

@@ -46,6 +46,7 @@ func (h History) Back() (n uint32) {
 		}
 		n++
 	}
+
 	return n
 }
 
@@ -57,6 +58,7 @@ func (c *checker) migrations() {
 			funcs = append(funcs, f)
 		}
 	}
+
 	slices.SortFunc(funcs, func(a, b *types.Func) int { return load.InSource(c.program.Fset, a.Pos(), b.Pos()) })
 	var backs []*Migration
 	for _, f := range funcs {
@@ -64,6 +66,7 @@ func (c *checker) migrations() {
 		if one == nil {
 			continue
 		}
+
 		one.used = true
 		switch m := c.migration(f); {
 		case m == nil:
@@ -75,12 +78,15 @@ func (c *checker) migrations() {
 			c.report(one.pos, "//grain:migrate %s is not known: write //grain:migrate, or //grain:migrate back above the way back", one.arg)
 		}
 	}
+
 	for _, back := range backs {
 		at := slices.IndexFunc(c.m.Migrations, func(m *Migration) bool { return m.From == back.To && m.To == back.From })
 		if at < 0 || c.m.Migrations[at].Back != nil {
-			c.report(back.Func.Pos(), "%s is the way back of no migration, or a second one: remove it, or write a //grain:migrate function from %s to %s", back.Func.Name(), c.show(back.To.Go), c.show(back.From.Go))
+			c.report(back.Func.Pos(), "%s is the way back of no migration, or a second one: remove it, or write a //grain:migrate function from %s to %s",
+				back.Func.Name(), c.show(back.To.Go), c.show(back.From.Go))
 			continue
 		}
+
 		c.m.Migrations[at].Back = back.Func
 	}
 }
@@ -92,11 +98,13 @@ func (c *checker) migration(f *types.Func) *Migration {
 		c.report(f.Pos(), "the migration %s must take one value and return one: func %[1]s(old PersonV1) Person", f.Name())
 		return nil
 	}
+
 	from := c.typeOf(f.Pos(), "the argument of "+f.Name(), sig.Params().At(0).Type())
 	to := c.typeOf(f.Pos(), "the result of "+f.Name(), sig.Results().At(0).Type())
 	if from == nil || to == nil {
 		return nil
 	}
+
 	return &Migration{Func: f, From: from, To: to}
 }
 
@@ -117,38 +125,51 @@ func (v *versioned) shape(ts *Types, t *Type) string { return v.before + ts.Shap
 // migrate finds the migrations of one, an entry of s, and fills in its History. If they explain a changed shape, it updates
 // the entry, so that Take accepts the new shape. Earlier shapes are in a section of their own, numbered by version.
 func (n *numberer) migrate(s *lock.Section, one numbered) {
-	v, e := one.versioned, s.Entry(one.name)
+	v := one.versioned
+	e := s.Entry(one.name)
 	*v.history = History{Oldest: 1}
+
 	if e == nil {
 		return
 	}
+
 	// Only a journal's events are migrated. Its folded state may change freely, so the entry takes over the present one.
 	if stored, _, isJournal := strings.Cut(e.Shape, " to "); isJournal && v.after != "" {
 		e.Shape = stored + v.after
 	}
+
 	title := fmt.Sprintf("versions of %s %d", s.Title, e.Number)
 	steps := n.steps(v.t, func(t *Type) bool { return v.shape(n.m.Types, t) == e.Shape }, nil)
+
 	// Either no chain explains the change, and Take will refuse it, or the value has never had another version.
 	if e.Shape != one.shape && steps == nil || len(steps) == 0 && !n.f.Has(title) {
 		return
 	}
-	earlier, oldest := n.f.Section(title), v.t
+
+	earlier := n.f.Section(title)
+	oldest := v.t
+
 	// First, record the versions that this build adds. count is the number of earlier versions that were locked before.
 	count := uint32(len(earlier.Entries))
 	for k, step := range steps {
 		kept := &lock.Entry{Number: count + uint32(k) + 1, Shape: n.m.Types.Shape(step.From)}
 		kept.Name = fmt.Sprint("version", kept.Number)
+
 		// The first step begins at the version that e has locked. That version inherits e's widths, so that assignNumber
 		// below notices a narrower integer in it. Integers before the type, such as a map's key, are not migrated, and stay
 		// in e.
-		if kept.SetBits(bitsOf(step.From)); k == 0 {
+		kept.SetBits(bitsOf(step.From))
+		if k == 0 {
 			locked := e.Widths(v.bitsBefore + len(bitsOf(step.From)))
 			kept.SetBits(locked[v.bitsBefore:])
 			e.SetBits(slices.Concat(locked[:v.bitsBefore], one.bits[v.bitsBefore:]))
-			e.Shape, oldest = one.shape, step.From
+			e.Shape = one.shape
+			oldest = step.From
 		}
+
 		earlier.Entries = append(earlier.Entries, kept)
 	}
+
 	// Then go back through the locked versions, for as long as a function migrates from each.
 	for ; count > 0; count-- {
 		at := slices.IndexFunc(earlier.Entries, func(e *lock.Entry) bool { return e.Number == count })
@@ -156,26 +177,38 @@ func (n *numberer) migrate(s *lock.Section, one numbered) {
 			n.mistake(one.pos, "the section %q of %s lacks number %d: restore it from version control", title, lock.Name, count)
 			return
 		}
+
 		kept := earlier.Entries[at]
 		step := n.step(oldest, func(t *Type) bool { return n.m.Types.Shape(t) == kept.Shape })
 		if step == nil {
 			break
 		}
+
 		kept.Retired, oldest, steps = false, step.From, slices.Insert(steps, 0, step)
 	}
+
 	*v.history = History{Oldest: count + 1, Steps: steps}
 	for k, step := range steps {
 		version := count + uint32(k) + 1
 		step.used = true
 		n.refuseStaleDrop(fmt.Sprintf("version %d of %s", version, v.called))
-		n.assignNumber(earlier, v.called+": ", numbered{pos: step.Func.Pos(), name: fmt.Sprint("version", version), shape: n.m.Types.Shape(step.From), bits: bitsOf(step.From)})
+
+		n.assignNumber(earlier, v.called+": ", numbered{
+			pos:   step.Func.Pos(),
+			name:  fmt.Sprint("version", version),
+			shape: n.m.Types.Shape(step.From),
+			bits:  bitsOf(step.From),
+		})
 	}
+
 	// Versions that no function reads any more must have been dropped.
 	for _, gone := range earlier.Missing() {
 		if name := fmt.Sprintf("version %d of %s", gone.Number, v.called); v.neverRewritten {
-			n.report(one.pos, "the migration from %s is gone, and a variable's values are never rewritten, so those of %s could not be read: keep the function and its type%s", gone.Shape, name, orMove)
+			n.report(one.pos, "the migration from %s is gone, and a variable's values are never rewritten, "+
+				"so those of %s could not be read: keep the function and its type%s", gone.Shape, name, orMove)
 		} else if !n.isDropped(name) {
-			n.report(one.pos, "the migration from %s is gone, so values of %s could not be read: keep the function and its type until no such value is left (siloctl migrations says when), then write //grain:dropped %[2]s", gone.Shape, name)
+			n.report(one.pos, "the migration from %s is gone, so values of %s could not be read: "+
+				"keep the function and its type until no such value is left (siloctl migrations says when), then write //grain:dropped %[2]s", gone.Shape, name)
 		}
 	}
 }
@@ -187,13 +220,17 @@ func (n *numberer) step(to *Type, fits func(*Type) bool) (found *Migration) {
 		if m.To != to || !fits(m.From) || n.m.isUndetectable(m) {
 			continue
 		}
+
 		if found != nil {
 			m.used = true
-			n.mistake(m.Func.Pos(), "%s and %s both migrate %s to %s, so grainc cannot choose: remove one, or give each its own new type", found.Func.Name(), m.Func.Name(), n.m.Types.Shape(m.From), n.m.Types.show(to.Go))
+			n.mistake(m.Func.Pos(), "%s and %s both migrate %s to %s, so grainc cannot choose: remove one, or give each its own new type",
+				found.Func.Name(), m.Func.Name(), n.m.Types.Shape(m.From), n.m.Types.show(to.Go))
 			continue
 		}
+
 		found = m
 	}
+
 	return found
 }
 
@@ -206,6 +243,7 @@ func (n *numberer) steps(to *Type, fits func(*Type) bool, seen []*Type) []*Migra
 	if last := n.step(to, fits); last != nil {
 		return []*Migration{last}
 	}
+
 	for _, m := range n.m.Migrations {
 		if m.To == to && !n.m.isUndetectable(m) {
 			if before := n.steps(m.From, fits, append(seen, to)); before != nil {
@@ -213,6 +251,7 @@ func (n *numberer) steps(to *Type, fits func(*Type) bool, seen []*Type) []*Migra
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -225,19 +264,25 @@ func (m *Model) isUndetectable(one *Migration) bool {
 // reportUnusedMigrations reports the migrations that would never run.
 func (n *numberer) reportUnusedMigrations() {
 	for _, m := range n.m.Migrations {
-		from, to := n.m.Types.show(m.From.Go), n.m.Types.show(m.To.Go)
+		from := n.m.Types.show(m.From.Go)
+		to := n.m.Types.show(m.To.Go)
 		switch {
 		case n.m.isUndetectable(m):
-			n.mistake(m.Func.Pos(), "%s would never run: %s and %s are stored alike, so nothing could tell them apart: make the new type a struct with another name", m.Func.Name(), from, to)
+			n.mistake(m.Func.Pos(), "%s would never run: %s and %s are stored alike, so nothing could tell them apart: "+
+				"make the new type a struct with another name", m.Func.Name(), from, to)
 		case m.used:
 		case n.f.IsNew():
-			n.warn(m.Func.Pos(), "%s would never run, since there is no %s that knows of an earlier version: restore that file, or remove the function", m.Func.Name(), lock.Name)
+			n.warn(m.Func.Pos(), "%s would never run, since there is no %s that knows of an earlier version: restore that file, or remove the function",
+				m.Func.Name(), lock.Name)
 		default:
 			hint := ""
 			if m.From.Class == Struct && m.To.Class == Struct && m.From.Was == "" {
 				hint = fmt.Sprintf("; if %s is what was called %s, write //grain:was %[2]s directly above it", from, to)
 			}
-			n.mistake(m.Func.Pos(), "%s would never run: no state, journal, stream, saga or signal was stored as %s and has the type %s now, nor the value of a map, a register or a list%s. A migration converts such a value as a whole; any other variable is moved with dataflow.Move", m.Func.Name(), from, to, hint)
+
+			n.mistake(m.Func.Pos(), "%s would never run: no state, journal, stream, "+
+				"saga or signal was stored as %s and has the type %s now, nor the value of a map, a register or a list%s. "+
+				"A migration converts such a value as a whole; any other variable is moved with dataflow.Move", m.Func.Name(), from, to, hint)
 		}
 	}
 }
@@ -250,11 +295,13 @@ func (c *checker) folds() {
 			if s.Event == nil || s.Type == nil {
 				continue
 			}
+
 			o, _, _ := types.LookupFieldOrMethod(s.Folded, false, c.p.Types, "Fold")
 			fold, ok := o.(*types.Func)
 			if !ok {
 				continue // which the type-checker has reported
 			}
+
 			code := c.normalizer()
 			code.typ(s.Folded)
 			code.object(fold)

@@ -53,6 +53,7 @@ func (n *normalizer) finish() string {
 			n.declaration(o)
 		}
 	}
+
 	return n.text.String()
 }
 
@@ -61,6 +62,7 @@ func (n *normalizer) ours(p *types.Package) bool {
 	if p == nil || n.c.program.Source[p.Path()] == nil {
 		return false
 	}
+
 	path, framework := strings.CutPrefix(p.Path(), load.Module+"/")
 	top, _, _ := strings.Cut(path, "/")
 	return p == n.c.p.Types || !framework || top != "crdt" && top != "grains" && top != "txn"
@@ -73,6 +75,7 @@ func (n *normalizer) number(pos token.Pos) (number int, first bool) {
 		number = len(n.objects)
 		n.objects[pos] = number
 	}
+
 	return number, !met
 }
 
@@ -81,14 +84,17 @@ func (n *normalizer) declaration(o types.Object) {
 	p := n.c.program.Source[o.Pkg().Path()]
 	n.info = p.Info
 	n.put("\ndeclare %d", n.objects[o.Pos()])
+
 	if f, ok := o.(*types.Func); ok {
 		if decl := declarationOf(p, f); decl != nil && decl.Body != nil {
 			n.function(f.Signature(), decl.Body)
 		} else {
 			n.put("%s", f.Name()) // it is generated, or not written in Go
 		}
+
 		return
 	}
+
 	n.typ(o.Type())
 	for _, init := range p.Info.InitOrder {
 		for i, v := range init.Lhs {
@@ -105,9 +111,11 @@ func (n *normalizer) function(sig *types.Signature, body *ast.BlockStmt) {
 		n.typ(recv.Type())
 		n.number(recv.Pos())
 	}
+
 	for t := range sig.TypeParams().TypeParams() {
 		n.typ(t)
 	}
+
 	n.typ(sig)
 	for _, list := range []*types.Tuple{sig.Params(), sig.Results()} {
 		for v := range list.Variables() {
@@ -115,6 +123,7 @@ func (n *normalizer) function(sig *types.Signature, body *ast.BlockStmt) {
 			n.put("%d", number)
 		}
 	}
+
 	n.node(body)
 }
 
@@ -134,11 +143,14 @@ func (n *normalizer) object(o types.Object) {
 			n.put("method %s", f.Name())
 			return
 		}
-		if o = f.Origin(); !n.ours(o.Pkg()) {
+
+		o = f.Origin()
+		if !n.ours(o.Pkg()) {
 			n.put("%s", formerNames.Replace(f.Origin().FullName()))
 			return
 		}
 	}
+
 	switch v, _ := o.(*types.Var); {
 	case o.Pkg() == nil:
 		n.put("%s", o.Name())
@@ -149,7 +161,9 @@ func (n *normalizer) object(o types.Object) {
 	default:
 		_, function := o.(*types.Func)
 		number, first := n.number(o.Pos())
-		if n.put("#%d", number); first && (function || o.Parent() == o.Pkg().Scope()) {
+		n.put("#%d", number)
+
+		if first && (function || o.Parent() == o.Pkg().Scope()) {
 			n.pending = append(n.pending, o)
 		}
 	}
@@ -168,6 +182,7 @@ func (n *normalizer) node(x ast.Node) {
 			return
 		}
 	}
+
 	switch x := x.(type) {
 	case *ast.ParenExpr:
 		n.node(x.X)
@@ -181,6 +196,7 @@ func (n *normalizer) node(x ast.Node) {
 			n.node(x.X)
 			n.typ(s.Recv())
 		}
+
 		n.ident(x.Sel)
 	case *ast.FuncLit:
 		if sig, ok := n.info.TypeOf(x).(*types.Signature); ok {
@@ -279,6 +295,7 @@ func (n *normalizer) parts(v reflect.Value) {
 		if d, ok := x.(*ast.DeclStmt); ok && d.Decl.(*ast.GenDecl).Tok != token.VAR {
 			return // constants and types are written where they are used
 		}
+
 		if reflect.ValueOf(x).IsNil() {
 			n.put("-")
 		} else {
@@ -296,6 +313,7 @@ func (n *normalizer) parts(v reflect.Value) {
 				n.parts(v.Field(i))
 			}
 		}
+
 		n.put(")")
 	}
 }
@@ -308,7 +326,8 @@ func (n *normalizer) typ(t types.Type) {
 	case *types.Named:
 		n.namedType(t)
 	case *types.TypeParam:
-		if n.put("parameter %d", t.Index()); n.meet(t) {
+		n.put("parameter %d", t.Index())
+		if n.meet(t) {
 			n.typ(t.Constraint())
 		}
 	case *types.Struct:
@@ -319,6 +338,7 @@ func (n *normalizer) typ(t types.Type) {
 			n.object(m)
 			n.typ(m.Type())
 		}
+
 		for e := range t.EmbeddedTypes() {
 			n.typ(e)
 		}
@@ -368,6 +388,7 @@ func componentsOf(t types.Type) (all []types.Type) {
 			all = append(all, term.Type())
 		}
 	}
+
 	return all
 }
 
@@ -378,6 +399,7 @@ func (n *normalizer) meet(t types.Type) (first bool) {
 		number = n.types.Len()
 		n.types.Set(t, number)
 	}
+
 	n.put("type %d", number)
 	return !met
 }
@@ -386,10 +408,13 @@ func (n *normalizer) namedType(t *types.Named) {
 	if !n.meet(t) {
 		return
 	}
+
 	for arg := range t.TypeArgs().Types() {
 		n.typ(arg)
 	}
+
 	s, isStruct := t.Underlying().(*types.Struct)
+
 	// known is nil unless this package has a codec for t. It has the numbers of the fields.
 	known, _ := n.c.m.Types.known.At(t).(*Type)
 	if !n.ours(t.Obj().Pkg()) {
@@ -401,6 +426,7 @@ func (n *normalizer) namedType(t *types.Named) {
 	} else {
 		n.named = append(n.named, t)
 	}
+
 	if isStruct {
 		n.structType(s, known)
 	} else {
@@ -429,5 +455,6 @@ func numberOf(t *Type, f *types.Var) uint32 {
 			return t.Fields[i].Number
 		}
 	}
+
 	return 0
 }

@@ -21,37 +21,47 @@ import (
 // was generated last, or "". If there are problems other than warnings, use neither the numbers nor f.
 func (m *Model) Number(f *lock.File, previous string) []load.Problem {
 	n := numberer{m: m, f: f, servedJSON: strings.Contains(previous, "func "+load.SchemaFunc+"(")}
+
 	// The order matters. group and place must see which sections the file had, before others are made. Renames come before
 	// anything is looked up by name. Methods come before types, because a stored call makes its types stored. Orphans can be
 	// told only after all sections are marked, and the hashes need all numbers.
 	if f.Format < lock.Format {
 		n.upgrade(previous)
 	}
+
 	for _, i := range m.Impls {
 		n.group(i)
 		n.place(i)
 	}
+
 	n.moveMessages()
 	n.renameSections()
 	n.likelyRenames = n.guessRenames()
+
 	for _, i := range m.Interfaces {
 		n.iface(i)
 	}
+
 	for _, o := range m.Observers {
 		n.observer(o)
 	}
+
 	n.migrated, n.inVariables, n.sent = reach(m.migratedTypes()), reach(m.variableTypes()), reach(m.sentTypes())
 	n.stored = reach(slices.Concat(m.migratedTypes(), m.variableTypes(), m.storedCallTypes()))
+
 	for _, t := range m.Types.All {
 		n.namedType(t)
 	}
+
 	for _, l := range m.Lattices {
 		n.lattice(l)
 	}
+
 	for _, i := range m.Impls {
 		n.states(i)
 		n.subscriptions(i)
 	}
+
 	n.shared()
 	n.rooms()
 	n.fileStores()
@@ -59,6 +69,7 @@ func (m *Model) Number(f *lock.File, previous string) []load.Problem {
 	n.errors()
 	n.reportOrphans()
 	n.reportUnusedMigrations()
+
 	if !n.failed() {
 		m.checker.folds()
 		for _, i := range m.Interfaces {
@@ -67,9 +78,12 @@ func (m *Model) Number(f *lock.File, previous string) []load.Problem {
 			if s.Lineage == 0 {
 				s.Lineage = i.Fingerprint
 			}
-			i.Lineage, s.Version = s.Lineage, i.Version
+
+			i.Lineage = s.Lineage
+			s.Version = i.Version
 		}
 	}
+
 	slices.SortStableFunc(n.problems, func(a, b load.Problem) int { return a.Pos.Offset - b.Pos.Offset })
 	return n.problems
 }
@@ -165,16 +179,22 @@ func (n *numberer) iface(i *Interface) {
 	n.kind(s, i)
 	key := keyForm(i.Key)
 	if s.Key != "" && s.Key != key {
-		n.refuse(breaks(n.hasStored(s, i.Kind)), i.Pos, "the key of %s was %s and is now %s, so neither callers nor what is stored would find its grains: keep the key, and declare another interface for grains with the new one (or, if there never were any, delete the section of %s in %s)", i.Name, s.Key, key, i.Name, lock.Name)
+		n.refuse(breaks(n.hasStored(s, i.Kind)), i.Pos, "the key of %s was %s and is now %s, "+
+			"so neither callers nor what is stored would find its grains: keep the key, "+
+			"and declare another interface for grains with the new one (or, if there never were any, delete the section of %s in %s)",
+			i.Name, s.Key, key, i.Name, lock.Name)
 	}
+
 	s.Key = key
 	n.keyFields(i.Pos, i.Name, s, i.Key)
 	if !n.assignNumbers(s, "method "+i.Name+".", n.methods(i)) {
 		return
 	}
+
 	for _, method := range i.Methods {
 		if e := s.Entry(method.Name); e != nil {
 			n.arguments(i, method, e)
+
 			// Calls that an earlier build has stored may still wait. So a method that was durable or a reminder stays
 			// marked.
 			method.wasStored = !method.Durable && !method.Reminder && isStoredCall(e)
@@ -185,6 +205,7 @@ func (n *numberer) iface(i *Interface) {
 			}
 		}
 	}
+
 	n.jsonParams(s, i.Methods)
 	n.reportRemoved(i.Pos, s, "method", i.Name+".", isStoredCall)
 }
@@ -195,6 +216,7 @@ func (n *numberer) arguments(i *Interface, m *Method, e *lock.Entry) {
 	if len(m.Params) < 2 || !m.Durable && len(e.Arguments) == 0 {
 		return
 	}
+
 	var names []string
 	for at, p := range m.Params {
 		if p.Name == "" || p.Name == "_" {
@@ -202,9 +224,12 @@ func (n *numberer) arguments(i *Interface, m *Method, e *lock.Entry) {
 		}
 		names = append(names, p.Name)
 	}
+
 	if reordered(e.Arguments, names) {
-		n.report(m.Pos, "method %s.%s took (%s) and now takes (%s), so calls that wait would have their arguments mixed up: keep the order", i.Name, m.Name, strings.Join(e.Arguments, ", "), strings.Join(names, ", "))
+		n.report(m.Pos, "method %s.%s took (%s) and now takes (%s), so calls that wait would have their arguments mixed up: keep the order",
+			i.Name, m.Name, strings.Join(e.Arguments, ", "), strings.Join(names, ", "))
 	}
+
 	e.Arguments = names
 }
 
@@ -215,19 +240,33 @@ func reordered(before, after []string) bool {
 			return true
 		}
 	}
+
 	return false
 }
 
 // namedType numbers the fields of a struct. For any other named recursive type, it locks the definition.
 func (n *numberer) namedType(t *Type) {
-	title, derived := n.m.Types.Title(t), !n.stored[t] && !n.sent[t]
+	title := n.m.Types.Title(t)
+	derived := !n.stored[t] && !n.sent[t]
 	if t.Class != Struct && t.isNamedInLock() {
-		made := numbered{pos: t.Pos, name: "definition", shape: n.m.Types.unfolded(t), bits: bitsOf(t.Key, t.Elem), fix: another("type", title), otherFixes: n.otherFixes(t), derived: derived, onlySent: !n.stored[t]}
+		made := numbered{
+			pos:        t.Pos,
+			name:       "definition",
+			shape:      n.m.Types.unfolded(t),
+			bits:       bitsOf(t.Key, t.Elem),
+			fix:        another("type", title),
+			otherFixes: n.otherFixes(t),
+			derived:    derived,
+			onlySent:   !n.stored[t],
+		}
+
 		n.assignNumbers(n.f.Section("type "+title), "type "+title+": its ", []numbered{made})
 	}
+
 	if t.Class != Struct || len(t.Fields) == 0 && !n.f.Has("struct "+title) {
 		return
 	}
+
 	var all []numbered
 	var fields []jsonField
 	for _, f := range t.Fields {
@@ -237,10 +276,12 @@ func (n *numberer) namedType(t *Type) {
 			fix: another("field", f.Name), otherFixes: n.otherFixes(t), onlySent: !n.stored[t],
 		})
 	}
+
 	s := n.f.Section("struct " + title)
 	if n.assignNumbers(s, "field "+title+".", all) && n.stored[t] {
 		n.reportRemoved(t.Pos, s, "field", title+".", nil)
 	}
+
 	n.jsonNames(s, fields)
 }
 
@@ -253,6 +294,7 @@ func (n *numberer) otherFixes(t *Type) (otherFixes string) {
 	if n.inVariables[t] {
 		otherFixes += orMove
 	}
+
 	return otherFixes
 }
 
@@ -260,14 +302,25 @@ func (n *numberer) errors() {
 	if len(n.m.Errors) == 0 && !n.f.Has("errors") {
 		return
 	}
+
 	var all []numbered
 	for _, e := range n.m.Errors {
 		shape := "variable"
 		if e.Type != nil {
 			shape = "struct"
 		}
-		all = append(all, numbered{pos: e.Pos, name: e.Name, was: e.Was, shape: shape, fix: "give the new error another name", number: &e.Number, onlySent: true})
+
+		all = append(all, numbered{
+			pos:      e.Pos,
+			name:     e.Name,
+			was:      e.Was,
+			shape:    shape,
+			fix:      "give the new error another name",
+			number:   &e.Number,
+			onlySent: true,
+		})
 	}
+
 	s := n.f.Section("errors")
 	n.assignNumbers(s, "error ", all)
 	n.jsonErrors(s)
@@ -288,15 +341,19 @@ func (n *numberer) lattice(l *LatticeStruct) {
 			fix:     another("field", field.Name), otherFixes: orMove, number: &field.Number, misrenamed: n.m.Types.LatticeShape(field.Lattice, n.renamedTypes),
 		})
 	}
+
 	if !n.assignNumbers(s, "field "+l.Name+".", all) {
 		return
 	}
+
 	n.jsonNames(s, fields)
 	for _, gone := range s.Missing() {
 		n.report(l.Type.Pos(),
-			"field %s of the lattice %s is gone, so states that hold it could not be read: keep it, or write //grain:was %s above what it is called now (or, if nothing was ever stored or sent, delete its line in %s)",
+			"field %s of the lattice %s is gone, so states that hold it could not be read: keep it, "+
+				"or write //grain:was %s above what it is called now (or, if nothing was ever stored or sent, delete its line in %s)",
 			gone.Name, l.Name, gone.Name, lock.Name)
 	}
+
 	slices.SortFunc(l.Fields, func(a, b *LatticeField) int { return int(a.Number) - int(b.Number) })
 }
 
@@ -307,23 +364,28 @@ func (n *numberer) assignNumbers(s *lock.Section, what string, all []numbered) b
 	for _, one := range all {
 		renames = append(renames, lock.Rename{Name: one.name, Was: one.was})
 	}
+
 	// told stays true if all errors are unknown old names. Then only those declarations are skipped.
-	errs, told := s.Rename(renames), true
+	errs := s.Rename(renames)
+	told := true
 	for k, err := range errs {
 		if err != nil {
 			n.reportRenameError(all[k].pos, what, all[k].name, err)
 			told = told && errors.As(err, new(*lock.Unknown))
 		}
 	}
+
 	if !told {
 		return false
 	}
+
 	for k, one := range all {
 		if errs[k] != nil {
 			continue
 		}
 		n.assignNumber(s, what, one)
 	}
+
 	return true
 }
 
@@ -334,43 +396,54 @@ func (n *numberer) assignNumber(s *lock.Section, what string, one numbered) {
 	if one.versioned != nil {
 		n.migrate(s, one)
 	}
+
 	locked := s.Entry(one.name)
 	switch {
 	case locked == nil: // a new name
 	case one.method != "" && !isStoredCall(locked) && n.f.Format == lock.Format: // older files do not say which calls were stored
 		// gRPC finds a method by its name, so a new number would not keep its old callers out.
-		if one.onlySent = true; !n.m.HasProto && !n.changeSignature(what, one, locked) {
+		one.onlySent = true
+		if !n.m.HasProto && !n.changeSignature(what, one, locked) {
 			_, _ = s.Take(one.name, one.shape) // so that it does not count as removed
 			return
 		}
 	case one.derived && one.number == nil: // no encoding has its number, so the entry is overwritten
-		locked.Shape, locked.Bits = one.shape, one.bits
+		locked.Shape = one.shape
+		locked.Bits = one.bits
 	case one.derived:
 		// The field gets another number: a dropped variable may still hold the struct, and may be declared again.
 		if _, _, narrows := locked.Narrowed(one.bits); locked.Shape != one.shape || narrows && n.f.Format == lock.Format {
-			locked.Retired, locked = true, nil
+			locked.Retired = true
+			locked = nil
 		}
 	case one.misrenamed != "" && locked.Shape == one.misrenamed:
 		locked.Shape = one.shape
 	}
+
 	number, err := s.Take(one.name, one.shape)
 	if one.number != nil {
 		*one.number = number
 	}
+
 	e := s.Entry(one.name)
 	if changed := (*lock.Changed)(nil); errors.As(err, &changed) {
-		n.refuse(breaks(!one.onlySent), one.pos, "%s%s was %s and is now %s, so what was sent or stored before could not be read: %s %s", what, one.name, changed.Locked, changed.Declared, n.changeAdvice(changed, one.fix+one.otherFixes), unlessUnused)
+		n.refuse(breaks(!one.onlySent), one.pos, "%s%s was %s and is now %s, so what was sent or stored before could not be read: %s %s",
+			what, one.name, changed.Locked, changed.Declared, n.changeAdvice(changed, one.fix+one.otherFixes), unlessUnused)
 		return
 	}
+
 	if n.f.Format < lock.Format { // such a file has neither widths nor earlier names
 		e.Remember(one.was)
 	} else if was, now, narrows := e.Narrowed(one.bits); locked == e && narrows {
-		n.refuse(breaks(!one.onlySent), one.pos, "%s%s had an integer of %d bits, which now has %d, so a larger value that was sent or stored before could not be read: keep the width%s %s", what, one.name, was, now, one.otherFixes, unlessUnused)
+		n.refuse(breaks(!one.onlySent), one.pos, "%s%s had an integer of %d bits, which now has %d, "+
+			"so a larger value that was sent or stored before could not be read: keep the width%s %s", what, one.name, was, now, one.otherFixes, unlessUnused)
 		return
 	} else if locked != nil && widensOrdered(e, one) {
-		n.report(one.pos, "%s%s has a wider integer in a MaxRegister or a MinRegister, which an old build could not compare: keep the width%s %s", what, one.name, one.otherFixes, unlessUnused)
+		n.report(one.pos, "%s%s has a wider integer in a MaxRegister or a MinRegister, which an old build could not compare: keep the width%s %s",
+			what, one.name, one.otherFixes, unlessUnused)
 		return
 	}
+
 	e.SetBits(one.bits)
 }
 
@@ -381,6 +454,7 @@ func widensOrdered(e *lock.Entry, one numbered) bool {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -390,6 +464,7 @@ func (m *Model) signature(method *Method) string {
 	for _, p := range method.Params {
 		args = append(args, m.Types.Shape(p.Type))
 	}
+
 	text := "(" + strings.Join(args, ", ") + ")"
 	if method.Stream {
 		text += " stream"
@@ -397,5 +472,6 @@ func (m *Model) signature(method *Method) string {
 	if method.Result != nil {
 		text += " " + m.Types.Shape(method.Result)
 	}
+
 	return text
 }

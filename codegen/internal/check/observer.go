@@ -17,24 +17,30 @@ func (c *checker) observer(t *types.TypeName) {
 	if !types.IsInterface(t.Type()) || !load.IsObserver(t.Type()) {
 		return
 	}
+
 	named, ok := t.Type().(*types.Named)
 	if !ok {
 		return
 	}
+
 	if named.TypeParams().Len() > 0 {
 		c.report(t.Pos(), "observer interface %s is generic: declare an interface for each instance", t.Name())
 		return
 	}
+
 	if _, grain := load.KeyOf(t.Type()); grain {
-		c.report(t.Pos(), "%s embeds both grains.Keyed and grains.Observer: a grain is called and answers, an observer is told; declare two interfaces", t.Name())
+		c.report(t.Pos(),
+			"%s embeds both grains.Keyed and grains.Observer: a grain is called and answers, an observer is told; declare two interfaces", t.Name())
 		return
 	}
+
 	o := &Interface{Name: t.Name(), Was: c.directives.was(t.Pos()), Type: t.Type(), Pos: t.Pos()}
 	for _, f := range c.methods(named) {
 		if m := c.observerMethod(o, f); m != nil {
 			o.Methods = append(o.Methods, m)
 		}
 	}
+
 	c.m.Observers = append(c.m.Observers, o)
 }
 
@@ -43,6 +49,7 @@ func (c *checker) observerMethod(o *Interface, f *types.Func) *Method {
 	if f.Pkg() != c.p.Types {
 		pos = o.Pos
 	}
+
 	before, sig := len(c.problems), f.Signature()
 	if !f.Exported() {
 		c.report(pos, "method %s is not exported, so no other package could implement it: rename it to %s", full, load.Upper(f.Name()))
@@ -59,17 +66,21 @@ func (c *checker) observerMethod(o *Interface, f *types.Func) *Method {
 	if sig.Variadic() {
 		c.report(pos, "method %s is variadic: take a slice", full)
 	}
+
 	if len(c.problems) > before {
 		return nil
 	}
+
 	m := &Method{Name: f.Name(), Was: c.directives.was(f.Pos()), Pos: pos}
 	for n := 1; n < sig.Params().Len(); n++ {
 		v := sig.Params().At(n)
 		m.Params = append(m.Params, Param{v.Name(), c.typeOf(pos, fmt.Sprintf("argument %s of %s", argName(v, n), full), v.Type())})
 	}
+
 	if len(c.problems) > before {
 		return nil
 	}
+
 	return m
 }
 
@@ -78,6 +89,7 @@ func (n *numberer) observer(o *Interface) {
 	s := n.f.Section("observer " + o.Name)
 	n.assignNumbers(s, "method "+o.Name+".", n.methods(o))
 	n.jsonParams(s, o.Methods)
+
 	if s.Kind == "" { // Clients name the interface when they observe, so a rename keeps this.
 		var taken []string
 		for _, title := range n.f.Titles("observer ") {
@@ -85,6 +97,7 @@ func (n *numberer) observer(o *Interface) {
 		}
 		s.Kind = unused(n.m.Prefix+"."+o.Name, taken)
 	}
+
 	o.Kind = s.Kind
 }
 
@@ -94,9 +107,11 @@ func (t *Type) Observer() *types.TypeName {
 	if !ok || t.Class != Struct {
 		return nil
 	}
+
 	name, isRef := strings.CutSuffix(ref.Obj().Name(), "Ref")
 	if o, ok := ref.Obj().Pkg().Scope().Lookup(name).(*types.TypeName); isRef && ok && load.IsObserver(o.Type()) {
 		return o
 	}
+
 	return nil
 }

@@ -22,6 +22,7 @@ func (c *checker) place(t *types.TypeName, m *Impl) {
 	if one == nil {
 		return
 	}
+
 	switch how, with, _ := strings.Cut(one.arg, "="); {
 	case m.Workers > 0:
 		c.report(one.pos, "%s is a //grain:worker, which runs on the silo that calls it: remove that or //grain:place", m.Name)
@@ -40,7 +41,8 @@ func (c *checker) place(t *types.TypeName, m *Impl) {
 	case how == "label":
 		c.label(one, with, m)
 	default:
-		c.report(one.pos, "//grain:place %s is not known: write ledger, local, least-loaded, or a label of silo.Config.Labels: label=gpu, or label=zone=eu", one.arg)
+		c.report(one.pos,
+			"//grain:place %s is not known: write ledger, local, least-loaded, or a label of silo.Config.Labels: label=gpu, or label=zone=eu", one.arg)
 	}
 }
 
@@ -63,12 +65,17 @@ func (c *checker) label(one *directive, label string, m *Impl) {
 // wasPlaced.
 func (n *numberer) place(i *Impl) {
 	title := "place " + i.ClusterKind
+
 	// Only a kind whose first call chooses the slot has the section. Labels and "ledger" are not locked.
 	chooses, chose := i.PreferLocal || i.LeastLoadedOf > 0, n.f.Has(title)
 	if (chose || n.wasPlaced(i)) && chooses != chose {
 		how := map[bool]string{false: "by a hash", true: "by their first call"}
-		n.refuse(load.BreaksBuilds, i.Pos, "grains of %s were placed %s and are now placed %s, so two builds would look for a grain on different silos: keep //grain:place as it was, and declare another interface for the new placement (or, if no cluster has had these grains, delete their sections in %s)", i.Kind, how[chose], how[chooses], lock.Name)
+		n.refuse(load.BreaksBuilds, i.Pos, "grains of %s were placed %s and are now placed %s, "+
+			"so two builds would look for a grain on different silos: keep //grain:place as it was, "+
+			"and declare another interface for the new placement (or, if no cluster has had these grains, delete their sections in %s)",
+			i.Kind, how[chose], how[chooses], lock.Name)
 	}
+
 	if chooses {
 		n.assignNumbers(n.f.Section(title), "placement ", []numbered{{pos: i.Pos, name: "slot", shape: "chosen", fix: "restore it"}})
 	}

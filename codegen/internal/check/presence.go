@@ -30,19 +30,23 @@ func (c *checker) room(v *types.Var, call *ast.CallExpr) string {
 	if of == nil {
 		return ""
 	}
+
 	value := c.replicated(v.Pos(), "the value of "+v.Name(), c.storedType(v.Pos(), "the value of "+v.Name(), of))
 	if value == nil {
 		return called
 	}
+
 	if value.Class != Struct {
 		c.report(v.Pos(), "the value of %s (%s) is no struct of yours: declare one, with a field of that type", v.Name(), c.show(of))
 	}
+
 	for t := range reach([]*Type{value}) {
 		if reach(parts(t))[t] { // One value that is too deep for JSON would end the watches of all pages.
 			c.report(v.Pos(), "the value of %s has a type that contains itself: use a list instead", v.Name())
 			break
 		}
 	}
+
 	c.m.Rooms = append(c.m.Rooms, &Room{Name: v.Name(), DeclaredName: called, Pos: v.Pos(), Value: value, Key: key})
 	return called
 }
@@ -56,6 +60,7 @@ func (n *numberer) rooms() {
 		n.key(r.Pos, s, r.Key, fix)
 		n.assignNumbers(s, "room "+r.DeclaredName+": its ", []numbered{{pos: r.Pos, name: "value", shape: n.m.Types.Shape(r.Value), fix: fix}})
 	}
+
 	for _, s := range n.f.Unused("room ") {
 		n.f.Remove(s)
 	}
@@ -67,19 +72,27 @@ func (d describer) room(r *Room) {
 		d.table.Types["[]"+element] = wire.TypeSchema{Class: "slice", Of: []string{element}}
 		return "[]" + element
 	}
+
 	value := d.typ(r.Value)
-	peer, news := "presence.Peer["+value+"]", "presence.News["+value+"]"
+	peer := "presence.Peer[" + value + "]"
+	news := "presence.News[" + value + "]"
 	d.table.Types[peer] = wire.TypeSchema{Class: "struct", Fields: fieldsOf("ID", "string", "Principal", "string", "Value", value)}
-	d.table.Types[news] = wire.TypeSchema{Class: "struct", Fields: fieldsOf("Version", "uint64", "Whole", "bool", "Peers", listOf(peer), "Gone", listOf("string"))}
+	d.table.Types[news] = wire.TypeSchema{
+		Class:  "struct",
+		Fields: fieldsOf("Version", "uint64", "Whole", "bool", "Peers", listOf(peer), "Gone", listOf("string")),
+	}
+
 	traits := wire.Traits{ReadOnly: true}
 	s := wire.InterfaceSchema{Name: r.DeclaredName, Is: wire.IsGrain, Ref: r.Name, KeyFields: keyFields(r.Key), Methods: []wire.MethodSchema{
 		{Number: 1, Name: "Show", Traits: traits, Args: fieldsOf("member", "string", "number", "uint64", "value", value)},
 		{Number: 2, Name: "Hide", Traits: traits, Args: fieldsOf("member", "string", "number", "uint64")},
 		{Number: 3, Name: "Watch", Traits: traits, Args: fieldsOf("member", "string", "after", "uint64"), Result: news},
 	}}
+
 	if r.Key != nil {
 		s.Key = keyForm(r.Key)
 	}
+
 	d.table.Interfaces = append(d.table.Interfaces, s)
 }
 

@@ -55,6 +55,7 @@ func (m *Model) messageNames() map[string]string {
 			names[strings.TrimPrefix(m.Types.Shape(t), "proto:")] = t.Message
 		}
 	}
+
 	return names
 }
 

@@ -24,16 +24,19 @@ func (c *checker) readOnly() {
 		if i.Local == nil { // the directives are in the source of another package
 			continue
 		}
+
 		ptr := types.NewPointer(c.p.Types.Scope().Lookup(i.Name).Type())
 		for _, m := range i.Local.Methods {
 			if !m.ReadOnly {
 				continue
 			}
+
 			o, _, _ := types.LookupFieldOrMethod(ptr, false, c.p.Types, m.Name)
 			f, ok := o.(*types.Func)
 			if !ok || f.Pkg() != c.p.Types {
 				continue
 			}
+
 			if decl := declarationOf(c.p, f); decl != nil && decl.Body != nil {
 				c.changes(i.Local.Name+"."+m.Name, decl.Body)
 			}
@@ -48,18 +51,24 @@ func (c *checker) changes(method string, body *ast.BlockStmt) {
 		if !ok {
 			return true
 		}
+
 		f, ok := c.p.Info.Uses[sel.Sel].(*types.Func)
 		if !ok || f.Pkg() == nil || f.Signature().Recv() == nil {
 			return true
 		}
+
 		switch {
 		case f.Pkg().Path() == txnPath && f.Name() == "Update":
-			c.warn(sel.Sel.Pos(), "%s is //grain:readonly and updates %s, which fails with txn.ErrReadOnly: take the directive off, or only read", method, types.ExprString(sel.X))
+			c.warn(sel.Sel.Pos(), "%s is //grain:readonly and updates %s, which fails with txn.ErrReadOnly: take the directive off, or only read",
+				method, types.ExprString(sel.X))
 		case f.Pkg().Path() == grainsPath && slices.Contains([]string{"Save", "Clear", "Load"}, f.Name()):
-			c.warn(sel.Sel.Pos(), "%s is //grain:readonly and calls %s, which fails with txn.ErrReadOnly: take the directive off, or only read", method, types.ExprString(sel))
+			c.warn(sel.Sel.Pos(), "%s is //grain:readonly and calls %s, which fails with txn.ErrReadOnly: take the directive off, or only read",
+				method, types.ExprString(sel))
 		case f.Pkg().Path() == variablePath && slices.Contains(writeMethods, f.Name()) && isHandle(f.Signature().Recv().Type()):
-			c.warn(sel.Sel.Pos(), "%s is //grain:readonly and writes %s, again if its reply is lost: take the directive off, or only read", method, types.ExprString(sel.X))
+			c.warn(sel.Sel.Pos(), "%s is //grain:readonly and writes %s, again if its reply is lost: take the directive off, or only read",
+				method, types.ExprString(sel.X))
 		}
+
 		return true
 	})
 }

@@ -23,6 +23,7 @@ func grainInterface(t types.Type) *types.Named {
 	if _, ok := load.KeyOf(t); !ok {
 		return nil
 	}
+
 	n, _ := types.Unalias(t).(*types.Named)
 	return n
 }
@@ -83,8 +84,10 @@ func (m *Model) CanImportGenerated(name *types.TypeName) bool {
 func (ts *Types) fillReference(k *Type) *encodingError {
 	n := grainInterface(k.Go)
 	if n == nil || n.TypeArgs().Len() > 0 {
-		return refuse("a reference to a grain is of a declared interface without type parameters, and %s is none: declare it under a name of its own", ts.show(k.Go))
+		return refuse("a reference to a grain is of a declared interface without type parameters, and %s is none: declare it under a name of its own",
+			ts.show(k.Go))
 	}
+
 	k.Class = Ref
 	k.Ref, _ = load.KeyOf(n)
 	return nil
@@ -109,7 +112,8 @@ func (c *checker) noReferences(pos token.Pos, what string, t *Type) bool {
 		return false
 	}
 
-	c.report(pos, "%s holds a reference to a grain (%s), which only calls and states can hold: keep its key (%s), and call %s with that", what, c.show(found.Go), c.show(found.Ref), getter(c.show(found.Go)))
+	c.report(pos, "%s holds a reference to a grain (%s), which only calls and states can hold: keep its key (%s), and call %s with that",
+		what, c.show(found.Go), c.show(found.Ref), getter(c.show(found.Go)))
 	return false
 }
 
@@ -120,12 +124,14 @@ func referenceIn(t *Type, seen map[*Type]bool) *Type {
 	if seen[t] {
 		return nil
 	}
+
 	seen[t] = true
 	for _, part := range parts(t) {
 		if found := referenceIn(part, seen); found != nil {
 			return found
 		}
 	}
+
 	return nil
 }
 

@@ -28,14 +28,17 @@ func (n *numberer) renameSections() {
 	var renames []lock.Rename
 	var at []token.Pos
 	renamedTypes := map[string]string{}
+
 	// frees allows a new declaration to have the old name in the same build.
 	rename := func(prefix, name, was string, pos token.Pos, frees bool) {
 		renames, at = append(renames, lock.Rename{Name: prefix + name, Was: wasTitle(prefix, was), Frees: frees}), append(at, pos)
 	}
+
 	var earlier []*Type
 	for _, m := range n.m.Migrations {
 		earlier = append(earlier, m.From)
 	}
+
 	migrated := reach(earlier) // a new version of a struct may take over the name of the earlier one at once
 	for _, t := range n.m.Types.All {
 		if t.Class == Struct {
@@ -45,21 +48,26 @@ func (n *numberer) renameSections() {
 			renamedTypes[oldTitle(n.m.Types.Title(t), t.Was)] = n.m.Types.Title(t)
 		}
 	}
+
 	for _, i := range n.m.Interfaces {
 		rename("interface ", i.Name, n.interfaceWas(i), i.Pos, false)
 	}
+
 	for _, o := range n.m.Observers {
 		rename("observer ", o.Name, o.Was, o.Pos, false)
 	}
+
 	for _, l := range n.m.Lattices {
 		rename("lattice ", l.Name, l.Was, l.Type.Pos(), false)
 	}
+
 	// A handwritten lattice has no section, so only shapes have its name.
 	for _, l := range n.m.allLattices() {
 		if l.was != "" {
 			renamedTypes[oldTitle(l.name, l.was)] = l.name
 		}
 	}
+
 	made, errs := n.f.RenameSections(renames)
 	for k, one := range renames {
 		// A struct without fields has no section, but shapes call it by its name.
@@ -69,14 +77,17 @@ func (n *numberer) renameSections() {
 			renamedTypes[old] = strings.TrimPrefix(one.Name, "struct ")
 		}
 	}
+
 	// Shapes are renamed word by word, so the type arguments are cut off.
 	for _, one := range made {
 		prefix, name, _ := strings.Cut(one.Name, " ")
 		was, _, _ := strings.Cut(strings.TrimPrefix(one.Was, prefix+" "), "[")
 		renamedTypes[was], _, _ = strings.Cut(name, "[")
 	}
+
 	n.renamedTypes = renamedTypes
 	n.f.RenameWords(renamedTypes)
+
 	for k, err := range errs {
 		// Only an interface must have had a section: a struct may never have been sent or stored.
 		if strings.HasPrefix(renames[k].Name, "interface ") || !errors.As(err, new(*lock.Unknown)) {
@@ -91,6 +102,7 @@ func (n *numberer) interfaceWas(i *Interface) string {
 	if i.Was != "" || n.f.Has("interface "+i.Name) {
 		return i.Was
 	}
+
 	for _, title := range n.f.Titles("interface ") {
 		name := strings.TrimPrefix(title, "interface ")
 		claimed := slices.ContainsFunc(n.m.Interfaces, func(o *Interface) bool { return o.Name == name || o.Was == name })
@@ -98,6 +110,7 @@ func (n *numberer) interfaceWas(i *Interface) string {
 			return name
 		}
 	}
+
 	return ""
 }
 
@@ -105,24 +118,34 @@ func (n *numberer) interfaceWas(i *Interface) string {
 func (n *numberer) reportRenameError(pos token.Pos, what, name string, err error) {
 	// Titles of sections begin with what they are.
 	bare := func(title string) string { return title[strings.LastIndexByte(title, ' ')+1:] }
-	unknown, kept, twice, both, swapped := (*lock.Unknown)(nil), (*lock.Kept)(nil), (*lock.Twice)(nil), (*lock.Both)(nil), (*lock.Swapped)(nil)
+	var unknown *lock.Unknown
+	var kept *lock.Kept
+	var twice *lock.Twice
+	var both *lock.Both
+	var swapped *lock.Swapped
 	switch {
 	case errors.As(err, &unknown):
 		was := bare(unknown.Was)
-		n.mistake(pos, "%s%s: //grain:was %s, but %s has no %s there: correct the old name, or remove the comment; if that file was lost, restore it instead", what, name, was, lock.Name, was)
+		n.mistake(pos, "%s%s: //grain:was %s, but %s has no %s there: correct the old name, or remove the comment; if that file was lost, restore it instead",
+			what, name, was, lock.Name, was)
 	case errors.As(err, &kept):
 		was := bare(kept.Was)
-		n.mistake(pos, "%s%s: //grain:was %s, but %s is still there, and a number has one name: remove the comment; or, if this %s is something new, leave it out, run grainc, and add it then", what, name, was, was, was)
+		n.mistake(pos, "%s%s: //grain:was %s, but %s is still there, and a number has one name: remove the comment; or, "+
+			"if this %s is something new, leave it out, run grainc, and add it then", what, name, was, was, was)
 	case errors.As(err, &twice):
-		n.mistake(pos, "%s%s: //grain:was %s, as above %s, and a number has one name: remove the comment from one of them", what, name, bare(twice.Was), bare(twice.Other))
+		n.mistake(pos, "%s%s: //grain:was %s, as above %s, and a number has one name: remove the comment from one of them",
+			what, name, bare(twice.Was), bare(twice.Other))
 	case errors.As(err, &both):
-		n.mistake(pos, "%s%s: //grain:was %s, but %s has both: if the comment is done with, remove it; if this is %s, and the old %s is gone, remove that first, without renaming, run grainc, and rename then", what, name, both.Was, lock.Name, both.Was, both.Name)
+		n.mistake(pos, "%s%s: //grain:was %s, but %s has both: if the comment is done with, remove it; if this is %s, "+
+			"and the old %s is gone, remove that first, without renaming, run grainc, and rename then", what, name, both.Was, lock.Name, both.Was, both.Name)
 	case errors.As(err, &swapped):
 		var names []string
 		for _, one := range swapped.Names {
 			names = append(names, bare(one))
 		}
-		n.mistake(pos, "%s%s: the //grain:was of %s go round in a ring, which reads the same before and after: give one of them a third name, run grainc, and rename it once more", what, name, strings.Join(names, " and "))
+
+		n.mistake(pos, "%s%s: the //grain:was of %s go round in a ring, which reads the same before and after: "+
+			"give one of them a third name, run grainc, and rename it once more", what, name, strings.Join(names, " and "))
 	}
 }
 
@@ -135,27 +158,34 @@ func (n *numberer) guessRenames() map[string]string {
 			if n.f.Has(prefix+name) || len(lines) == 0 {
 				continue
 			}
+
 			var candidates []string
 			for _, title := range n.f.Titles(prefix) {
 				old := strings.TrimPrefix(title, prefix)
 				if _, there := declared[old]; there {
 					continue
 				}
+
 				same := n.f.Live(title)
 				for k, line := range same {
 					same[k] = lock.RenameWords(line, map[string]string{old: name})
 				}
+
 				slices.Sort(same)
 				if slices.Equal(same, lines) {
 					candidates = append(candidates, old)
 				}
 			}
+
 			if len(candidates) == 1 {
 				likelyRenames[candidates[0]] = name
 			}
 		}
 	}
-	structs, interfaces := map[string][]string{}, map[string][]string{}
+
+	structs := map[string][]string{}
+	interfaces := map[string][]string{}
+
 	for _, t := range n.m.Types.All {
 		if t.Class == Struct {
 			var lines []string
@@ -165,6 +195,7 @@ func (n *numberer) guessRenames() map[string]string {
 			structs[n.m.Types.Title(t)] = slices.Sorted(slices.Values(lines))
 		}
 	}
+
 	for _, i := range n.m.Interfaces {
 		var lines []string
 		for _, method := range i.Methods {
@@ -172,6 +203,7 @@ func (n *numberer) guessRenames() map[string]string {
 		}
 		interfaces[i.Name] = slices.Sorted(slices.Values(lines))
 	}
+
 	find("struct ", structs)
 	find("interface ", interfaces)
 	return likelyRenames
@@ -190,10 +222,13 @@ func oldTitle(title, was string) string {
 	if was == "" {
 		return ""
 	}
+
 	base, args := title, ""
 	if at := strings.IndexByte(title, '['); at >= 0 {
-		base, args = title[:at], title[at:]
+		base = title[:at]
+		args = title[at:]
 	}
+
 	return base[:strings.LastIndexByte(base, '.')+1] + was + args
 }
 
@@ -204,6 +239,7 @@ func (n *numberer) changeAdvice(changed *lock.Changed, fix string) string {
 	if lock.RenameWords(changed.Locked, n.likelyRenames) != changed.Declared {
 		return fix
 	}
+
 	var steps []string
 	for _, old := range slices.Sorted(maps.Keys(n.likelyRenames)) {
 		name := n.likelyRenames[old]
@@ -211,14 +247,17 @@ func (n *numberer) changeAdvice(changed *lock.Changed, fix string) string {
 			steps = append(steps, renameAdvice(old, name))
 		}
 	}
+
 	return strings.Join(steps, ", ") + "; else " + fix
 }
 
 // renameAdvice says how a type keeps its numbers under another name, or in another package.
 func renameAdvice(old, name string) string {
 	was, _, _ := strings.Cut(old, "[")
-	if was = was[strings.LastIndexByte(was, '.')+1:]; oldTitle(name, was) != old {
+	was = was[strings.LastIndexByte(was, '.')+1:]
+	if oldTitle(name, was) != old {
 		return fmt.Sprintf("if %s has moved and is %s now, replace that name everywhere in %s", old, name, lock.Name)
 	}
+
 	return fmt.Sprintf("if %s is what was called %s, write //grain:was %s directly above it", name, old, was)
 }

@@ -189,6 +189,7 @@ func (a replyAnalysis) onlyReads(block ast.Expr) bool {
 		body = decl.Body
 		a = there
 	}
+
 	if body == nil {
 		return false
 	}
@@ -199,6 +200,7 @@ func (a replyAnalysis) onlyReads(block ast.Expr) bool {
 			return false
 		}
 	}
+
 	return true
 }
 

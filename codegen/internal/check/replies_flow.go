@@ -82,6 +82,7 @@ func (f *successFlow) leave(child, parent ast.Node) (returned bool) {
 		f.continues = f.continues || !f.mayEndLoop
 		f.mayEndLoop = false
 	}
+
 	return false
 }
 
@@ -169,8 +170,10 @@ func (f *successFlow) evaluate(condition ast.Expr) (holds, known bool) {
 		if leftKnown && left == deciding || rightKnown && right == deciding {
 			return deciding, true
 		}
+
 		return !deciding, leftKnown && rightKnown
 	}
+
 	return false, false
 }
 
@@ -191,6 +194,7 @@ func (f *successFlow) scanNode(root ast.Node) {
 		case *ast.AssignStmt:
 			f.differs = f.differs || n != f.assignment && f.replacesResult(n)
 		}
+
 		return true
 	})
 }
@@ -221,6 +225,7 @@ func rootOperand(e ast.Expr) ast.Expr {
 	case *ast.IndexExpr:
 		return rootOperand(e.X)
 	}
+
 	return e
 }
 
@@ -245,6 +250,7 @@ func (f *successFlow) mentions(e ast.Expr, variable types.Object) bool {
 			return true
 		}
 	}
+
 	return false
 }
 

@@ -56,12 +56,16 @@ func (sr sagaReader) callChain(call *ast.CallExpr) (first *ast.CallExpr, methods
 		if !ok || f == nil || f.Signature().Recv() == nil {
 			break
 		}
+
 		inner, ok := ast.Unparen(sel.X).(*ast.CallExpr)
 		if !ok {
 			break
 		}
-		methods, call = append(methods, call), inner
+
+		methods = append(methods, call)
+		call = inner
 	}
+
 	slices.Reverse(methods)
 	return call, methods
 }
@@ -82,21 +86,26 @@ func (sr sagaReader) saga(v *types.Var, call *ast.CallExpr) string {
 		sr.c.report(call.Pos(), "%s must be declared in one go, txn.Saga(\"name\", …), so that its name can be read", v.Name())
 		return ""
 	}
+
 	called := sr.c.declaredName(v, first)
 	if called == "" {
 		return ""
 	}
+
 	if !isStreamName(called) {
 		sr.c.report(first.Args[0].Pos(), "the name of %s is %q: give it one of up to 64 letters, digits, hyphens and underscores", v.Name(), called)
 	}
+
 	if args, ok := load.Is(v.Type(), txnPath, "SignalOf"); ok {
 		if value := sr.c.storedType(v.Pos(), "the value of "+v.Name(), args[0]); value != nil {
 			sr.c.m.Signals = append(sr.c.m.Signals, &Signal{Name: v.Name(), DeclaredName: called, Pos: v.Pos(), Value: value})
 		}
 		return "signal:" + called
 	}
+
 	args, _ := load.Is(v.Type(), txnPath, "SagaOf")
 	s := &Saga{Name: v.Name(), DeclaredName: called, Pos: v.Pos(), Data: sr.c.storedType(v.Pos(), "the data of "+v.Name(), args[0])}
+
 	// .Version(n) numbers the steps of the declaration itself. .Finishes(n, steps…) gives those of an earlier version, for
 	// its unfinished runs.
 	present := uint64(1)
@@ -109,10 +118,12 @@ func (sr sagaReader) saga(v *types.Var, call *ast.CallExpr) string {
 			sr.sagaVersion(s, sr.number(m.Args[0]), m)
 		}
 	}
+
 	sr.sagaVersion(s, present, first)
 	if s.Data != nil {
 		sr.c.m.Sagas = append(sr.c.m.Sagas, s)
 	}
+
 	return "saga:" + called
 }
 
@@ -122,6 +133,7 @@ func (sr sagaReader) number(e ast.Expr) uint64 {
 	if value == nil {
 		return 0
 	}
+
 	n, _ := constant.Uint64Val(constant.ToInt(value))
 	return n
 }
@@ -134,17 +146,21 @@ func (sr sagaReader) sagaVersion(s *Saga, number uint64, call *ast.CallExpr) {
 	extended, loopsOrChildren := false, false
 	for _, arg := range call.Args[1:] {
 		one := sr.step(arg)
-		steps, labels = append(steps, one), append(labels, sr.stepLabel(one))
+		steps = append(steps, one)
+		labels = append(labels, sr.stepLabel(one))
 		loop := one.options["BackTo"]
 		if loop != nil {
 			labels = append(labels, sr.loopLabel(loop))
 		}
+
 		extended = extended || one.extends
 		loopsOrChildren = loopsOrChildren || loop != nil || one.sort == "Children"
 	}
+
 	sr.warnOfIgnoredTimeouts(steps)
 	sr.warnOfTimeoutsOfChildren(steps)
 	sr.warnOfForeignRounds(s, steps)
+
 	if number > 0 && len(labels) > 0 && !slices.Contains(labels, "") {
 		s.Versions = append(s.Versions, SagaVersion{number, "(" + strings.Join(labels, ", ") + ")", call.Pos(), extended && !loopsOrChildren})
 	}
@@ -166,21 +182,26 @@ func (sr sagaReader) step(e ast.Expr) step {
 		seen[call] = true
 		name := sr.ofTxn(call)
 		if slices.Contains([]string{"Step", "Call", "Await", "Children"}, name) && len(call.Args) > 0 {
-			s.sort, s.first = name, call
+			s.sort = name
+			s.first = call
 			break
 		}
+
 		method, ok := ast.Unparen(call.Fun).(*ast.SelectorExpr)
 		if !ok || name == "" {
 			break
 		}
+
 		if s.options[name] == nil {
 			s.options[name] = call
 		}
+
 		e = ast.Unparen(method.X)
 		if _, variable := e.(*ast.Ident); variable {
 			s.extends = true
 		}
 	}
+
 	return s
 }
 
@@ -189,7 +210,9 @@ func (sr sagaReader) stepLabel(s step) string {
 	if s.sort == "" {
 		return ""
 	}
-	name, subject := "", s.first.Args[0]
+
+	name := ""
+	subject := s.first.Args[0]
 	if named := s.options["Named"]; named != nil {
 		name = sr.firstText(named)
 	} else if s.sort == "Children" {
@@ -199,11 +222,14 @@ func (sr sagaReader) stepLabel(s step) string {
 	} else if signal := sr.callOf(subject); signal != nil && sr.ofTxn(signal) == "Signal" {
 		name = sr.firstText(signal)
 	} else if _, literal := ast.Unparen(subject).(*ast.FuncLit); literal {
-		sr.c.report(subject.Pos(), "a function literal has no name by which runs could find their step: add .Named(\"name\") to the step, or declare the function")
+		sr.c.report(subject.Pos(),
+			"a function literal has no name by which runs could find their step: add .Named(\"name\") to the step, or declare the function")
 	}
+
 	if name == "" || !isStreamName(name) {
 		return ""
 	}
+
 	return strings.ToLower(s.sort) + " " + name
 }
 
@@ -231,5 +257,6 @@ func (sr sagaReader) firstText(call *ast.CallExpr) string {
 			return constant.StringVal(value)
 		}
 	}
+
 	return ""
 }

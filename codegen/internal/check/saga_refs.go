@@ -42,6 +42,7 @@ func (sr sagaReader) sagaName(p *load.Package, e ast.Expr, seen map[*types.Var]b
 			return constant.StringVal(name)
 		}
 	}
+
 	return ""
 }
 
@@ -70,8 +71,10 @@ func (sr sagaReader) sagaRef(call *ast.CallExpr) {
 	if !ok || i < 0 || isTypeParameter(localPart(args[0])) {
 		return
 	}
+
 	if s := sr.c.m.Sagas[i]; !types.Identical(args[0], s.Data.Go) {
-		sr.c.report(call.Pos(), "txn.Ref[%s] names the saga %s, whose data has the type %s: write txn.Ref[%[3]s](%[2]q)", sr.c.show(args[0]), s.DeclaredName, sr.c.show(s.Data.Go))
+		sr.c.report(call.Pos(), "txn.Ref[%s] names the saga %s, whose data has the type %s: write txn.Ref[%[3]s](%[2]q)",
+			sr.c.show(args[0]), s.DeclaredName, sr.c.show(s.Data.Go))
 	}
 }
 
@@ -82,7 +85,9 @@ func (sr sagaReader) sagaAssignment(to, value ast.Expr) {
 	if !ok || v.Parent() != sr.c.p.Types.Scope() || !load.IsSaga(v.Type()) || sr.c.inits[v] != nil {
 		return
 	}
+
 	if call, ok := ast.Unparen(value).(*ast.CallExpr); ok && !sr.isSagaRef(call) {
-		sr.c.report(to.Pos(), "%s gets its saga from a call after it is declared, so no silo would host that saga: initialize it where it is declared, and use txn.Ref in steps that need it", v.Name())
+		sr.c.report(to.Pos(), "%s gets its saga from a call after it is declared, so no silo would host that saga: "+
+			"initialize it where it is declared, and use txn.Ref in steps that need it", v.Name())
 	}
 }

@@ -13,13 +13,16 @@ func (sr sagaReader) warnOfIgnoredTimeouts(steps []step) {
 	if pivot < 0 {
 		return
 	}
+
 	for _, s := range steps[pivot+1:] {
 		timeout := s.options["Timeout"]
 		if s.sort != "Await" || timeout == nil || len(timeout.Args) == 0 || s.options["Else"] != nil || s.options["PauseOnFailure"] != nil {
 			continue
 		}
+
 		if noLimit := sr.c.p.Info.Types[timeout.Args[0]].Value != nil && sr.number(timeout.Args[0]) == 0; !noLimit {
-			sr.c.warn(timeout.Args[0].Pos(), "this Timeout is ignored, because a run cannot fail after its pivot, so the Await waits without limit: add .Else(…) to go on without the signal, or .PauseOnFailure() to pause the run")
+			sr.c.warn(timeout.Args[0].Pos(), "this Timeout is ignored, because a run cannot fail after its pivot, "+
+				"so the Await waits without limit: add .Else(…) to go on without the signal, or .PauseOnFailure() to pause the run")
 		}
 	}
 }

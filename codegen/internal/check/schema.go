@@ -29,42 +29,55 @@ func (m *Model) Schema(f *lock.File) *wire.Schema {
 	for _, i := range m.Impls {
 		d.grain(i)
 	}
+
 	for _, v := range m.Variables {
 		d.kind(v.DeclaredName, wire.IsVariable, v.Key, d.variable(v))
 	}
+
 	for _, s := range m.Streams {
 		d.kind(s.DeclaredName, wire.IsStream, s.Key, d.versions(wire.PartSchema{Is: wire.IsEvent}, s.Elem, s.History))
 	}
+
 	for _, n := range m.Nodes {
 		d.kind(n.DeclaredName, wire.IsView, nil, wire.PartSchema{Is: wire.IsValue, Types: []string{d.typ(n.Elem)}})
 		d.table.Kinds[len(d.table.Kinds)-1].Paged = n.Paged
 	}
+
 	for _, r := range m.Rules {
 		d.kind(r.DeclaredName, wire.IsProcess, nil)
 	}
+
 	for _, s := range m.Sagas {
 		parts := []wire.PartSchema{d.versions(wire.PartSchema{Is: wire.IsData}, s.Data, s.History)}
+
 		// Signals are declared apart from sagas, so each saga lists all of the package.
 		for _, signal := range m.Signals {
 			parts = append(parts, d.versions(wire.PartSchema{Is: wire.IsSignal, Name: signal.DeclaredName}, signal.Value, signal.History))
 		}
+
 		d.kind("saga:"+s.DeclaredName, wire.IsSaga, types.Typ[types.String], parts...)
 	}
+
 	for _, i := range m.Interfaces {
 		d.iface("interface ", i, wire.InterfaceSchema{Name: i.Kind, Is: wire.IsGrain, Ref: i.Name, Key: keyForm(i.Key), KeyFields: keyFields(i.Key)})
 	}
+
 	for _, o := range m.Observers {
 		d.iface("observer ", o, wire.InterfaceSchema{Name: o.Kind, Is: wire.IsObserver, Ref: o.Name + "Ref"})
 	}
+
 	for _, r := range m.Rooms {
 		d.room(r)
 	}
+
 	for _, f := range m.FileStores {
 		d.fileStore(f)
 	}
+
 	for _, e := range m.Errors {
 		d.table.Errors = append(d.table.Errors, wire.FieldSchema{Number: e.Number, Name: e.JSON, Type: d.typ(e.Type)})
 	}
+
 	return d.table
 }
 
@@ -76,14 +89,17 @@ func (m *Model) Imports() (all []*types.Package) {
 			all = append(all, p)
 		}
 	}
+
 	for _, i := range m.Impls {
 		add(i.Iface)
 	}
+
 	for t := range reach(m.sentTypes()) {
 		if t.Class == Ref || t.Observer() != nil {
 			add(t.Go)
 		}
 	}
+
 	slices.SortFunc(all, func(a, b *types.Package) int { return strings.Compare(a.Path(), b.Path()) })
 	return all
 }
@@ -143,6 +159,7 @@ func (d describer) iface(section string, i *Interface, s wire.InterfaceSchema) {
 	for _, m := range i.Methods {
 		method := wire.MethodSchema{Number: m.Number, Name: m.Name, Was: d.f.Peek(section + i.Name).Entry(m.Name).Was, Result: d.typ(m.Result)}
 		method.Traits = wire.Traits(m.Traits)
+
 		for at, p := range m.Params {
 			if p.Name == "" || p.Name == "_" {
 				p.Name = m.JSON[at]
@@ -150,8 +167,10 @@ func (d describer) iface(section string, i *Interface, s wire.InterfaceSchema) {
 			arg := wire.FieldSchema{Number: uint32(at + 1), Name: p.Name, Type: d.typ(p.Type), Constants: d.m.constants(p.Type)}
 			method.Args = append(method.Args, named(arg, m.JSON[at]))
 		}
+
 		s.Methods = append(s.Methods, method)
 	}
+
 	d.table.Interfaces = append(d.table.Interfaces, s)
 }
 
@@ -171,17 +190,22 @@ func (d describer) grain(i *Impl) {
 		case s.Durable:
 			p.Is = wire.IsState
 		}
+
 		parts = append(parts, d.versions(p, s.Stored(), s.History))
 	}
+
 	if i.Local != nil {
 		for _, m := range i.Local.Methods {
 			p := d.part(wire.IsMethod, "interface "+i.Local.Name, m.Name)
 			if m.isStored() {
-				p.Is, p.Types = wire.IsCall, []string{d.made("(", ", ", ")", wire.TypeSchema{Class: "arguments"}, m.types()...)}
+				p.Is = wire.IsCall
+				p.Types = []string{d.made("(", ", ", ")", wire.TypeSchema{Class: "arguments"}, m.types()...)}
 			}
+
 			parts = append(parts, p)
 		}
 	}
+
 	d.kind(i.ClusterKind, wire.IsGrain, i.Key, parts...)
 }
 
@@ -206,10 +230,13 @@ func (d describer) variable(v *Variable) wire.PartSchema {
 
 // versions gives a part the types of all its versions, the oldest first. A version that was dropped has "".
 func (d describer) versions(p wire.PartSchema, t *Type, h History) wire.PartSchema {
-	p.Types, p.Back = make([]string, h.Oldest-1), h.Back()
+	p.Types = make([]string, h.Oldest-1)
+	p.Back = h.Back()
+
 	for _, step := range h.Steps {
 		p.Types = append(p.Types, d.typ(step.From))
 	}
+
 	p.Types = append(p.Types, d.typ(t))
 	p.Constants = d.m.constants(t)
 	return p
@@ -223,20 +250,24 @@ func (d describer) typ(t *Type) string {
 	if !t.isNamedInLock() {
 		return d.unfolded(t)
 	}
+
 	name := d.m.Types.Title(t)
 	if _, known := d.table.Types[name]; known {
 		return name
 	}
+
 	s := wire.TypeSchema{Class: "struct"}
 	d.table.Types[name] = s // it may contain itself
 	if t.Class != Struct {
 		s = d.table.Types[d.unfolded(t)]
 	}
+
 	for _, f := range t.Fields {
 		field := d.field("struct "+name, f.Name, d.typ(f.Type))
 		field.Constants = d.m.constants(f.Type)
 		s.Fields = append(s.Fields, named(field, f.JSON))
 	}
+
 	d.table.Types[name] = s
 	return name
 }
@@ -271,6 +302,7 @@ func (d describer) unfolded(t *Type) string {
 	case Pair:
 		return d.made("pair[", ",", "]", wire.TypeSchema{Class: "pair"}, t.Key, t.Elem)
 	}
+
 	return d.m.Types.Shape(t)
 }
 
@@ -280,6 +312,7 @@ func (d describer) made(before, between, after string, s wire.TypeSchema, of ...
 	for _, t := range of {
 		s.Of = append(s.Of, d.typ(t))
 	}
+
 	name := before + strings.Join(s.Of, between) + after
 	d.table.Types[name] = s
 	return name
@@ -287,16 +320,20 @@ func (d describer) made(before, between, after string, s wire.TypeSchema, of ...
 
 // lattice is typ for a lattice. The names of the framework's lattices begin with "crdt.", so that no struct has them.
 func (d describer) lattice(l *Lattice) string {
-	name, s := "crdt."+l.name, wire.TypeSchema{Class: l.name}
+	name := "crdt." + l.name
+	s := wire.TypeSchema{Class: l.name}
 	switch {
 	case l.Struct != nil:
-		name, s.Class = "*"+l.name, "lattice"
+		name = "*" + l.name
+		s.Class = "lattice"
 		for _, f := range l.Struct.Fields {
 			s.Fields = append(s.Fields, named(d.field("lattice "+l.name, f.Name, d.lattice(f.Lattice)), f.JSON))
 		}
 	case l.isOwn():
-		name, s.Class = "*"+l.name, "own"
+		name = "*" + l.name
+		s.Class = "own"
 	}
+
 	for _, a := range l.Args {
 		switch a := a.(type) {
 		case *Type:
@@ -305,9 +342,11 @@ func (d describer) lattice(l *Lattice) string {
 			s.Of = append(s.Of, d.lattice(a))
 		}
 	}
+
 	if len(s.Of) > 0 {
 		name += "[" + strings.Join(s.Of, ",") + "]"
 	}
+
 	d.table.Types[name] = s
 	return name
 }

@@ -18,6 +18,7 @@ func (ts *Types) Shape(t *Type) string {
 			return ts.Title(t)
 		}
 	}
+
 	return ts.unfolded(t)
 }
 
@@ -65,6 +66,7 @@ func (ts *Types) unfolded(t *Type) string {
 	case Pair:
 		return "pair[" + ts.Shape(t.Key) + "," + ts.Shape(t.Elem) + "]"
 	}
+
 	return ts.Title(t)
 }
 
@@ -79,6 +81,7 @@ func bitsOf(all ...*Type) (bits []int) {
 			bits = append(bits, bitsOf(t.Key, t.Elem)...)
 		}
 	}
+
 	return bits
 }
 
@@ -96,11 +99,13 @@ func (ts *Types) Title(t *Type) string {
 	if _, ok := t.Go.(*types.Named); !ok {
 		return "struct{}"
 	}
+
 	s := types.TypeString(t.Go, func(p *types.Package) string {
 		if p == ts.pkg {
 			return ""
 		}
 		return p.Path()
 	})
+
 	return strings.ReplaceAll(s, " ", "")
 }

@@ -20,6 +20,7 @@ func (n *numberer) methods(i *Interface) (all []numbered) {
 			method: n.m.Prefix + "." + i.Name + "." + m.Name,
 		})
 	}
+
 	return all
 }
 
@@ -34,13 +35,17 @@ func (n *numberer) changeSignature(what string, one numbered, locked *lock.Entry
 		}
 		change = fmt.Sprintf("had an integer of %d bits, which now has %d", was, now)
 	}
+
 	if slices.Contains(n.m.Accepted, one.method) {
 		locked.Retired = true
 		return true
 	}
+
 	fix := n.changeAdvice(&lock.Changed{Locked: locked.Shape, Declared: one.shape}, one.fix)
 	n.problems = append(n.problems, load.Problem{Pos: n.m.position(one.pos), Breaks: load.BreaksBuilds, Accept: one.method, Text: fmt.Sprintf(
-		"%s%s %s, which breaks its callers of other builds. Those in Go would get ErrNoSuchMethod, and those in JSON an error if their arguments no longer fit: %s, or accept that with go tool grainc -accept %s ./...",
+		"%s%s %s, which breaks its callers of other builds. Those in Go would get ErrNoSuchMethod, "+
+			"and those in JSON an error if their arguments no longer fit: %s, or accept that with go tool grainc -accept %s ./...",
 		what, one.name, change, fix, one.method)})
+
 	return false
 }

@@ -44,6 +44,7 @@ func (s *sourceCollector) call(f *types.Func) {
 	if f.Pkg() == nil || s.seen[f] || s.c.program.Source[f.Pkg().Path()] == nil {
 		return
 	}
+
 	s.seen[f] = true
 	s.pending = append(s.pending, f)
 }
@@ -58,16 +59,19 @@ func (s *sourceCollector) rest() []string {
 		if decl == nil || decl.Body == nil {
 			continue // a method of an interface, or not written in Go
 		}
+
 		s.within = f.Name()
 		at := s.at
 		if !at.IsValid() {
 			at = decl.Pos()
 		}
+
 		s.captures(p, decl, at)
 		bare := *decl
 		bare.Doc = nil
 		s.texts = append(s.texts, f.FullName()+" "+s.print(&bare))
 	}
+
 	slices.Sort(s.texts)
 	return slices.Compact(s.texts)
 }
@@ -76,6 +80,7 @@ func declarationOf(p *load.Package, f *types.Func) *ast.FuncDecl {
 	if p.Info == nil {
 		return nil
 	}
+
 	for _, file := range p.Files {
 		for _, d := range file.Decls {
 			if d, ok := d.(*ast.FuncDecl); ok && p.Info.Defs[d.Name] == f {
@@ -83,15 +88,18 @@ func declarationOf(p *load.Package, f *types.Func) *ast.FuncDecl {
 			}
 		}
 	}
+
 	return nil
 }
 
 func (s *sourceCollector) print(n ast.Node) string {
 	var b strings.Builder
+
 	// An empty file set takes the line breaks of the source away.
 	if err := (&printer.Config{Mode: printer.RawFormat}).Fprint(&b, token.NewFileSet(), n); err != nil {
 		return fmt.Sprint(err)
 	}
+
 	return strings.Join(strings.Fields(b.String()), " ")
 }
 
@@ -102,15 +110,19 @@ func (c *checker) code(name string) uint64 {
 	if at := slices.IndexFunc(c.m.Nodes, func(n *Node) bool { return n.Name == name && n.Index != nil }); at >= 0 {
 		x := c.m.Nodes[at].Index
 		n.put("index %d %t %d", x.IndexedState.Number, x.IndexedState.Durable, x.Migrations())
+
 		for _, step := range x.IndexedState.History.Steps {
 			n.object(step.Func)
 		}
+
 		n.typ(c.m.Nodes[at].Elem.Go)
 		for _, column := range x.Columns {
 			n.put("%d %t", numberOf(x.IndexedState.Type, column.Field), column.Time)
 		}
+
 		return hash64([]byte(n.finish()))
 	}
+
 	v := c.p.Types.Scope().Lookup(name).(*types.Var)
 	n.typ(v.Type())
 	if at := slices.IndexFunc(c.m.Variables, func(v *Variable) bool { return v.Name == name }); at >= 0 {
@@ -119,6 +131,7 @@ func (c *checker) code(name string) uint64 {
 			n.object(step.Back)
 		}
 	}
+
 	// Of an operator's arguments, only the functions are written.
 	if call, ok := ast.Unparen(c.inits[v]).(*ast.CallExpr); ok && isNode(v.Type()) {
 		for _, arg := range call.Args {
@@ -127,6 +140,7 @@ func (c *checker) code(name string) uint64 {
 			}
 		}
 	}
+
 	return hash64([]byte(n.finish()))
 }
 
@@ -143,9 +157,11 @@ func (c *checker) fingerprints() {
 		for _, f := range n.functions {
 			fmt.Fprintf(h, "%q\n", f)
 		}
+
 		if n.Elem != nil {
 			fmt.Fprintf(h, "%s\n", c.m.Types.deepShape(n.Elem, map[*Type]bool{}))
 		}
+
 		n.Fingerprint = binary.BigEndian.Uint64(h.Sum(nil))
 	}
 }
@@ -156,16 +172,20 @@ func (ts *Types) deepShape(t *Type, seen map[*Type]bool) string {
 	if seen[t] {
 		return text
 	}
+
 	seen[t] = true
 	var b strings.Builder
 	b.WriteString(text)
+
 	for _, f := range t.Fields {
 		fmt.Fprintf(&b, ";%s %s", f.Name, ts.deepShape(f.Type, seen))
 	}
+
 	for _, part := range []*Type{t.Key, t.Elem} {
 		if part != nil {
 			fmt.Fprintf(&b, ";%s", ts.deepShape(part, seen))
 		}
 	}
+
 	return b.String()
 }

@@ -46,12 +46,14 @@ func (c *checker) streamDeclaration(v *types.Var, call *ast.CallExpr) string {
 	if of == nil {
 		return ""
 	}
+
 	elem := c.storedType(v.Pos(), "an event of "+v.Name(), of)
 	if elem != nil && elem.Class.Marshaled() { // The schema would describe it like a string, which is stored without a message.
 		c.report(v.Pos(), "an event of %s (%s) encodes itself: make it a field of a struct", v.Name(), c.show(of))
 	} else if elem != nil {
 		c.m.Streams = append(c.m.Streams, &Stream{Name: v.Name(), DeclaredName: called, Pos: v.Pos(), Elem: elem, Key: key})
 	}
+
 	return called
 }
 
@@ -59,7 +61,8 @@ func (c *checker) streamDeclaration(v *types.Var, call *ast.CallExpr) string {
 // E. E is nil if the declaration cannot be read. noun and example are for reports.
 func (c *checker) keyedDeclaration(v *types.Var, call *ast.CallExpr, pkg, noun, example string) (called string, key, of types.Type) {
 	args := types.Unalias(v.Type()).(*types.Named).TypeArgs()
-	if of = args.At(args.Len() - 1); args.Len() > 1 {
+	of = args.At(args.Len() - 1)
+	if args.Len() > 1 {
 		key = args.At(0)
 		c.keyType(v.Pos(), "the key of "+v.Name(), key)
 		if len(call.Args) == 1 {
@@ -68,12 +71,17 @@ func (c *checker) keyedDeclaration(v *types.Var, call *ast.CallExpr, pkg, noun, 
 				c.report(call.Args[0].Pos(), "%s must be declared in one go, %s.By[K](%[2]s.Of[E](\"name\")), so that its name can be read", v.Name(), pkg)
 				return "", nil, nil
 			}
+
 			call = inner
 		}
 	}
-	if called = c.declaredName(v, call); called != "" && !isStreamName(called) {
-		c.report(call.Args[0].Pos(), "the name of %s is %q: the name of a %s has up to 64 letters, digits, hyphens and underscores: %s.Of[%s](%q)", v.Name(), called, noun, pkg, c.show(of), example)
+
+	called = c.declaredName(v, call)
+	if called != "" && !isStreamName(called) {
+		c.report(call.Args[0].Pos(), "the name of %s is %q: the name of a %s has up to 64 letters, digits, hyphens and underscores: %s.Of[%s](%q)",
+			v.Name(), called, noun, pkg, c.show(of), example)
 	}
+
 	return called, key, of
 }
 
@@ -90,30 +98,40 @@ func (c *checker) receivers(m *Impl, named *types.Named) {
 		if one == nil {
 			continue
 		}
+
 		// true: a subscribed method may have a timeout and a number of tries.
 		limits := c.limits(f.Pos(), true)
 		v := c.streamNamed(f, one.arg)
 		if v == nil {
-			c.report(one.pos, "//grain:subscribe %s: there is no stream of that name: write the variable that declares one, stream.By[K](stream.Of[E](\"name\"))", one.arg)
+			c.report(one.pos,
+				"//grain:subscribe %s: there is no stream of that name: write the variable that declares one, stream.By[K](stream.Of[E](\"name\"))", one.arg)
 			continue
 		}
+
 		args, single := load.Is(v.Type(), streamPath, "Stream")
+
 		// A stream without keys counts as having string keys. For such a stream, any grain whose key is made of a string
 		// fits.
 		key := types.Type(types.Typ[types.String])
 		if !single {
 			args, _ = load.Is(v.Type(), streamPath, "Family")
-			key, args = args[0], args[1:]
+			key = args[0]
+			args = args[1:]
 		}
+
 		if !types.Identical(key, m.Key) && !(single && types.Identical(m.Key.Underlying(), key)) {
-			c.report(one.pos, "//grain:subscribe %s: its events have keys of type %s, and %s has keys of type %s, so none would find its grain: let the stream have the same, or call stream.Subscribe", one.arg, c.show(key), m.Name, c.show(m.Key))
+			c.report(one.pos, "//grain:subscribe %s: its events have keys of type %s, and %s has keys of type %s, "+
+				"so none would find its grain: let the stream have the same, or call stream.Subscribe", one.arg, c.show(key), m.Name, c.show(m.Key))
 			continue
 		}
+
 		if !c.receives(f.Signature(), args[0]) {
-			c.report(f.Pos(), "method %s of %s cannot receive the events of %s: it should be func (*%s) %s(ctx context.Context, e %s, at stream.Position) error",
+			c.report(f.Pos(),
+				"method %s of %s cannot receive the events of %s: it should be func (*%s) %s(ctx context.Context, e %s, at stream.Position) error",
 				f.Name(), m.Name, one.arg, m.Name, f.Name(), c.show(args[0]))
 			continue
 		}
+
 		m.Receives = append(m.Receives, &Receiver{
 			Method: f.Name(), Was: c.directives.was(f.Pos()), Pos: f.Pos(), Stream: v, DeclaredName: c.streamCalled(v), Keyed: !single, Limits: limits,
 		})
@@ -127,10 +145,12 @@ func (c *checker) streamCalled(v *types.Var) string {
 	if p == nil || p.Info == nil {
 		return v.Pkg().Path() + "." + v.Name()
 	}
+
 	for _, init := range p.Info.InitOrder {
 		if !slices.Contains(init.Lhs, v) {
 			continue
 		}
+
 		for n := range ast.Preorder(init.Rhs) {
 			e, _ := n.(ast.Expr)
 			if value := p.Info.Types[e].Value; value != nil && value.Kind() == constant.String {
@@ -141,6 +161,7 @@ func (c *checker) streamCalled(v *types.Var) string {
 			}
 		}
 	}
+
 	return v.Name()
 }
 
@@ -167,11 +188,15 @@ func (c *checker) streamNamed(above *types.Func, name string) *types.Var {
 		if !ok {
 			return nil
 		}
-		scope, name = imported.Imported().Scope(), rest
+
+		scope = imported.Imported().Scope()
+		name = rest
 	}
+
 	v, ok := scope.Lookup(name).(*types.Var)
 	if !ok || !load.IsStream(v.Type()) {
 		return nil
 	}
+
 	return v
 }

@@ -49,6 +49,7 @@ func (r *encodingError) in(step string) *encodingError {
 	if r.path == "" {
 		return &encodingError{step, r.text}
 	}
+
 	return &encodingError{step + "." + strings.TrimPrefix(r.path, "."), r.text}
 }
 
@@ -62,13 +63,16 @@ func (ts *Types) Of(t types.Type) (*Type, *encodingError) {
 	if k, ok := ts.known.At(t).(*Type); ok {
 		return k, nil
 	}
+
 	k := &Type{Go: t, Pos: token.NoPos}
+
 	// Known before it is filled, so that a recursive type finds itself.
 	ts.known.Set(t, k)
 	if r := ts.fill(k); r != nil {
 		ts.known.Delete(t)
 		return nil, r
 	}
+
 	k.Name = ts.name(t)
 	ts.All = append(ts.All, k)
 	return k, nil
@@ -86,19 +90,24 @@ func (ts *Types) fill(k *Type) *encodingError {
 		} else if r, done := ts.fillNamed(k, n); done {
 			return r
 		}
+
 		return ts.fillDeclared(k, n)
 	}
+
 	return ts.fillUnderlying(k)
 }
 
 // fillNamed handles the named types that are special or refused. Its second result is false if the underlying type decides.
 func (ts *Types) fillNamed(k *Type, n *types.Named) (*encodingError, bool) {
-	pkg, name := n.Obj().Pkg(), n.Obj().Name()
+	pkg := n.Obj().Pkg()
+	name := n.Obj().Name()
 	shown := ts.show(n)
+
 	if pkg.Path() == "time" && name == "Time" {
 		k.Class = Time
 		return nil, true
 	}
+
 	if isUnknown(n) {
 		return refuse("a grains.Unknown keeps what is unknown of the struct that it is a field of: embed it in a struct"), true
 	}
@@ -108,6 +117,7 @@ func (ts *Types) fillNamed(k *Type, n *types.Named) (*encodingError, bool) {
 	if isProto(types.NewPointer(n)) {
 		return refuse("%s is a protobuf message, which must not be copied: use *%s", shown, shown), true
 	}
+
 	return nil, false
 }
 
@@ -118,10 +128,13 @@ func (ts *Types) fillUnderlying(k *Type) *encodingError {
 		return fillBasic(k, u, shown)
 	case *types.Slice:
 		if types.Identical(types.Unalias(u.Elem()), types.Typ[types.Byte]) {
-			k.Class, k.Mutable = Bytes, true
+			k.Class = Bytes
+			k.Mutable = true
 			return nil
 		}
-		k.Class, k.Mutable = Slice, true
+
+		k.Class = Slice
+		k.Mutable = true
 		return ts.elem(k, u.Elem())
 	case *types.Array:
 		k.Len = u.Len()
@@ -129,24 +142,30 @@ func (ts *Types) fillUnderlying(k *Type) *encodingError {
 			k.Class = ByteArray
 			return nil
 		}
+
 		k.Class = Array
 		r := ts.elem(k, u.Elem())
 		if r == nil {
 			k.Mutable = k.Elem.Mutable
 		}
+
 		return r
 	case *types.Map:
-		k.Class, k.Mutable = Map, true
+		k.Class = Map
+		k.Mutable = true
 		if what, fix := notAnElement(u.Key(), nil); what != "" {
 			return refuse("the key of %s %s: %s", shown, what, fix)
 		}
+
 		var r *encodingError
-		if k.Key, r = ts.Of(u.Key()); r != nil {
+		k.Key, r = ts.Of(u.Key())
+		if r != nil {
 			return r.in("[key]")
 		}
 		if own := k.Key.marshaledPart(); own != nil {
 			return refuse("the key of %s contains a %s, %s", shown, ts.show(own.Go), notComparedByEncoding)
 		}
+
 		return ts.elem(k, u.Elem())
 	case *types.Pointer:
 		k.Mutable = true
@@ -154,6 +173,7 @@ func (ts *Types) fillUnderlying(k *Type) *encodingError {
 			k.Class = Proto
 			return nil
 		}
+
 		k.Class = Pointer
 		return ts.elem(k, u.Elem())
 	case *types.Struct:
@@ -169,8 +189,10 @@ func (ts *Types) fillUnderlying(k *Type) *encodingError {
 		if _, ok := load.KeyOf(k.Go); ok {
 			return ts.fillReference(k)
 		}
-		return refuse("an interface (%s) has no encoding, since what is in it is not known: use a struct with a field for each case, or a protobuf message", shown)
+		return refuse("an interface (%s) has no encoding, since what is in it is not known: use a struct with a field for each case, or a protobuf message",
+			shown)
 	}
+
 	return refuse("%s cannot be encoded", shown)
 }
 
@@ -203,6 +225,7 @@ func fillBasic(k *Type, u *types.Basic, shown string) *encodingError {
 	default:
 		return refuse("%s cannot be encoded", shown)
 	}
+
 	return nil
 }
 
@@ -220,14 +243,17 @@ func (ts *Types) fillStruct(k *Type, u *types.Struct, shown string) *encodingErr
 	if name, ok := mustNotCopy(k.Go); ok {
 		return refuse("%s holds a %s, which must not be copied: leave it out of what is sent or stored", shown, name)
 	}
+
 	if n, ok := k.Go.(*types.Named); ok {
 		k.Was = ts.was(n.Obj().Pos())
 	}
+
 	for n := range u.NumFields() {
 		f := u.Field(n)
 		if f.Name() == "_" {
 			continue
 		}
+
 		if isUnknown(f.Type()) && (f.Exported() || f.Pkg() == ts.pkg) {
 			if k.Unknown != "" {
 				return refuse("%s has two fields for what is unknown, %s and %s: one keeps all", shown, k.Unknown, f.Name())
@@ -235,15 +261,21 @@ func (ts *Types) fillStruct(k *Type, u *types.Struct, shown string) *encodingErr
 			k.Unknown = f.Name()
 			continue
 		}
+
 		if !f.Exported() {
-			return refuse("field %s of %s is not exported, so it would be lost: export it, or keep it out of what is sent or stored (a type with an encoding of its own needs MarshalText and UnmarshalText, or MarshalBinary and UnmarshalBinary)", f.Name(), shown)
+			return refuse("field %s of %s is not exported, so it would be lost: export it, "+
+				"or keep it out of what is sent or stored (a type with an encoding of its own needs MarshalText and UnmarshalText, "+
+				"or MarshalBinary and UnmarshalBinary)", f.Name(), shown)
 		}
+
 		t, r := ts.Of(f.Type())
 		if r != nil {
 			return r.in(f.Name())
 		}
+
 		k.Fields = append(k.Fields, &Field{Name: f.Name(), Was: ts.was(f.Pos()), Pos: f.Pos(), Type: t, JSON: jsonTag(u.Tag(n))})
 	}
+
 	return nil
 }
 
@@ -262,6 +294,7 @@ func mustNotCopy(t types.Type) (string, bool) {
 	if p := n.Obj().Pkg().Path(); p == "sync" || p == "sync/atomic" {
 		return n.Obj().Pkg().Name() + "." + n.Obj().Name(), true
 	}
+
 	return "", false
 }
 
@@ -271,15 +304,18 @@ func isProto(t types.Type) bool {
 	if !ok {
 		return false
 	}
+
 	n, ok := types.Unalias(p.Elem()).(*types.Named)
 	if !ok {
 		return false
 	}
+
 	o, _, _ := types.LookupFieldOrMethod(t, false, n.Obj().Pkg(), "ProtoReflect")
 	f, ok := o.(*types.Func)
 	if !ok || f.Signature().Results().Len() != 1 {
 		return false
 	}
+
 	_, ok = load.Is(f.Signature().Results().At(0).Type(), "google.golang.org/protobuf/reflect/protoreflect", "Message")
 	return ok
 }
@@ -290,23 +326,28 @@ func (ts *Types) Element(t types.Type) (*Type, *encodingError) {
 	args, isEntry := load.Is(t, flowPath, "Entry")
 	class := Entry
 	if !isEntry {
-		if args, isEntry = load.Is(t, flowPath, "Pair"); !isEntry {
+		args, isEntry = load.Is(t, flowPath, "Pair")
+		if !isEntry {
 			return ts.Of(t)
 		}
 		class = Pair
 	}
+
 	id := types.TypeString(t, nil)
 	if k := ts.entries[id]; k != nil {
 		return k, nil
 	}
+
 	key, r := ts.Element(args[0])
 	if r != nil {
 		return nil, r
 	}
+
 	elem, r := ts.Element(args[1])
 	if r != nil {
 		return nil, r
 	}
+
 	k := &Type{Go: t, Class: class, Key: key, Elem: elem, Name: "Element" + ts.name(t)}
 	ts.entries[id] = k
 	return k, nil
@@ -318,10 +359,12 @@ func notAnElement(t types.Type, seen []types.Type) (what, fix string) {
 	if slices.ContainsFunc(seen, func(s types.Type) bool { return types.Identical(s, t) }) {
 		return "", ""
 	}
+
 	seen = append(seen, t)
 	if _, ok := load.Is(t, "time", "Time"); ok {
 		return "contains a time.Time, whose == compares location and clock reading", "keep t.Unix(), or t.UnixMicro(), which hold for the zero time too"
 	}
+
 	switch u := t.Underlying().(type) {
 	case *types.Basic:
 		switch {
@@ -354,6 +397,7 @@ func notAnElement(t types.Type, seen []types.Type) (what, fix string) {
 	case *types.Slice, *types.Map, *types.Signature:
 		return "contains a " + u.String() + ", which cannot be compared", "use a string, an array or a struct of such"
 	}
+
 	return "", ""
 }
 
@@ -362,6 +406,7 @@ func (ts *Types) finish() {
 	for _, t := range ts.All {
 		t.Recursive = reaches(t, t, map[*Type]bool{})
 	}
+
 	// A struct or an array is mutable if a part is. Types may contain each other, so this repeats until nothing changes.
 	for changed := true; changed; {
 		changed = false
@@ -369,15 +414,19 @@ func (ts *Types) finish() {
 			if t.Mutable {
 				continue
 			}
+
 			mutable := t.Class == Array && t.Elem.Mutable
 			for _, f := range t.Fields {
 				mutable = mutable || f.Type.Mutable
 			}
+
 			if mutable {
-				t.Mutable, changed = true, true
+				t.Mutable = true
+				changed = true
 			}
 		}
 	}
+
 	for _, t := range ts.entries {
 		t.Mutable = t.Key.Mutable || t.Elem.Mutable
 	}
@@ -388,6 +437,7 @@ func reaches(from, to *Type, seen map[*Type]bool) bool {
 		if next == to {
 			return true
 		}
+
 		if !seen[next] {
 			seen[next] = true
 			if reaches(next, to, seen) {
@@ -395,6 +445,7 @@ func reaches(from, to *Type, seen map[*Type]bool) bool {
 			}
 		}
 	}
+
 	return false
 }
 
@@ -407,9 +458,11 @@ func parts(t *Type) []*Type {
 	if t.Elem != nil {
 		all = append(all, t.Elem)
 	}
+
 	for _, f := range t.Fields {
 		all = append(all, f.Type)
 	}
+
 	return all
 }
 
@@ -438,6 +491,7 @@ func (ts *Types) free(base, id string) string {
 	for i := 2; ts.names[name] != "" && ts.names[name] != id; i++ {
 		name = fmt.Sprintf("%s_%d", base, i)
 	}
+
 	ts.names[name] = id
 	return name
 }
@@ -448,12 +502,14 @@ func (ts *Types) MethodName(all []*Interface, i *Interface, m *Method) string {
 	for _, other := range all {
 		ts.free(load.Upper(other.Name)+"Ref", "stub "+other.Name)
 	}
+
 	id, base := "method "+i.Name+"."+m.Name, load.Upper(i.Name)+load.Upper(m.Name)
 	free := func(name string) bool { return ts.names[name] == "" || ts.names[name] == id }
 	name := base
 	for n := 2; !free("Args"+name) || !free("Method"+name); n++ {
 		name = fmt.Sprintf("%s_%d", base, n)
 	}
+
 	ts.names["Args"+name], ts.names["Method"+name] = id, id
 	return name
 }
@@ -471,13 +527,16 @@ func (ts *Types) mangle(t types.Type) string {
 		if p := t.Obj().Pkg(); p != nil && p != ts.pkg {
 			name = load.Upper(p.Name()) + name
 		}
+
 		var args []string
 		for a := range t.TypeArgs().Types() {
 			args = append(args, ts.mangle(a))
 		}
+
 		if len(args) > 0 {
 			name += "Of" + strings.Join(args, "And")
 		}
+
 		return name
 	case *types.Slice:
 		if types.Identical(types.Unalias(t.Elem()), types.Typ[types.Byte]) {
@@ -493,5 +552,6 @@ func (ts *Types) mangle(t types.Type) string {
 	case *types.Struct:
 		return "Empty"
 	}
+
 	return "Other"
 }

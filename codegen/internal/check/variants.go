@@ -37,10 +37,16 @@ func (m *Model) Variants() ([]Variant, []load.Problem) {
 		}
 		return false
 	})
+
 	if len(all) > maxConstraints {
-		return nil, []load.Problem{{Pos: m.position(token.NoPos), Text: "what grainc generates code for is declared under more than four different build constraints: use fewer, or several packages"}}
+		return nil, []load.Problem{{
+			Pos:  m.position(token.NoPos),
+			Text: "what grainc generates code for is declared under more than four different build constraints: use fewer, or several packages",
+		}}
 	}
+
 	var variants []Variant
+
 	// Bit n of failing says that all[n] does not hold.
 	for failing := range 1 << len(all) {
 		v := Variant{Model: m.without(func(c constraint.Expr) bool { return failing>>at(c)&1 == 1 })}
@@ -50,10 +56,12 @@ func (m *Model) Variants() ([]Variant, []load.Problem) {
 			}
 			v.Constraint = load.And(v.Constraint, c)
 		}
+
 		if !v.Empty() {
 			variants = append(variants, v)
 		}
 	}
+
 	return variants, nil
 }
 
@@ -66,8 +74,10 @@ func (m *Model) without(fails func(constraint.Expr) bool) *Model {
 				lacking = true
 			}
 		}
+
 		return lacking
 	}
+
 	v := *m
 	v.Interfaces = drop(m.Interfaces, func(i *Interface) bool { return lacks(i.Pos) })
 	v.Observers = drop(m.Observers, func(i *Interface) bool { return lacks(i.Pos) })
@@ -82,12 +92,14 @@ func (m *Model) without(fails func(constraint.Expr) bool) *Model {
 	v.Sagas = drop(m.Sagas, func(s *Saga) bool { return lacks(s.History.names(s.Pos)...) })
 	v.Signals = drop(m.Signals, func(s *Signal) bool { return lacks(s.History.names(s.Pos)...) })
 	v.Lattices = drop(m.Lattices, func(l *LatticeStruct) bool { return lacks(l.Type.Pos()) })
+
 	var constructors []*types.Func
 	for _, i := range v.Impls {
 		if i.Constructor != nil {
 			constructors = append(constructors, i.Constructor)
 		}
 	}
+
 	uses := drop(m.Package.StepDependencies(), func(u load.DependencyUse) bool { return u.Constraint != nil && fails(u.Constraint) })
 	v.Deps = load.Dependencies(constructors, uses)
 	return &v
@@ -101,7 +113,8 @@ func (n *numberer) warnOfMissingMigration(v *Variable) {
 	for _, step := range v.History.Steps {
 		for _, f := range []*types.Func{step.Func, step.Back} {
 			if f != nil && !load.Implies(constraints[v.Pos], constraints[f.Pos()]) {
-				n.warn(v.Pos, "%s is declared in builds that lack its migration %s (//go:build %s), so they would not compile: every silo and device must convert its values, so move %[2]s and its types into the file of %[1]s", v.Name, f.Name(), constraints[f.Pos()])
+				n.warn(v.Pos, "%s is declared in builds that lack its migration %s (//go:build %s), so they would not compile: "+
+					"every silo and device must convert its values, so move %[2]s and its types into the file of %[1]s", v.Name, f.Name(), constraints[f.Pos()])
 				return
 			}
 		}
@@ -116,17 +129,21 @@ func (i *Impl) names() []token.Pos {
 	if i.Constructor != nil {
 		at = append(at, i.Constructor.Pos())
 	}
+
 	for m := range i.Iface.Underlying().(*types.Interface).Methods() {
 		if f, _, _ := types.LookupFieldOrMethod(types.NewPointer(i.Type), false, m.Pkg(), m.Name()); f != nil {
 			at = append(at, f.Pos())
 		}
 	}
+
 	for _, r := range i.Receives {
 		at = append(at, r.Pos, r.Stream.Pos())
 	}
+
 	for _, s := range i.States {
 		at = s.History.names(at...)
 	}
+
 	return at
 }
 
@@ -136,9 +153,11 @@ func (n *Node) names() (at []token.Pos) {
 	if n.Index == nil {
 		return []token.Pos{n.Pos}
 	}
+
 	for t := range reach([]*Type{n.Index.IndexedState.Type, n.Elem}) {
 		at = append(at, t.Pos)
 	}
+
 	slices.Sort(at)
 	return n.Index.IndexedState.History.names(at...)
 }
@@ -146,9 +165,11 @@ func (n *Node) names() (at []token.Pos) {
 // names appends the positions of the migration functions to at.
 func (h History) names(at ...token.Pos) []token.Pos {
 	for _, step := range h.Steps {
-		if at = append(at, step.Func.Pos()); step.Back != nil {
+		at = append(at, step.Func.Pos())
+		if step.Back != nil {
 			at = append(at, step.Back.Pos())
 		}
 	}
+
 	return at
 }

@@ -30,7 +30,8 @@ func (c *checker) workers(pos token.Pos) int {
 	}
 	n, err := strconv.Atoi(one.arg)
 	if err != nil || n < 1 || n > maxWorkers {
-		c.report(one.pos, "//grain:worker %s: it says how many activations of a key may run at a time on a silo, from 1 to %d: //grain:worker 8", one.arg, maxWorkers)
+		c.report(one.pos, "//grain:worker %s: it says how many activations of a key may run at a time on a silo, from 1 to %d: //grain:worker 8",
+			one.arg, maxWorkers)
 		return 1 // still a worker, so that its other faults are reported too
 	}
 	return n
@@ -41,20 +42,25 @@ func (c *checker) stateless(t *types.TypeName, m *Impl, of *types.Named) {
 	if m.Workers == 0 {
 		return
 	}
+
 	const fix = "remove //grain:worker, or move it to a grain that the worker calls"
 	for _, s := range m.States {
-		c.report(s.Pos, "field %s of %s is saved, and %s is a //grain:worker: its activations run at the same time, on all silos, and would overwrite each other's: %s", s.Name, m.Name, m.Name, fix)
+		c.report(s.Pos, "field %s of %s is saved, and %s is a //grain:worker: its activations run at the same time, on all silos, "+
+			"and would overwrite each other's: %s", s.Name, m.Name, m.Name, fix)
 	}
+
 	for _, f := range c.methods(of) {
 		switch full := c.show(of) + "." + f.Name(); {
 		case returnsIterator(f.Signature().Results()) || grpcStream(f.Signature()) != nil:
-			c.report(t.Pos(), "method %s returns an iterator, and %s is a //grain:worker: an iterator is read by several calls, which would reach different activations: %s", full, m.Name, fix)
+			c.report(t.Pos(), "method %s returns an iterator, and %s is a //grain:worker: an iterator is read by several calls, "+
+				"which would reach different activations: %s", full, m.Name, fix)
 		case c.directives.find(f.Pos(), "//grain:", "reminder") != nil, c.directives.find(f.Pos(), "//grain:", "durable") != nil:
 			c.report(t.Pos(), "method %s is called by what the grain has stored, and %s is a //grain:worker, which stores nothing: %s", full, m.Name, fix)
 		case isOrdered(c, f):
 			c.report(t.Pos(), "method %s is //grain:ordered, and %s is a //grain:worker, whose activations run at the same time: %s", full, m.Name, fix)
 		}
 	}
+
 	if o, _, _ := types.LookupFieldOrMethod(types.NewPointer(t.Type()), false, t.Pkg(), "HandOver"); o != nil {
 		if own, _, _ := types.LookupFieldOrMethod(of, false, t.Pkg(), "HandOver"); own == nil && load.Upper(o.Name()) == o.Name() {
 			c.report(o.Pos(), "method HandOver of %s would never be called, because a //grain:worker does not move: remove it and TakeOver", m.Name)

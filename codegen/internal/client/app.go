@@ -29,8 +29,10 @@ type App struct {
 // New describes the packages of models, which must have their numbers. serve has patterns as in silo.APIConfig.Serve.
 // Without patterns, everything is described.
 func New(program *load.Program, models []*check.Model, serve []string) (*App, error) {
-	a, f := &App{docs: comments(program), source: program.Source, module: program.Module}, filter{serve, make([]bool, len(serve))}
+	a := &App{docs: comments(program), source: program.Source, module: program.Module}
+	f := filter{serve, make([]bool, len(serve))}
 	a.protoTypes = protoTypesOf(program, models)
+
 	for _, m := range models {
 		for _, i := range m.Impls {
 			of := types.Unalias(i.Iface).(*types.Named).Obj().Pkg()
@@ -39,11 +41,14 @@ func New(program *load.Program, models []*check.Model, serve []string) (*App, er
 				return nil, fmt.Errorf("%s implements an interface of %s: name that package too", m.Package.Path, of.Path())
 			}
 		}
+
 		a.packages = append(a.packages, f.apply(*m))
 	}
+
 	if at := slices.Index(f.used, false); at >= 0 {
 		return nil, fmt.Errorf("-serve: %q matches nothing: write the name of a kind, such as wine.User, wine.User.Purchase or saga:checkout", serve[at])
 	}
+
 	return a, nil
 }
 
@@ -60,9 +65,11 @@ func (f filter) serves(kind string, methods ...string) bool {
 		whole, _ := path.Match(pattern, kind) // A malformed pattern names nothing.
 		method, isPart := strings.CutPrefix(pattern, kind+".")
 		if whole || isPart && token.IsExported(method) && (slices.Contains(methods, method) || slices.Contains(methods, "*")) {
-			served, f.used[n] = true, true
+			served = true
+			f.used[n] = true
 		}
 	}
+
 	return served
 }
 
@@ -72,11 +79,13 @@ func (f filter) apply(m check.Model) *check.Model {
 	for _, i := range m.Interfaces {
 		served := *i
 		served.Methods = keep(i.Methods, func(m *check.Method) bool { return !m.Reminder && f.serves(i.Kind, m.Name) })
+
 		// Without methods as arguments, serves asks only for a pattern that matches the whole kind.
 		if f.serves(i.Kind) || len(served.Methods) > 0 {
 			interfaces = append(interfaces, &served)
 		}
 	}
+
 	m.Interfaces = interfaces
 	m.Variables = keep(m.Variables, func(v *check.Variable) bool { return f.serves(v.DeclaredName) })
 	m.Nodes = keep(m.Nodes, func(n *check.Node) bool { return f.serves(n.DeclaredName) })
@@ -84,6 +93,7 @@ func (f filter) apply(m check.Model) *check.Model {
 	m.Rooms = keep(m.Rooms, func(r *check.Room) bool { return f.serves(r.DeclaredName, "*") })
 	m.FileStores = keep(m.FileStores, func(s *check.FileStore) bool { return f.serves(s.DeclaredName) || f.serves("files:"+s.DeclaredName) })
 	m.Sagas = keep(m.Sagas, func(s *check.Saga) bool { return f.serves("saga:"+s.DeclaredName, "*") })
+
 	// A struct and the pointer to it are one error.
 	m.Errors = slices.CompactFunc(slices.Clone(m.Errors), func(a, b *check.ErrorDef) bool { return a.JSON == b.JSON })
 	return &m
@@ -103,18 +113,21 @@ func declared(t *check.Type) (*types.Named, bool) {
 // identity returns a key under which the models of several packages share one declaration of a type. It includes the fields'
 // names in JSON, because each package's lock file may have other names for the same struct.
 func identity(t *check.Type) string {
-	id, seen := []string{types.TypeString(t.Go, nil)}, map[*check.Type]bool{nil: true}
+	id := []string{types.TypeString(t.Go, nil)}
+	seen := map[*check.Type]bool{nil: true}
 	for queue := []*check.Type{t}; len(queue) > 0; queue = queue[1:] {
 		if t := queue[0]; !seen[t] {
 			seen[t], queue = true, append(queue, t.Key, t.Elem)
 			if t.ProtoJSON {
 				id = append(id, protoIdentity(t.Message))
 			}
+
 			for _, f := range t.Fields {
 				id, queue = append(id, f.JSON), append(queue, f.Type)
 			}
 		}
 	}
+
 	return strings.Join(id, ",")
 }
 
@@ -137,6 +150,7 @@ func members(t *check.Type) []*check.Field {
 	case check.Pair:
 		return []*check.Field{{JSON: "a", Type: t.Key}, {JSON: "b", Type: t.Elem}}
 	}
+
 	return keep(t.Fields, func(f *check.Field) bool { return f.JSON != transcode.Hidden })
 }
 

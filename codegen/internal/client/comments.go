@@ -19,13 +19,15 @@ func comments(program *load.Program) map[token.Pos]string {
 			}
 		}
 	}
+
 	var above *ast.CommentGroup // the comment of the enclosing declaration, if that declares only one thing
 	visit := func(n ast.Node) bool {
 		switch n := n.(type) {
 		case *ast.FuncDecl:
 			return false
 		case *ast.GenDecl:
-			if above = n.Doc; len(n.Specs) > 1 {
+			above = n.Doc
+			if len(n.Specs) > 1 {
 				above = nil
 			}
 		case *ast.TypeSpec:
@@ -36,12 +38,15 @@ func comments(program *load.Program) map[token.Pos]string {
 		case *ast.Field:
 			note(n.Names, n.Doc, n.Comment)
 		}
+
 		return true
 	}
+
 	for _, p := range program.Source {
 		for _, f := range p.Files {
 			ast.Inspect(f, visit)
 		}
 	}
+
 	return docs
 }

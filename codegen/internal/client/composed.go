@@ -17,9 +17,11 @@ func writable(v *check.Variable) *check.Lattice {
 	if v.Class() == "Of" {
 		l = v.Lattices[0]
 	}
+
 	if !isWritable(l) {
 		return nil
 	}
+
 	return l
 }
 

@@ -29,6 +29,7 @@ func (taken names) claim(candidates ...string) string {
 			name = fmt.Sprint(candidates[len(candidates)-1], n-len(candidates)+2)
 		}
 	}
+
 	taken[name] = true
 	return name
 }
@@ -53,9 +54,11 @@ func (e exporter) scope(reserved ...string) names {
 	for _, name := range reserved {
 		taken[name] = true
 	}
+
 	for _, name := range e.kept {
 		taken[name] = true
 	}
+
 	return taken
 }
 
@@ -64,9 +67,12 @@ func (e exporter) export(taken names, declaration string, candidates ...string) 
 	for e.given[declaration] != "" { // a struct is declared twice if two lock files have other names for its fields
 		declaration += "'"
 	}
-	if e.given[declaration] = e.kept[declaration]; e.given[declaration] == "" {
+
+	e.given[declaration] = e.kept[declaration]
+	if e.given[declaration] == "" {
 		e.given[declaration] = taken.claim(candidates...)
 	}
+
 	return e.given[declaration]
 }
 
@@ -107,6 +113,7 @@ func (a *App) namesToKeep(listed exports, mentions func(name string) bool, given
 	if len(listed) == 0 {
 		listed = given(a.only(mentions))
 	}
+
 	current := given(a)
 	maps.DeleteFunc(listed, func(declaration, _ string) bool { return current[declaration] == "" })
 	return listed
@@ -129,5 +136,6 @@ func (a *App) only(wanted func(name string) bool) *App {
 		m.Errors = keep(m.Errors, func(e *check.ErrorDef) bool { return wanted(e.JSON) })
 		part.packages = append(part.packages, &m)
 	}
+
 	return &part
 }

@@ -12,7 +12,11 @@ func (d *document) fileStore(m *check.Model, f *check.FileStore) {
 	header := func(name, doc string) object {
 		return object{"name": name, "in": "header", "schema": typed("string"), "description": doc}
 	}
-	conditions := []object{header("If-Match", "The ETag that the file must have."), header("If-None-Match", "An ETag that the file must not have, or * for any.")}
+	conditions := []object{
+		header("If-Match", "The ETag that the file must have."),
+		header("If-None-Match", "An ETag that the file must not have, or * for any."),
+	}
+
 	bytes := object{"*/*": object{"schema": object{"type": "string", "format": "binary"}}}
 	stored := object{"application/json": object{"schema": record(
 		object{"size": typed("integer"), "type": typed("string"), "time": moment(), "tag": typed("string")}, "size", "type", "time", "tag")}}
@@ -21,6 +25,7 @@ func (d *document) fileStore(m *check.Model, f *check.FileStore) {
 		doc: "Stores the body as the file of the key, with its Content-Type.", params: conditions, content: bytes,
 		responses: object{"200": object{"description": "Replaced", "content": stored}, "201": object{"description": "Created", "content": stored}},
 	})
+
 	r.route("get", "", "Download", operation{
 		params: append([]object{header("Range", "One range, such as bytes=0-1023.")}, conditions...),
 		responses: object{
@@ -28,5 +33,6 @@ func (d *document) fileStore(m *check.Model, f *check.FileStore) {
 			"304": object{"description": "Not modified"},
 		},
 	})
+
 	r.route("delete", "", "Remove", operation{params: conditions})
 }

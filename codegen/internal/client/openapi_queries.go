@@ -15,6 +15,7 @@ func (r resource) variableQuery(v *check.Variable) {
 	if l == nil {
 		return
 	}
+
 	switch v.Class() { // not that of l: a query cannot read a variable.Of
 	case "Set", "RWSet", "GSet", "Map":
 		rows, _ := r.latticeSchemas(l)
@@ -30,6 +31,7 @@ func (r resource) viewQuery(n *check.Node) {
 		r.queryOf(rows)
 		return
 	}
+
 	r.queryOf(anyOf(rows, array(r.schema(n.Elem.Elem))), query("group", typed("string"), groupDoc+" With it the rows are the values."))
 }
 

@@ -25,6 +25,7 @@ func (d *document) declare(t *check.Type) string {
 		d.declared[id] = emit.ASCII(d.exporter.exportType(d.schemas, t))
 		d.Components["schemas"][d.declared[id]] = described(d.unfolded(t), d.app.docs[t.Pos])
 	}
+
 	return d.declared[id]
 }
 
@@ -72,18 +73,22 @@ func (d *document) unfolded(t *check.Type) object {
 		}
 		return array(d.members(t))
 	}
+
 	if isObserverRef(t) {
 		return described(typed("null"), "An observer can be passed only over the WebSocket.")
 	}
+
 	return d.members(t)
 }
 
 // members returns the schema of an object. It requires all members, because responses have them all.
 func (d *document) members(t *check.Type) object {
-	properties, required := object{}, []string(nil)
+	properties := object{}
+	var required []string
 	for _, f := range members(t) {
 		properties[f.JSON], required = described(d.schema(f.Type), d.app.docs[f.Pos]), append(required, f.JSON)
 	}
+
 	return record(properties, required...)
 }
 
@@ -110,9 +115,12 @@ func (d *document) variableSchemas(v *check.Variable) (value, change object) {
 	if l == nil {
 		return object{}, nil
 	}
-	if value, change = d.latticeSchemas(l); v.MergesFields {
+
+	value, change = d.latticeSchemas(l)
+	if v.MergesFields {
 		change["update"] = d.updates(l.Args[0].(*check.Type), l.Args[1].(*check.Type))
 	}
+
 	return value, change
 }
 
@@ -128,7 +136,8 @@ func (d *document) updates(key, value *check.Type) object {
 // lattices has a member for each field.
 func (d *document) latticeSchemas(l *check.Lattice) (value, change object) {
 	first := func() object { return d.schema(l.Args[0].(*check.Type)) }
-	signed, unsigned := component("schemas", "Int64"), component("schemas", "Uint64")
+	signed := component("schemas", "Int64")
+	unsigned := component("schemas", "Uint64")
 	switch l.Class() {
 	case "Set", "RWSet", "SetStore":
 		return array(first()), object{"add": array(first()), "remove": array(first())}
@@ -161,17 +170,22 @@ func (d *document) latticeSchemas(l *check.Lattice) (value, change object) {
 	case "EWFlag", "DWFlag", "FlagStore":
 		return typed("boolean"), object{"set": typed("boolean")}
 	}
-	values, changes, names := object{}, object{}, []string(nil)
+
+	values := object{}
+	changes := object{}
+	var names []string
 	for _, f := range jsonFields(l.Struct) {
 		value, change = d.latticeSchemas(f.Lattice)
 		values[f.JSON], changes[f.JSON], names = value, record(change), append(names, f.JSON)
 	}
+
 	return record(values, names...), changes
 }
 
 // splices returns the schema of the edits of a text or a list. unit is what their positions count.
 func splices(insert object, unit string) object {
-	at, remove := position("How many "+unit+" come before it. The default is all."), position("How many "+unit+" it removes.")
+	at := position("How many " + unit + " come before it. The default is all.")
+	remove := position("How many " + unit + " it removes.")
 	return described(array(record(object{"at": at, "remove": remove, "insert": insert})), "They are made one after another.")
 }
 

@@ -25,6 +25,7 @@ func protoTypesOf(program *load.Program, models []*check.Model) map[string]load.
 			}
 		}
 	}
+
 	return program.ProtoTypes(paths)
 }
 
@@ -184,8 +185,10 @@ func (s *tsFile) protoDefinition(t load.ProtoType) string {
 		case f.isList:
 			typ += "[]"
 		}
+
 		fmt.Fprintf(&b, "  %s?: %s;\n", property(f.name), typ)
 	}
+
 	return "{\n" + b.String() + "}"
 }
 

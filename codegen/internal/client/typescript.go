@@ -45,18 +45,22 @@ var listedName = regexp.MustCompile(`(?m)^//   ([\pL\p{Nd}_]+) is (.+?)\r?$`)
 // TypeScript returns a module with the types and references of the packages, for the runtime @martinelli/client. It keeps
 // the names of the previous module, which is empty if there is none.
 func (a *App) TypeScript(previous string) []byte {
-	listed, seen := exports{}, names{}
+	listed := exports{}
+	seen := names{}
 	for _, line := range listedName.FindAllStringSubmatch(previous, -1) {
 		if name, declaration := line[1], line[2]; !seen[name] { // a merge of two branches may list a name twice
-			listed[declaration], seen[name] = name, true
+			listed[declaration] = name
+			seen[name] = true
 		}
 	}
+
 	mentions := func(name string) bool { return strings.Contains(previous, "("+quote(name)) }
 	s := a.tsFile(a.namesToKeep(listed, mentions, func(a *App) exports { return a.tsFile(nil).exporter.given }))
 	list := "\n// grainc reads this list, so that each name keeps its meaning when Go declarations are added.\n"
 	for _, declaration := range slices.Sorted(maps.Keys(s.exporter.given)) {
 		list += "//   " + s.exporter.given[declaration] + " is " + declaration + "\n"
 	}
+
 	return []byte(emit.Header + "/* eslint-disable */\n\nimport * as $ from \"@martinelli/client/schema\";\n" + s.types.String() + s.references.String() + list)
 }
 
@@ -77,11 +81,13 @@ func (a *App) tsPass(kept exports, hasUnions bool) *tsFile {
 			s.interfaces[i.Type] = s.exporter.exportIn(s.taken, m, i.Name)
 		}
 	}
+
 	for _, m := range a.packages {
 		s.calls(m)
 		s.data(m)
 		s.errors(m)
 	}
+
 	return s
 }
 
@@ -91,6 +97,7 @@ func (s *tsFile) calls(m *check.Model) {
 		name, key, methods := s.interfaces[i.Type], keyForm(i.Key), s.methods(i)
 		fmt.Fprintf(&s.references, "export const %s: $.Grain<%s, %[1]s> = %[3]s$.grain(%s, %s, %s);\n", name, key.typ, pure, quote(i.Kind), key.codec, methods)
 	}
+
 	for _, o := range m.Observers {
 		name, methods := s.interfaces[o.Type], s.methods(o)
 		fmt.Fprintf(&s.references, "export const %s: $.Observer<%[1]s> = %s$.observer(%s, %s);\n", name, pure, quote(o.Kind), methods)
@@ -106,32 +113,42 @@ func (s *tsFile) methods(i *check.Interface) string {
 		name := property(taken.claim(transcode.LowerCamel(m.Name)))
 		var params, codecs []string
 		for n, p := range m.Params {
-			f, param := s.form(p.Type), m.JSON[n]
+			f := s.form(p.Type)
+			param := m.JSON[n]
 			if union := s.union(p.Type); union != "" && i.Key != nil {
 				f.typ = union + " | (string & {})"
 			}
 			if slices.Contains(keywords, param) || !token.IsIdentifier(param) {
 				param = notInName.ReplaceAllString(param, "_") + "$"
 			}
-			params, codecs = append(params, param+": "+f.typ), append(codecs, property(m.JSON[n])+": "+f.codec)
+
+			params = append(params, param+": "+f.typ)
+			codecs = append(codecs, property(m.JSON[n])+": "+f.codec)
 		}
-		about, result := []string{"name: " + quote(m.Name), "params: " + braced(codecs, ", ")}, form{typ: "void"}
+
+		about := []string{"name: " + quote(m.Name), "params: " + braced(codecs, ", ")}
+		result := form{typ: "void"}
 		if m.Result != nil {
 			result = s.form(m.Result)
 			about = append(about, "result: "+result.codec)
 		}
+
 		switch {
 		case m.Stream:
-			about, result.typ = append(about, "iterator: true"), "AsyncIterable<"+result.typ+">"
+			about = append(about, "iterator: true")
+			result.typ = "AsyncIterable<" + result.typ + ">"
 		case i.Key != nil: // an observer returns nothing
 			result.typ = "Promise<" + result.typ + ">"
 		}
+
 		if m.ReadOnly || m.Idempotent {
 			about = append(about, "repeatable: true")
 		}
+
 		fmt.Fprintf(&signatures, "%s  %s(%s): %s;\n", s.comment("  ", m.Pos), name, strings.Join(params, ", "), result.typ)
 		fmt.Fprintf(&table, "  %s: %s,\n", name, braced(about, ", "))
 	}
+
 	fmt.Fprintf(&s.references, "\n%sexport interface %s {\n%s}\n", s.comment("", i.Pos), s.interfaces[i.Type], &signatures)
 	return "() => ({\n" + table.String() + "})"
 }
@@ -144,21 +161,27 @@ func (s *tsFile) data(m *check.Model) {
 		}
 		fmt.Fprintf(&s.references, "\n%sexport const %s = %s(() => %s)();\n", s.comment("", pos), s.exporter.exportIn(s.taken, m, name), pure, value)
 	}
+
 	for _, v := range m.Variables {
 		export(v.Pos, v.Name, v.Key, s.variable(v))
 	}
+
 	for _, n := range m.Nodes {
 		export(n.Pos, n.Name, nil, s.view(n))
 	}
+
 	for _, e := range m.Streams {
 		export(e.Pos, e.Name, e.Key, call("stream", quote(e.DeclaredName), s.form(e.Elem).codec))
 	}
+
 	for _, r := range m.Rooms {
 		export(r.Pos, r.Name, r.Key, call("presence", quote(r.DeclaredName), s.form(r.Value).codec))
 	}
+
 	for _, f := range m.FileStores {
 		export(f.Pos, f.Name, f.Key, call("file", quote(f.DeclaredName)))
 	}
+
 	for _, saga := range m.Sagas {
 		var signals []string
 		for _, signal := range m.Signals {
@@ -190,9 +213,11 @@ func (s *tsFile) variable(v *check.Variable) string {
 	case v.MergesFields:
 		maker = "recordMap"
 	}
+
 	for _, t := range v.Codecs {
 		args = append(args, s.form(t).codec)
 	}
+
 	return call(maker, args...)
 }
 
@@ -218,10 +243,13 @@ func (s *tsFile) errors(m *check.Model) {
 		var name, value string
 		if t := errorStruct(e); t != nil {
 			f := s.form(t)
-			name, value = f.typ, call("error", quote(e.JSON), f.codec)
+			name = f.typ
+			value = call("error", quote(e.JSON), f.codec)
 		} else {
-			name, value = s.exporter.exportIn(s.taken, m, e.Name), call("error", quote(e.JSON))
+			name = s.exporter.exportIn(s.taken, m, e.Name)
+			value = call("error", quote(e.JSON))
 		}
+
 		fmt.Fprintf(&s.references, "\n%sexport const %s = %s%s;\n", s.comment("", e.Pos), name, pure, value)
 	}
 }

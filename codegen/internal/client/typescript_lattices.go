@@ -41,10 +41,13 @@ func (s *tsFile) latticeCodecs(l *check.Lattice, indent string) (value, change s
 	case "EWFlag", "DWFlag", "FlagStore":
 		return "$.boolean", someOf("set: $.boolean")
 	}
+
 	for _, f := range jsonFields(l.Struct) {
 		name := indent + "  " + property(f.JSON) + ": "
 		part, write := s.latticeCodecs(f.Lattice, indent+"  ")
-		value, change = value+name+part+",\n", change+name+write+",\n"
+		value = value + name + part + ",\n"
+		change = change + name + write + ",\n"
 	}
+
 	return call("struct", "() => ({\n"+value+indent+"})"), call("someOf", "{\n"+change+indent+"}")
 }

@@ -36,11 +36,13 @@ func (s *tsFile) form(t *check.Type) form {
 	if _, ok := declared(t); !ok {
 		return s.unfolded(t)
 	}
+
 	id := identity(t)
 	if s.declared[id] == "" {
 		s.declared[id] = s.exporter.exportType(s.taken, t)
 		s.declare(s.declared[id], t)
 	}
+
 	return form{s.declared[id], "$" + s.declared[id]}
 }
 
@@ -52,11 +54,15 @@ func (s *tsFile) declare(name string, t *check.Type) {
 			typ += fmt.Sprintf("%s  %s: %s;\n", s.comment("  ", field.Pos), property(field.JSON), f.typ)
 			codec += fmt.Sprintf("  %s: %s,\n", property(field.JSON), f.codec)
 		}
-		typ, codec = "interface "+name+" {\n"+typ+"}", call("struct<"+name+">", "() => ({\n"+codec+"})")
+
+		typ = "interface " + name + " {\n" + typ + "}"
+		codec = call("struct<"+name+">", "() => ({\n"+codec+"})")
 	} else {
 		f := s.unfolded(t)
-		typ, codec = "type "+name+" = "+f.typ+";", call("lazy<"+name+">", "() => "+f.codec)
+		typ = "type " + name + " = " + f.typ + ";"
+		codec = call("lazy<"+name+">", "() => "+f.codec)
 	}
+
 	fmt.Fprintf(&s.types, "\n%sexport %s\nconst $%s: $.Codec<%[3]s> = %s%s;\n", s.comment("", t.Pos), typ, name, pure, codec)
 }
 
@@ -71,6 +77,7 @@ func (s *tsFile) unfolded(t *check.Type) form {
 		if t.Bits() <= 32 {
 			return form{"number", "$.smallInt"}
 		}
+
 		return form{"$.Int", "$.int"}
 	case check.Proto:
 		if t.ProtoJSON {
@@ -89,6 +96,7 @@ func (s *tsFile) unfolded(t *check.Type) form {
 			// null could stand for the pointer or for its target, so the target is put into an array of one.
 			return form{"[" + f.typ + "] | null", call("boxed", f.codec)}
 		}
+
 		return f.orNull()
 	case check.Slice, check.Array:
 		f := s.form(t.Elem)
@@ -101,6 +109,7 @@ func (s *tsFile) unfolded(t *check.Type) form {
 	case check.Struct, check.Entry, check.Pair:
 		return s.objectForm(t)
 	}
+
 	return basicForms[t.Class]
 }
 
@@ -114,6 +123,7 @@ func (s *tsFile) mapForm(t *check.Type) form {
 	case t.Recursive: // an alias of a Record must not contain itself
 		return form{"{ [key: string]: " + value.typ + " }", call("record", value.codec)}
 	}
+
 	return form{"Record<string, " + value.typ + ">", call("record", value.codec)}
 }
 
@@ -127,11 +137,13 @@ func (s *tsFile) objectForm(t *check.Type) form {
 		}
 		return form{"$.ObserverRef<" + name + "> | null", call("observerRef<" + name + ">")}
 	}
+
 	var fields, codecs []string
 	for _, field := range members(t) {
 		f := s.form(field.Type)
 		fields, codecs = append(fields, field.JSON+": "+f.typ), append(codecs, field.JSON+": "+f.codec)
 	}
+
 	return form{braced(fields, "; "), call("struct", "() => ("+braced(codecs, ", ")+")")}
 }
 
@@ -153,14 +165,18 @@ func keyPart(key types.Type) form {
 		var fields, codecs []string
 		taken := names{}
 		for field := range u.Fields() {
-			name, f := taken.claim(transcode.LowerCamel(field.Name())), keyPart(field.Type())
-			fields, codecs = append(fields, name+": "+f.typ), append(codecs, "["+quote(name)+", "+f.codec+"]")
+			name := taken.claim(transcode.LowerCamel(field.Name()))
+			f := keyPart(field.Type())
+			fields = append(fields, name+": "+f.typ)
+			codecs = append(codecs, "["+quote(name)+", "+f.codec+"]")
 		}
+
 		return form{braced(fields, "; "), "[" + strings.Join(codecs, ", ") + "]"}
 	case *types.Basic:
 		if u.Kind() == types.Int64 {
 			return form{"bigint | number", "$.integerKey"}
 		}
 	}
+
 	return basicForms[check.String]
 }

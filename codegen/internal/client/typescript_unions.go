@@ -22,12 +22,14 @@ func (s *tsFile) constants(t *check.Type) (values []string) {
 	if !s.hasUnions || !isNamed || t.Class != check.String || s.source[n.Obj().Pkg().Path()] == nil {
 		return nil
 	}
+
 	scope := n.Obj().Pkg().Scope()
 	for _, name := range scope.Names() {
 		if c, ok := scope.Lookup(name).(*types.Const); ok && c.Exported() && types.Identical(c.Type(), n) {
 			values = append(values, quote(constant.StringVal(c.Val())))
 		}
 	}
+
 	slices.Sort(values)
 	return slices.Compact(values)
 }
@@ -38,10 +40,12 @@ func (s *tsFile) union(t *check.Type) string {
 	if values == nil {
 		return ""
 	}
+
 	id := identity(t)
 	if s.declared[id] == "" {
 		s.declared[id] = s.exporter.exportType(s.taken, t)
 		fmt.Fprintf(&s.types, "\n%sexport type %s = %s;\n", s.comment("", t.Pos), s.declared[id], strings.Join(values, " | "))
 	}
+
 	return s.declared[id]
 }

@@ -77,6 +77,7 @@ func File(v check.Variant, schema *wire.Schema, transparent bool) (text []byte, 
 		keyCodecs: map[string]types.Type{}, foreign: map[*types.Named]string{}, binds: map[*check.Type]bool{},
 		transparent: transparent,
 	}
+
 	if transparent {
 		e.cloneLikeDecoders()
 	}
@@ -84,21 +85,27 @@ func File(v check.Variant, schema *wire.Schema, transparent bool) (text []byte, 
 	if len(m.Interfaces) > 0 || m.Lists() {
 		e.use(grainsPath, "grains")
 	}
+
 	// This fails to compile with a module that is too old for the generated code.
 	e.p("const _ = %s.GeneratedCodeAndModuleDisagree_RunGoGenerate_4\n", e.wire())
 	e.asserts()
+
 	for _, i := range m.Interfaces {
 		e.iface(i)
 	}
+
 	for _, o := range m.Observers {
 		e.observer(o)
 	}
+
 	for _, i := range m.Impls {
 		e.key(i)
 	}
+
 	for _, l := range m.Lattices {
 		e.lattice(l)
 	}
+
 	e.indexes()
 	if m.Lists() {
 		e.lists()
@@ -106,6 +113,7 @@ func File(v check.Variant, schema *wire.Schema, transparent bool) (text []byte, 
 	if m.Described() {
 		e.schema(schema)
 	}
+
 	e.errors()
 	e.methodErrorTable()
 	grpcErrorTable(e)
@@ -117,6 +125,7 @@ func File(v check.Variant, schema *wire.Schema, transparent bool) (text []byte, 
 	e.codecVariables()
 	e.migratedCodecs()
 	e.foreignRefs()
+
 	for _, name := range slices.Sorted(maps.Keys(e.keyCodecs)) {
 		e.p("var %s = %s.MustKeyCodec[%s]()\n", name, e.wire(), e.typ(e.keyCodecs[name]))
 	}
@@ -126,6 +135,7 @@ func File(v check.Variant, schema *wire.Schema, transparent bool) (text []byte, 
 	if v.Constraint != nil {
 		fmt.Fprintf(&file, "\n//go:build %s\n", v.Constraint)
 	}
+
 	file.WriteString("\npackage " + m.Package.Name + "\n\nimport (\n")
 	e.importLines(&file)
 	file.WriteString(")\n\n")
@@ -134,6 +144,7 @@ func File(v check.Variant, schema *wire.Schema, transparent bool) (text []byte, 
 	if err != nil {
 		return nil, nil, fmt.Errorf("%s: the generated file is no Go; please report this with the package: %w\n%s", m.Package.Path, err, file.String())
 	}
+
 	return text, slices.Sorted(maps.Keys(e.declared)), nil
 }
 
@@ -145,12 +156,14 @@ func (e *emitter) importLines(b *bytes.Buffer) {
 		if name := e.imports[path]; name != lastElement(path) {
 			line = name + " " + line
 		}
+
 		if first, _, _ := strings.Cut(path, "/"); strings.Contains(first, ".") {
 			other = append(other, line)
 		} else {
 			std = append(std, line)
 		}
 	}
+
 	fmt.Fprintf(b, "%s\n\n%s\n", strings.Join(std, "\n"), strings.Join(other, "\n"))
 }
 
@@ -170,11 +183,14 @@ func (e *emitter) use(path, name string) string {
 	if n := e.imports[path]; n != "" {
 		return n
 	}
+
 	n := name
 	for i := 2; e.taken[n] || e.m.Package.Types.Scope().Lookup(n) != nil || reserved[n]; i++ {
 		n = fmt.Sprintf("%s%d", name, i)
 	}
-	e.imports[path], e.taken[n] = n, true
+
+	e.imports[path] = n
+	e.taken[n] = true
 	return n
 }
 
@@ -203,13 +219,16 @@ func (e *emitter) asserts() {
 	if len(e.m.Interfaces) == 0 && len(e.m.Impls) == 0 {
 		return
 	}
+
 	e.p("var (")
 	for _, i := range e.m.Interfaces {
 		e.p("_ %s = %s{}", i.Name, refName(i))
 	}
+
 	for _, i := range e.m.Impls {
 		e.p("_ %s = (*%s)(nil)", e.typ(i.Iface), i.Name)
 	}
+
 	e.p(")\n")
 }
 
@@ -232,10 +251,12 @@ func (e *emitter) methodName(i *check.Interface, m *check.Method) string {
 
 // iface writes the stub of an interface and the descriptions of its methods.
 func (e *emitter) iface(i *check.Interface) {
-	get, ref := e.declare("Get"+load.Upper(i.Name)), e.declare(refName(i))
+	get := e.declare("Get" + load.Upper(i.Name))
+	ref := e.declare(refName(i))
 	e.p("// %s returns the %s of that key; it makes no call.", get, i.Name)
 	e.p("func %s(c %s.Caller, key %s) %s {", get, e.grains(), e.typ(i.Key), i.Name)
 	e.p("return %s\n}\n", stubOf(e, i.Type, fmt.Sprintf("%s.NewRef(c, %q, %s)", e.wire(), i.Kind, e.keyText(i.Key, "key"))))
+
 	if ofRef(i) == "r.Ref" {
 		e.p("type %s struct { %s%s.Ref }\n", ref, embeddedInStub(e, i), e.wire())
 	} else {
@@ -245,10 +266,12 @@ func (e *emitter) iface(i *check.Interface) {
 			e.p("func (r %s) String() string { return r.of.String() }\n", ref)
 		}
 	}
+
 	version := ""
 	if i.Version > 0 {
 		version = fmt.Sprintf(", Version: %d", i.Version)
 	}
+
 	if of, ok := types.Unalias(i.Type).(*types.Named); ok {
 		if name := load.Prefix(of.Obj().Pkg()) + "." + i.Name; name != i.Kind {
 			version += fmt.Sprintf(", Name: %q", name)
@@ -259,6 +282,7 @@ func (e *emitter) iface(i *check.Interface) {
 	if e.transparent {
 		setting = ", " + TransparentField
 	}
+
 	e.p("var %s = %s.Interface{Kind: %q%s, Fingerprint: %#016x, Lineage: %#016x%s}\n",
 		e.declare(interfaceName(i)), e.wire(), i.Kind, version, i.Fingerprint, i.Lineage, setting)
 
@@ -266,18 +290,22 @@ func (e *emitter) iface(i *check.Interface) {
 	for _, m := range i.Methods {
 		e.stubMethod(i, m, ref)
 	}
+
 	for _, m := range i.Methods {
 		e.method(i, m)
 	}
+
 	for _, m := range i.Methods {
 		if m.Reminder {
 			e.reminder(i, m)
 		}
 	}
+
 	// Other packages can implement only an exported interface.
 	if load.Upper(i.Name) != i.Name {
 		return
 	}
+
 	name := e.declare(i.Name + "Methods")
 	e.p("// %s is for the generated code of packages that implement %s.", name, i.Name)
 	e.p("func %s() []%s.Handler {", name, e.wire())
@@ -300,10 +328,12 @@ func (e *emitter) argsType(i *check.Interface, m *check.Method) (typ, value stri
 	case 1:
 		return e.typ(m.Params[0].Type.Go), "a1"
 	}
+
 	var values []string
 	for n := range m.Params {
 		values = append(values, fmt.Sprintf("a%d", n+1))
 	}
+
 	name := "args" + e.m.Types.MethodName(e.m.Interfaces, i, m)
 	return name, name + "{" + strings.Join(values, ", ") + "}"
 }
@@ -321,60 +351,81 @@ func (e *emitter) stubMethod(i *check.Interface, m *check.Method, ref string) {
 		serverStreamStub(e, i, m)
 		return
 	}
+
 	ctx := e.use("context", "context")
 	params := []string{"ctx " + ctx + ".Context"}
 	for n, p := range m.Params {
 		params = append(params, fmt.Sprintf("a%d %s", n+1, e.typ(p.Type.Go)))
 	}
+
 	_, value := e.argsType(i, m)
 	if m.Stream {
 		e.p("func (r %s) %s(%s) %s.Seq2[%s, error] {\nreturn %s.Stream(ctx, %s, &%s, %s)\n}\n", ref, m.Name, strings.Join(params, ", "),
 			e.use("iter", "iter"), e.typ(m.Result.Go), e.wire(), ofRef(i), e.methodName(i, m), value)
 		return
 	}
+
 	call := fmt.Sprintf("%s.Call(ctx, %s, &%s, %s)", e.wire(), ofRef(i), e.methodName(i, m), value)
+
 	// Neither waits for the method. wire.Send only sends the call, and wire.Post stores it.
 	if m.OneWay || m.Durable {
 		verb := "Send"
 		if m.Durable {
 			verb = "Post"
 		}
-		e.p("func (r %s) %s(%s) error {\nreturn %s.%s(ctx, %s, &%s, %s)\n}\n", ref, m.Name, strings.Join(params, ", "), e.wire(), verb, ofRef(i), e.methodName(i, m), value)
+
+		e.p("func (r %s) %s(%s) error {\nreturn %s.%s(ctx, %s, &%s, %s)\n}\n", ref, m.Name,
+			strings.Join(params, ", "), e.wire(), verb, ofRef(i), e.methodName(i, m), value)
 		return
 	}
+
 	if m.Result == nil {
 		e.p("func (r %s) %s(%s) error {\n_, err := %s\nreturn err\n}\n", ref, m.Name, strings.Join(params, ", "), call)
 		return
 	}
+
 	e.p("func (r %s) %s(%s) (%s, error) {\nreturn %s\n}\n", ref, m.Name, strings.Join(params, ", "), e.typ(m.Result.Go), call)
 }
 
 // method writes the wire.Method of m: its number, traits and codecs, and the function Do that calls an implementation.
 func (e *emitter) method(i *check.Interface, m *check.Method) {
 	typ, _ := e.argsType(i, m)
-	codec, uses, bind := e.wire()+".EmptyCodec", []string(nil), ""
+	codec := e.wire() + ".EmptyCodec"
+	var uses []string
+	bind := ""
 	switch len(m.Params) {
 	case 0:
 	case 1:
-		codec, uses, bind = e.codec(m.Params[0].Type), []string{"args"}, e.bind(m.Params[0].Type)
+		codec = e.codec(m.Params[0].Type)
+		uses = []string{"args"}
+		bind = e.bind(m.Params[0].Type)
 	default:
 		codec, bind = e.argsStruct(m, typ)
 		for n := range m.Params {
 			uses = append(uses, fmt.Sprintf("args.A%d", n+1))
 		}
 	}
+
 	result := e.wire() + ".EmptyCodec"
 	if m.Result != nil {
 		result = e.codec(m.Result)
 	}
+
 	args := "args"
 	if len(uses) == 0 {
 		args = "_"
 	}
-	name, form, yields, returns := e.declare(e.methodName(i, m)), "Method", "Result", "("+resultType(e, m)+", error)"
+
+	name := e.declare(e.methodName(i, m))
+	form := "Method"
+	yields := "Result"
+	returns := "(" + resultType(e, m) + ", error)"
 	if m.Stream {
-		form, yields, returns = "StreamMethod", "Element", e.use("iter", "iter")+".Seq2["+resultType(e, m)+", error]"
+		form = "StreamMethod"
+		yields = "Element"
+		returns = e.use("iter", "iter") + ".Seq2[" + resultType(e, m) + ", error]"
 	}
+
 	e.p("var %s = %s.%s[%s, %s]{", name, e.wire(), form, typ, resultType(e, m))
 	e.p("Number: %d, Name: %q, Of: &%s,", m.Number, m.Name, interfaceName(i))
 	if traits := e.traits(m.Traits); traits != "" {
@@ -386,10 +437,12 @@ func (e *emitter) method(i *check.Interface, m *check.Method) {
 	if m.Limits != (check.Limits{}) {
 		e.p("Limits: %s,", e.limits(m.Limits))
 	}
+
 	e.p("Args: %s, %s: %s,", codec, yields, result)
 	if table := errorsOf(e, i); table != "" {
 		e.p("Errors: %s,", table)
 	}
+
 	e.sizeFields(m, typ, yields)
 	ctx := e.use("context", "context")
 	e.p("Do: func(ctx %s.Context, impl any, %s %s) %s {", ctx, args, typ, returns)
@@ -400,6 +453,7 @@ func (e *emitter) method(i *check.Interface, m *check.Method) {
 	if m.ServerStream != nil {
 		call = fmt.Sprintf("%s.Stream(ctx, impl.(%s).%s, args)", useGRPCGrain(e), i.Name, m.Name)
 	}
+
 	e.p("return %s\n},", call)
 	if bind != "" {
 		e.p("BindArgs: %s,", bind)
@@ -407,6 +461,7 @@ func (e *emitter) method(i *check.Interface, m *check.Method) {
 	if m.Result != nil && m.Result.HoldsRef() {
 		e.p("Bind%s: %s,", yields, e.bind(m.Result))
 	}
+
 	e.p("}\n")
 }
 
@@ -416,23 +471,27 @@ func (e *emitter) argsStruct(m *check.Method, name string) (codec, bind string) 
 	e.declare(name)
 	t := &check.Type{Class: check.Struct, Name: load.Upper(name)}
 	e.p("type %s struct {", name)
+
 	for n, p := range m.Params {
 		e.p("A%d %s", n+1, e.typ(p.Type.Go))
 		field := &check.Field{Name: fmt.Sprintf("A%d", n+1), Type: p.Type, Number: uint32(n + 1)}
 		t.Fields = append(t.Fields, field)
 		t.Mutable = t.Mutable || p.Type.Mutable
 	}
+
 	e.p("}\n")
 	for n, p := range m.Params {
 		if p.Name != "" && p.Name != "_" {
 			t.Fields[n].Name = p.Name
 		}
 	}
+
 	codec = e.structFunctions(t, name, true) // true, here and below: t holds arguments, whose Go fields are A1, A2, …
 	if t.HoldsRef() {
 		bind = e.declare("bind" + t.Name)
 		e.binder(t, name, true)
 	}
+
 	return codec, bind
 }
 
@@ -455,6 +514,7 @@ func (e *emitter) keyText(k types.Type, expr string) string {
 			return e.wire() + ".BytesKey(" + expr + ")"
 		}
 	}
+
 	return e.keyCodec(k) + ".Text(" + expr + ")"
 }
 
@@ -472,6 +532,7 @@ func (e *emitter) keyParse(k types.Type, expr string) string {
 			return fmt.Sprintf("%s.MustKey(%s.ParseBytesKey(%s))", e.wire(), e.wire(), expr)
 		}
 	}
+
 	return fmt.Sprintf("%s.MustKey(%s.Parse(%s))", e.wire(), e.keyCodec(k), expr)
 }
 

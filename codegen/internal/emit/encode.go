@@ -58,8 +58,10 @@ func (e *emitter) encoders() {
 			}
 			continue
 		}
+
 		t := e.queue[0]
 		e.queue = e.queue[1:]
+
 		switch t.Class {
 		case check.Struct:
 			e.guard(t.Go)
@@ -79,35 +81,44 @@ func (e *emitter) encoders() {
 func (e *emitter) structFunctions(t *check.Type, typ string, codec bool) string {
 	e.p("func append%s(b []byte, v *%s%s) []byte {", e.declareFuncs(t), typ, e.enter(t))
 	e.nest(t)
+
 	for _, f := range t.Fields {
 		e.appendField(f.Number, "v."+goName(t, f, codec), f.Type)
 	}
+
 	if t.Unknown != "" {
 		e.p("b = v.%s.Append(b)", t.Unknown)
 	}
+
 	e.p("return b\n}\n")
 	e.inside = nil
 	e.readFunction(t, typ, fieldsOf(t, codec))
+
 	if t.Mutable {
 		e.p("func clone%s(v %s%s) %s {", t.Name, typ, e.enter(t), typ)
 		e.nest(t)
+
 		for _, f := range t.Fields {
 			if f.Type.Mutable {
 				name := "v." + goName(t, f, codec)
 				e.p("%s = %s", name, e.cloned(f.Type, name))
 			}
 		}
+
 		e.p("return v\n}\n")
 		e.inside = nil
 	}
+
 	if !codec {
 		return ""
 	}
+
 	e.entryPoints(t, typ, true, true)
 	clone := ""
 	if t.Mutable {
 		clone = ", Clone: clone" + t.Name // arguments are not recursive
 	}
+
 	return fmt.Sprintf("%s.Codec[%s]{Append: encode%s, Decode: decode%s%s}", e.wire(), typ, t.Name, t.Name, clone)
 }
 
@@ -127,19 +138,23 @@ func (e *emitter) entryPoints(t *check.Type, typ string, encode, decode bool) {
 		if t.Class == check.Struct {
 			v = "&v"
 		}
+
 		e.p("func %s(b []byte, v %s) []byte {", e.declare("encode"+t.Name), typ)
 		if t.Recursive {
 			v += ", 0"
 		}
+
 		// Without a buffer of the caller's, the value is encoded in a reused one, and the result is copied out.
 		e.p("if b != nil {\nreturn append%s(b, %s)\n}", t.Name, v)
 		e.p("s := %s.NewScratch()\nreturn s.Copy(append%s(s.Bytes(), %s))\n}\n", e.wire(), t.Name, v)
 	}
+
 	if decode {
 		depth := ""
 		if t.Recursive {
 			depth = ", 0"
 		}
+
 		e.p("func %s(b []byte) (v %s, err error) {", e.declare("decode"+t.Name), typ)
 		e.p("if err := read%s(b, &v%s); err != nil {", t.Name, depth)
 		e.p("var none %s // a value that was decoded in part is not given away\nreturn none, err\n}\nreturn v, nil\n}\n", typ)
@@ -152,6 +167,7 @@ func (e *emitter) declareFuncs(t *check.Type) string {
 	if t.Mutable {
 		e.declare("clone" + t.Name)
 	}
+
 	return t.Name
 }
 
@@ -182,6 +198,7 @@ func fieldsOf(t *check.Type, args bool) []messageField {
 		}
 		all = append(all, messageField{f.Number, "v." + goName(t, f, args), path, f.Type})
 	}
+
 	return all
 }
 
@@ -194,6 +211,7 @@ func (e *emitter) valueFunctions(t *check.Type) {
 	e.p("return b\n}\n")
 	e.inside = nil
 	e.readFunction(t, typ, []messageField{{1, "*v", t.Name, t}})
+
 	if t.Mutable {
 		e.p("func clone%s(v %s%s) %s {", t.Name, typ, e.enter(t), typ)
 		e.nest(t)
@@ -240,6 +258,7 @@ func wireType(t *check.Type) uint64 {
 	case check.Float64:
 		return fixed64Type
 	}
+
 	return bytesType
 }
 
@@ -260,6 +279,7 @@ func (e *emitter) appendField(number uint32, v string, t *check.Type) {
 	w := e.wire()
 	h := tagBytes(number, wireType(t))
 	size := len(strings.Split(h, ","))
+
 	// message appends v, of type el, as a nested message, and fills in its length afterwards.
 	message := func(el *check.Type, v string) {
 		e.p("b = %s.Sealed(%s, len(b)+%d)", w, e.appended(el, "append(b, "+h+", 0)", v), size+1)
@@ -301,6 +321,7 @@ func (e *emitter) appendField(number uint32, v string, t *check.Type) {
 		if t.Class == check.Array {
 			slice += "[:]"
 		}
+
 		switch {
 		case t.Elem.Class.Number():
 			pack := fmt.Sprintf("b = %s.Sealed(%s.Pack%ss(append(b, %s, 0), %s), len(b)+%d)", w, w, scalarName(t.Elem), h, slice, size+1)
@@ -330,6 +351,7 @@ func (e *emitter) appended(t *check.Type, b, v string) string {
 	if hasWireCodec(t) {
 		return e.put(t) + "(" + b + ", " + v + ")"
 	}
+
 	e.need(t)
 	if t.Class == check.Struct {
 		if strings.HasPrefix(v, "(*") {
@@ -338,6 +360,7 @@ func (e *emitter) appended(t *check.Type, b, v string) string {
 			v = "&" + v
 		}
 	}
+
 	return "append" + t.Name + "(" + b + ", " + v + e.deeper(t) + ")"
 }
 
@@ -365,6 +388,7 @@ func (e *emitter) deeper(t *check.Type) string {
 	case e.inside == nil:
 		return ", 0"
 	}
+
 	return ", depth+1"
 }
 
@@ -373,12 +397,14 @@ func (e *emitter) put(t *check.Type) string {
 	if t.Class == check.Ref {
 		return e.ref(t) + ".Put"
 	}
+
 	if t.Class.Scalar() {
 		if t.Class == check.Time {
 			return e.wire() + ".PutTime"
 		}
 		return fmt.Sprintf("%s.Put%s[%s]", e.wire(), scalarName(t), e.typ(t.Go))
 	}
+
 	e.need(t)
 	switch {
 	case t.Class == check.Struct:
@@ -386,6 +412,7 @@ func (e *emitter) put(t *check.Type) string {
 	case t.Recursive:
 		return fmt.Sprintf("func(b []byte, v %s) []byte { return append%s(b, v%s) }", e.typ(t.Go), t.Name, e.deeper(t))
 	}
+
 	return "append" + t.Name
 }
 
@@ -394,16 +421,19 @@ func (e *emitter) take(t, in *check.Type) string {
 	if t.Class == check.Ref {
 		return e.ref(t) + ".Take"
 	}
+
 	if t.Class.Scalar() {
 		if t.Class == check.Time {
 			return e.wire() + ".TakeTime"
 		}
 		return fmt.Sprintf("%s.Take%s[%s]", e.wire(), scalarName(t), e.typ(t.Go))
 	}
+
 	if t.Recursive && in.Recursive {
 		e.need(t)
 		return fmt.Sprintf("func(b []byte) (v %s, err error) { return v, read%s(b, &v, depth+1) }", e.typ(t.Go), t.Name)
 	}
+
 	return e.needDecode(t)
 }
 
@@ -413,6 +443,7 @@ func (e *emitter) read(t, in *check.Type, v string) {
 		e.p("%s = %s.ReadMessage(&r, %s)", v, e.wire(), e.take(t, in))
 		return
 	}
+
 	e.need(t)
 	depth := ""
 	switch {
@@ -421,6 +452,7 @@ func (e *emitter) read(t, in *check.Type, v string) {
 	case t.Recursive:
 		depth = ", 0"
 	}
+
 	e.p("r.Fail(read%s(r.Message(), %s%s))", t.Name, address(v), depth)
 }
 
@@ -438,9 +470,11 @@ func (e *emitter) readFunction(t *check.Type, typ string, fields []messageField)
 	w := e.wire()
 	names := e.declare("fieldsOf" + t.Name)
 	e.p("var %s = %s.Fields{", names, w)
+
 	for _, f := range fields {
 		e.p("{%#02x, %q},", tag(f.number, wireType(f.typ)), f.path)
 	}
+
 	e.p("}\n")
 	if t.Recursive {
 		e.p("func read%s(b []byte, v *%s, depth int) error {", t.Name, typ)
@@ -448,6 +482,7 @@ func (e *emitter) readFunction(t *check.Type, typ string, fields []messageField)
 	} else {
 		e.p("func read%s(b []byte, v *%s) error {", t.Name, typ)
 	}
+
 	var arrays []messageField
 	for _, f := range fields {
 		if f.typ.Class == check.Array {
@@ -455,6 +490,7 @@ func (e *emitter) readFunction(t *check.Type, typ string, fields []messageField)
 			e.p("var a%d []%s", f.number, e.typ(f.typ.Elem.Go))
 		}
 	}
+
 	e.p("r := %s.NewReader(b, %s)\nfor {\nswitch r.Next() {\ncase 0:", w, names)
 	if len(arrays) == 0 {
 		e.p("return r.Err()")
@@ -469,19 +505,23 @@ func (e *emitter) readFunction(t *check.Type, typ string, fields []messageField)
 			}
 		}
 	}
+
 	for _, f := range fields {
 		e.p("case %#02x: // %s", tag(f.number, wireType(f.typ)), f.path)
 		e.readField(f, t)
+
 		// As in protobuf, a list of numbers is also accepted as single fields.
 		if f.typ.Elem != nil && f.typ.Class != check.Map && f.typ.Class != check.Pointer && f.typ.Elem.Class.Number() {
 			e.p("case %#02x: // %s, not packed", tag(f.number, wireType(f.typ.Elem)), f.path)
 			e.readNumber(f)
 		}
 	}
+
 	if t.Unknown != "" {
 		e.p("default:\nv.%s.Keep(&r)\n}\n}\n}\n", t.Unknown)
 		return
 	}
+
 	e.p("default:\nr.Skip()\n}\n}\n}\n")
 }
 
@@ -495,10 +535,12 @@ func deref(v string) string {
 
 // readNumber writes the statements that read one number of a list.
 func (e *emitter) readNumber(f messageField) {
-	t, v := f.typ.Elem, f.target
+	t := f.typ.Elem
+	v := f.target
 	if f.typ.Class == check.Array {
 		v = e.arrayBuffer(f)
 	}
+
 	one := ""
 	switch t.Class {
 	case check.Int, check.Uint:
@@ -506,6 +548,7 @@ func (e *emitter) readNumber(f messageField) {
 	default:
 		one = converted(t, e.typ(t.Go), "r."+scalarName(t)+"()")
 	}
+
 	e.p("%s = append(%s, %s)", v, v, one)
 }
 
@@ -519,7 +562,9 @@ func (e *emitter) arrayBuffer(f messageField) string {
 // readField writes the statements that read a field. As in protobuf, a field may occur several times: messages are then
 // merged, and lists grow.
 func (e *emitter) readField(f messageField, in *check.Type) {
-	t, w, v := f.typ, e.wire(), f.target
+	t := f.typ
+	w := e.wire()
+	v := f.target
 	typ := func() string { return e.typ(t.Go) }
 	switch t.Class {
 	case check.Bool, check.Float32, check.Float64:
@@ -559,6 +604,7 @@ func (e *emitter) readField(f messageField, in *check.Type) {
 		if t.Class == check.Array {
 			v = e.arrayBuffer(f)
 		}
+
 		switch {
 		case t.Elem.Class.Number():
 			e.p("%s = %s.Read%ss(&r, %s)", v, w, scalarName(t.Elem), v)
@@ -594,11 +640,13 @@ func (e *emitter) clone(t *check.Type) string {
 	if t.Class == check.Bytes {
 		return fmt.Sprintf("%s.CloneBytes[%s]", e.wire(), e.typ(t.Go))
 	}
+
 	e.need(t)
 	if t.Recursive {
 		typ := e.typ(t.Go)
 		return fmt.Sprintf("func(v %s) %s { return clone%s(v%s) }", typ, typ, t.Name, e.deeper(t))
 	}
+
 	return "clone" + t.Name
 }
 
@@ -611,14 +659,17 @@ func (e *emitter) cloned(t *check.Type, v string) string {
 			return e.clonedInline(t, v)
 		}
 	}
+
 	if t.Recursive {
 		e.need(t)
 		depth := e.deeper(t)
 		if t.Class != check.Struct { // it is encoded in place, and no deeper
 			depth = strings.TrimSuffix(depth, "+1")
 		}
+
 		return "clone" + t.Name + "(" + v + depth + ")"
 	}
+
 	return e.clone(t) + "(" + v + ")"
 }
 
@@ -627,6 +678,7 @@ func (e *emitter) clonedInline(t *check.Type, v string) string {
 	if t.Elem != nil && t.Elem.Mutable {
 		elem = e.clone(t.Elem)
 	}
+
 	switch t.Class {
 	case check.Slice:
 		return fmt.Sprintf("%s.CloneSlice(%s, %s)", e.wire(), v, elem)
@@ -648,5 +700,6 @@ func (e *emitter) clonedInline(t *check.Type, v string) string {
 	case check.Error:
 		return fmt.Sprintf("%s.CloneError(%s, %s)", e.wire(), v, e.tableName())
 	}
+
 	return v
 }

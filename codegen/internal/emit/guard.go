@@ -13,6 +13,7 @@ func (e *emitter) guard(t types.Type) {
 	if !ok || !e.m.InModule(named.Obj().Pkg()) {
 		return
 	}
+
 	var values []string
 	for f := range named.Underlying().(*types.Struct).Fields() {
 		if f.Name() == "_" || !f.Exported() && f.Pkg() != e.m.Package.Types {
@@ -20,9 +21,11 @@ func (e *emitter) guard(t types.Type) {
 		}
 		values = append(values, "v."+f.Name())
 	}
+
 	all := "runGoGenerate{" + strings.Join(values, ", ") + "}"
 	if len(values) == 0 {
 		all = "struct{}(runGoGenerate{})"
 	}
+
 	e.p("func _(v *%[1]s) { type runGoGenerate %[1]s; _ = %s } // fails if there is a new field\n", e.typ(t), all)
 }

@@ -18,6 +18,7 @@ func (e *emitter) indexes() {
 		if x == nil {
 			continue
 		}
+
 		row := e.declare(x.Name + "Row")
 		e.p("// %s is what is indexed of the state %s of one grain.", row, x.State.Name())
 		e.p("%s", x.Row(x.Impl.Key, e.typ))
@@ -39,16 +40,20 @@ func (e *emitter) indexKind(n *check.Node) {
 		if c.Time {
 			value += ".UnixMicro()"
 		}
+
 		values = append(values, value)
 	}
+
 	methods := ""
 	if x.Impl.Local == nil {
 		of := types.Unalias(x.Impl.Iface).(*types.Named).Obj()
 		methods = fmt.Sprintf(", %s.%sMethods()...", e.use(of.Pkg().Path(), of.Pkg().Name()), of.Name())
 	}
+
 	// The fingerprint does not cover migrations of the state, which may change the rows. So their number is added.
 	e.p("%s.NewIndex(%s, %s, %#016x, %[1]s.Index{Grain: %[5]q, State: %d, Durable: %t}, %s,",
-		e.wire(), n.Name, e.codec(n.Elem), n.Fingerprint+x.Migrations(), x.Impl.Kind, x.IndexedState.Number, x.IndexedState.Durable, e.storedCodec(x.IndexedState.Type, x.IndexedState.History))
+		e.wire(), n.Name, e.codec(n.Elem), n.Fingerprint+x.Migrations(), x.Impl.Kind, x.IndexedState.Number,
+		x.IndexedState.Durable, e.storedCodec(x.IndexedState.Type, x.IndexedState.History))
 	e.p("func(key %s, state %s) %sRow { return %[3]sRow{%s} }%s).WithCode(%#016x),",
 		e.typ(x.Impl.Key), e.typ(x.Of), x.Name, strings.Join(values, ", "), methods, e.m.Code(n.Name))
 }

@@ -23,9 +23,11 @@ func (e *emitter) lists() {
 	for n, d := range e.m.Deps {
 		params = append(params, names[n]+" "+e.typ(d.Type))
 	}
+
 	e.declare("Grains")
 	e.p("// Grains returns everything in this package that a silo hosts.")
 	e.p("func Grains(%s) []%s.Kind {", strings.Join(params, ", "), e.grains())
+
 	if len(e.m.Impls) == 0 && len(e.m.Rules) == 0 && len(e.m.FileStores) == 0 {
 		e.p("return %s.WithSchema(%s(), %s)\n}\n", e.wire(), e.m.SchemaFunc(), shared)
 	} else {
@@ -33,28 +35,35 @@ func (e *emitter) lists() {
 		for _, i := range e.m.Impls {
 			e.kind(i, names)
 		}
+
 		for _, r := range e.m.Rules {
 			e.p("%s.Kind(),", r.Name)
 		}
+
 		for _, f := range e.m.FileStores {
 			e.p("%s.Kind(),", f.Name)
 		}
+
 		e.p("))\n}\n")
 	}
+
 	e.declare("Shared")
 	e.p("// Shared returns its variables and operators: what clients need of it.")
 	e.p("func Shared() []%s.Kind {", e.grains())
 	others := len(e.m.Variables) > 0 || len(e.m.Nodes) > 0 || len(e.m.Streams) > 0 || len(e.m.Rooms) > 0
 	before, after := "return ", ""
 	if e.m.Queried() {
-		before, after = fmt.Sprintf("return %s.WithSchema(%s(), ", e.wire(), e.m.SchemaFunc()), ")"
+		before = fmt.Sprintf("return %s.WithSchema(%s(), ", e.wire(), e.m.SchemaFunc())
+		after = ")"
 	}
+
 	switch {
 	case len(e.m.Sagas) > 0:
 		e.p("%s%s.Concat(", before, e.use("slices", "slices"))
 		if others {
 			e.shared("", ",")
 		}
+
 		e.sagas()
 		e.p(")%s", after)
 	case others:
@@ -62,6 +71,7 @@ func (e *emitter) lists() {
 	default:
 		e.p("return nil")
 	}
+
 	e.p("}\n")
 }
 
@@ -83,22 +93,29 @@ func (e *emitter) shared(before, after string) {
 		for _, c := range v.Codecs {
 			args = append(args, e.codec(c))
 		}
+
 		if t := v.Values(); t != nil {
 			args[len(args)-1] = e.valueCodec(t, v.History)
 		}
+
 		for _, l := range v.Lattices {
 			args = append(args, e.latticeCodec(l))
 		}
+
 		kind := v.Func
 		if v.MergesFields {
-			kind, args = "Merging"+kind, append(args, fieldNames(v.Values()))
+			kind = "Merging" + kind
+			args = append(args, fieldNames(v.Values()))
 		}
+
 		e.p("%s.%s(%s).WithCode(%#016x),", e.use(varPath, "variable"), kind, strings.Join(args, ", "), e.m.Code(v.Name))
 	}
+
 	e.streams()
 	for _, r := range e.m.Rooms {
 		e.p("%s.Kind(%s),", r.Name, e.codec(r.Value))
 	}
+
 	for _, n := range e.m.Nodes {
 		if n.Index != nil {
 			e.indexKind(n)
@@ -106,6 +123,7 @@ func (e *emitter) shared(before, after string) {
 		}
 		e.p("%s.NewNode(%s, %s, %#016x).WithCode(%#016x),", e.wire(), n.Name, e.valueCodec(n.Elem, check.History{}), n.Fingerprint, e.m.Code(n.Name))
 	}
+
 	e.p("}%s", after)
 }
 
@@ -117,6 +135,7 @@ func (e *emitter) depNames() []string {
 			e.txn()
 		}
 	}
+
 	var names []string
 	for _, d := range e.m.Deps {
 		name := d.Name
@@ -124,8 +143,10 @@ func (e *emitter) depNames() []string {
 			name == "wire" || name == "grains" || name == "variable" || name == "flow" {
 			name += "_"
 		}
+
 		names = append(names, name)
 	}
+
 	return names
 }
 
@@ -136,11 +157,13 @@ func (e *emitter) kind(i *check.Impl, names []string) {
 	if i.IdleAfter > 0 {
 		options = append(options, fmt.Sprintf("IdleAfter: %d /* %v */", i.IdleAfter, i.IdleAfter))
 	}
+
 	if i.Workers == check.AsManyAsCPUs {
 		options = append(options, fmt.Sprintf("Workers: %s.DefaultWorkers()", e.wire()))
 	} else if i.Workers > 0 {
 		options = append(options, fmt.Sprintf("Workers: %d", i.Workers))
 	}
+
 	if i.Label != "" {
 		options = append(options, fmt.Sprintf("Label: %q", i.Label))
 	}
@@ -168,6 +191,7 @@ func (e *emitter) kind(i *check.Impl, names []string) {
 	if i.Group != 0 {
 		options = append(options, fmt.Sprintf("Group: %d", i.Group))
 	}
+
 	// For a grain with subscriptions, this opens a call around the kind. ends closes it.
 	ends := e.receives(i)
 	e.p("%s.NewKind(%q, %s.KindOptions{%s}, func(at *%s.Grain) *%s {", e.wire(), i.Kind, e.wire(), strings.Join(options, ", "), e.wire(), i.Name)
@@ -181,17 +205,21 @@ func (e *emitter) kind(i *check.Impl, names []string) {
 			})
 			args = append(args, names[n])
 		}
+
 		e.p("impl := %s(%s)", i.Constructor.Name(), strings.Join(args, ", "))
 	}
+
 	// Each call gives a field its number, name and codec: KeepJournal a journal, Keep a grains.State, and Bind a txn.State.
 	// FoldIs adds the hash of the journal's Fold, by which a silo tells whether a stored snapshot is still valid.
 	for _, s := range i.States {
 		codec := e.binding(s.Stored(), e.storedCodec(s.Stored(), s.History))
 		if s.Event != nil {
-			e.p("%s.KeepJournal(at, %d, %q, &impl.%s, %s, %s, (%s).Fold)", e.wire(), s.Number, s.Name, s.Name, e.binding(s.Type, e.codec(s.Type)), codec, e.typ(s.Folded))
+			e.p("%s.KeepJournal(at, %d, %q, &impl.%s, %s, %s, (%s).Fold)", e.wire(), s.Number,
+				s.Name, s.Name, e.binding(s.Type, e.codec(s.Type)), codec, e.typ(s.Folded))
 			e.p("%s.FoldIs(&impl.%s, %#016x)", e.wire(), s.Name, s.Fold)
 			continue
 		}
+
 		expire := "ExpireSlot"
 		if s.Durable {
 			expire = "ExpireField"
@@ -199,16 +227,19 @@ func (e *emitter) kind(i *check.Impl, names []string) {
 		} else {
 			e.p("%s.Bind(at, %d, %q, &impl.%s, %s)", e.wire(), s.Number, s.Name, s.Name, codec)
 		}
+
 		if s.Expire > 0 {
 			e.p("%s.%s(&impl.%s, %d /* %[4]v */)", e.wire(), expire, s.Name, s.Expire)
 		}
 	}
+
 	e.p("return impl")
 	ends = e.embedding(i) + ends
 	if i.Local != nil {
 		e.p("}, %s)%s,", e.handlers(i.Local), ends)
 		return
 	}
+
 	of := types.Unalias(i.Iface).(*types.Named).Obj()
 	e.p("}, %s.%sMethods()...)%s,", e.use(of.Pkg().Path(), of.Pkg().Name()), of.Name(), ends)
 }
@@ -233,6 +264,7 @@ func (e *emitter) errorTable(name string, keep func(*check.ErrorDef) bool) {
 			e.p("%s.ErrorStruct(%d, %s),", e.wire(), d.Number, e.codec(d.Type))
 		}
 	}
+
 	e.p("}}\n")
 }
 
@@ -248,15 +280,18 @@ func holdsError(t *check.Type, seen map[*check.Type]bool) bool {
 	if t == nil || seen[t] {
 		return false
 	}
+
 	seen[t] = true
 	if t.Class == check.Error || holdsError(t.Elem, seen) || holdsError(t.Key, seen) {
 		return true
 	}
+
 	for _, f := range t.Fields {
 		if holdsError(f.Type, seen) {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -275,6 +310,7 @@ func (e *emitter) codec(t *check.Type) string {
 	if _, ok := e.codecs[name]; !ok {
 		e.codecs[name] = t
 		e.declare(name)
+
 		switch {
 		case t.Class == check.Entry || t.Class == check.Pair:
 			e.codec(t.Key)
@@ -284,6 +320,7 @@ func (e *emitter) codec(t *check.Type) string {
 			e.needDecode(t)
 		}
 	}
+
 	return name
 }
 
@@ -292,16 +329,20 @@ func (e *emitter) codecVariables() {
 	if len(e.codecs) == 0 {
 		return
 	}
+
 	var names []string
 	for name := range e.codecs {
 		names = append(names, name)
 	}
+
 	slices.Sort(names)
 	e.p("var (")
+
 	for _, name := range names {
 		t := e.codecs[name]
 		e.p("%s = %s", name, e.codecValue(t))
 	}
+
 	e.p(")\n")
 }
 
@@ -322,10 +363,12 @@ func (e *emitter) codecValue(t *check.Type) string {
 	case t.Class.Scalar():
 		return fmt.Sprintf("%s.%sCodec[%s]()", e.wire(), scalarName(t), e.typ(t.Go))
 	}
+
 	clone := ""
 	if t.Mutable {
 		clone = ", Clone: " + e.clone(t)
 	}
+
 	return fmt.Sprintf("%s.Codec[%s]{Append: encode%s, Decode: decode%s%s}", e.wire(), e.typ(t.Go), t.Name, t.Name, clone)
 }
 

@@ -45,6 +45,7 @@ func (e *emitter) methodErrors() string {
 	case len(e.m.Errors) > 0:
 		return "errorTable"
 	}
+
 	return ""
 }
 
@@ -149,6 +150,7 @@ func fixedBound(t *check.Type) (bound int64, fixed bool) {
 		bound, fixed = fixedBoundOfAll(fieldOperands(t))
 		return framingBound + bound, fixed
 	}
+
 	return 0, false
 }
 
@@ -160,6 +162,7 @@ func fixedBoundOfAll(parts []operand) (total int64, fixed bool) {
 		}
 		total += bound
 	}
+
 	return total, true
 }
 
@@ -222,6 +225,7 @@ func (e *emitter) contentBound(v operand) string {
 		e.declare(name)
 		e.sizeQueue = append(e.sizeQueue, t)
 	}
+
 	return name + "(" + v.expr + e.deeper(t) + ")"
 }
 

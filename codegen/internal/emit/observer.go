@@ -12,13 +12,19 @@ import (
 // wire.ObserverMethod for each method, which dispatches them; and ObserveL, which registers an observer and returns its
 // LRef.
 func (e *emitter) observer(o *check.Interface) {
-	ref, observe := e.declare(o.Name+"Ref"), e.declare("Observe"+load.Upper(o.Name))
+	ref := e.declare(o.Name + "Ref")
+	observe := e.declare("Observe" + load.Upper(o.Name))
 	ctx := e.use("context", "context")
 	e.p("// %s is a reference to a %s, to be sent and stored. Its methods do not wait; see grains.Observer.", ref, o.Name)
 	e.p("type %s struct{ %s.ObserverRef }\n", ref, e.wire())
+
 	var handlers []string
 	for _, m := range o.Methods {
-		params, uses, codec, bind := []string{"ctx " + ctx + ".Context"}, []string{"ctx"}, e.wire()+".EmptyCodec", ""
+		params := []string{"ctx " + ctx + ".Context"}
+		uses := []string{"ctx"}
+		codec := e.wire() + ".EmptyCodec"
+		bind := ""
+
 		typ, value := e.argsType(o, m)
 		for n, p := range m.Params {
 			params = append(params, fmt.Sprintf("a%d %s", n+1, e.typ(p.Type.Go)))
@@ -26,27 +32,33 @@ func (e *emitter) observer(o *check.Interface) {
 				uses = append(uses, fmt.Sprintf("args.A%d", n+1))
 			}
 		}
+
 		args := "args"
 		switch len(m.Params) {
 		case 0:
 			args = "_"
 		case 1:
 			uses = append(uses, "args")
-			codec, bind = e.codec(m.Params[0].Type), e.bind(m.Params[0].Type)
+			codec = e.codec(m.Params[0].Type)
+			bind = e.bind(m.Params[0].Type)
 		default:
 			codec, bind = e.argsStruct(m, typ)
 		}
+
 		name := e.declare(e.methodName(o, m))
 		handlers = append(handlers, "&"+name)
 		e.p("func (r %s) %s(%s) error {\nreturn %s.Tell(ctx, r.ObserverRef, &%s, %s)\n}\n", ref, m.Name, strings.Join(params, ", "), e.wire(), name, value)
 		e.p("var %s = %s.ObserverMethod[%s]{", name, e.wire(), typ)
 		e.p("Number: %d, Name: %q, Args: %s,", m.Number, m.Name, codec)
 		e.p("Do: func(ctx %s.Context, impl any, %s %s) { impl.(%s).%s(%s) },", ctx, args, typ, o.Name, m.Name, strings.Join(uses, ", "))
+
 		if bind != "" {
 			e.p("BindArgs: %s,", bind)
 		}
+
 		e.p("}\n")
 	}
+
 	e.p("// %s lets o be called through the reference that it returns, until stop, or until c ends.", observe)
 	e.p("func %s(c %s.Caller, o %s) (ref %s, stop func(), err error) {", observe, e.grains(), o.Name, ref)
 	e.p("ref.ObserverRef, stop, err = %s.Observe(c, o, %s)\nreturn ref, stop, err\n}\n", e.wire(), strings.Join(handlers, ", "))

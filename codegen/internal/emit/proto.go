@@ -71,35 +71,43 @@ func Proto(m *check.Model, numbers *lock.File) []byte {
 		m: m, lock: numbers, pkg: ASCII(m.Prefix), imports: map[string]bool{}, taken: map[string]bool{},
 		named: map[*check.Type]string{}, helpers: map[string]string{}, texts: map[string]*bytes.Buffer{},
 	}
+
 	for _, i := range m.Interfaces {
 		e.taken[ASCII(i.Name)] = true
 	}
+
 	for _, t := range m.Types.All {
 		// Declared structs come first, so that they have the names that people know.
 		if t.Class == check.Struct && !e.taken[ASCII(t.Name)] {
 			e.named[t] = e.claim(t.Name)
 		}
 	}
+
 	var services bytes.Buffer
 	for _, i := range m.Interfaces {
 		e.service(&services, i)
 	}
+
 	errors := e.errors()
 
 	var file bytes.Buffer
 	file.WriteString(Header + protoHead + "\nsyntax = \"proto3\";\n\npackage " + e.pkg + ";\n")
+
 	for n, path := range slices.Sorted(maps.Keys(e.imports)) {
 		if n == 0 {
 			file.WriteByte('\n')
 		}
 		fmt.Fprintf(&file, "import %q;\n", path)
 	}
+
 	file.Write(services.Bytes())
 	file.WriteString(errors)
+
 	for _, name := range slices.Sorted(maps.Keys(e.texts)) {
 		file.WriteByte('\n')
 		file.Write(e.texts[name].Bytes())
 	}
+
 	return file.Bytes()
 }
 
@@ -109,17 +117,21 @@ func (e *protoEmitter) service(b *bytes.Buffer, i *check.Interface) {
 	fmt.Fprintf(b, "service %s {\n", ASCII(i.Name))
 	methods := slices.Clone(i.Methods)
 	slices.SortFunc(methods, func(a, b *check.Method) int { return int(a.Number) - int(b.Number) })
+
 	for _, m := range methods {
 		fmt.Fprintf(b, "  // Method %d", m.Number)
 		for _, trait := range m.Traits.Names() {
 			b.WriteString(", " + strings.ToLower(trait))
 		}
+
 		fmt.Fprintf(b, ".\n  rpc %s(.%s.%s) returns (", ASCII(m.Name), e.pkg, e.request(i, m))
 		if m.Stream {
 			b.WriteString("stream ")
 		}
+
 		fmt.Fprintf(b, ".%s.%s);\n", e.pkg, e.response(i, m))
 	}
+
 	b.WriteString("}\n")
 }
 
@@ -140,6 +152,7 @@ func KeyText(k types.Type) string {
 		}
 		return `the fields ` + strings.Join(all, ", ") + `, joined by "," (of which, as of "\", one in a string has a "\" before it)`
 	}
+
 	return k.String()
 }
 
@@ -148,6 +161,7 @@ func (e *protoEmitter) request(i *check.Interface, m *check.Method) string {
 	if len(m.Params) == 1 {
 		return e.valueMessage(m.Params[0].Type, name, m.Params[0].Name)
 	}
+
 	t := &check.Type{Class: check.Struct, Name: name}
 	for n, p := range m.Params {
 		field := p.Name
@@ -156,6 +170,7 @@ func (e *protoEmitter) request(i *check.Interface, m *check.Method) string {
 		}
 		t.Fields = append(t.Fields, &check.Field{Name: field, Type: p.Type, Number: uint32(n + 1)})
 	}
+
 	e.named[t] = e.claim(name)
 	return e.message(t)
 }
@@ -167,6 +182,7 @@ func (e *protoEmitter) response(i *check.Interface, m *check.Method) string {
 		e.named[t] = e.claim(name)
 		return e.message(t)
 	}
+
 	return e.valueMessage(m.Result, name, "value")
 }
 
@@ -176,9 +192,11 @@ func (e *protoEmitter) valueMessage(t *check.Type, name, field string) string {
 	if t.Class == check.Struct || t.Class == check.Ref {
 		return e.message(t)
 	}
+
 	if field == "" || field == "_" {
 		field = "value"
 	}
+
 	one := &check.Type{Class: check.Struct, Name: name, Fields: []*check.Field{{Name: field, Type: t, Number: 1}}}
 	e.named[one] = e.claim(name)
 	return e.message(one)
@@ -191,6 +209,7 @@ func (e *protoEmitter) claim(name string) string {
 	for n := 2; e.taken[claimed]; n++ {
 		claimed = fmt.Sprintf("%s%d", name, n)
 	}
+
 	e.taken[claimed] = true
 	return claimed
 }
@@ -203,13 +222,17 @@ func (e *protoEmitter) message(t *check.Type) string {
 		if t.Class == check.Ref {
 			name += "Ref"
 		}
+
 		name = e.claim(name)
 		e.named[t] = name
 	}
+
 	if e.texts[name] != nil {
 		return name
 	}
+
 	b := &bytes.Buffer{}
+
 	// It is entered before it is written, so that a recursive type finds itself.
 	e.texts[name] = b
 	switch t.Class {
@@ -222,11 +245,13 @@ func (e *protoEmitter) message(t *check.Type) string {
 		e.field(b, &check.Field{Name: "value", Type: t, Number: 1}, "value")
 		b.WriteString("}\n")
 	}
+
 	return name
 }
 
 func (e *protoEmitter) structMessage(b *bytes.Buffer, t *check.Type, name string) {
 	fmt.Fprintf(b, "message %s {\n", name)
+
 	// Requests and responses have no Go type, and no section in the lock file. A struct reserves its removed fields'
 	// numbers.
 	if t.Go != nil {
@@ -234,18 +259,22 @@ func (e *protoEmitter) structMessage(b *bytes.Buffer, t *check.Type, name string
 			fmt.Fprintf(b, "  reserved %s;\n", strings.Trim(strings.ReplaceAll(fmt.Sprint(retired), " ", ", "), "[]"))
 		}
 	}
+
 	fields := slices.Clone(t.Fields)
 	slices.SortFunc(fields, func(a, b *check.Field) int { return int(a.Number) - int(b.Number) })
 	taken := map[string]bool{}
 	for _, f := range fields {
 		name := snake(f.Name)
+
 		// Names that differ in underscores alone are one in JSON.
 		for n := 2; taken[strings.ReplaceAll(name, "_", "")]; n++ {
 			name = fmt.Sprintf("%s%d", snake(f.Name), n)
 		}
+
 		taken[strings.ReplaceAll(name, "_", "")] = true
 		e.field(b, f, name)
 	}
+
 	b.WriteString("}\n")
 }
 
@@ -275,9 +304,11 @@ func (e *protoEmitter) fieldType(t *check.Type) (text, comment string) {
 				comment = basic.Name()
 			}
 		}
+
 		if _, duration := load.Is(t.Go, "time", "Duration"); duration {
 			comment = "nanoseconds"
 		}
+
 		return protoScalars[t.Class], comment
 	case check.Text, check.Binary:
 		return protoScalars[t.Class], "an encoded value, in Go " + types.TypeString(t.Go, (*types.Package).Name)
@@ -293,13 +324,16 @@ func (e *protoEmitter) fieldType(t *check.Type) (text, comment string) {
 		if t.Class == check.Array {
 			comment = fmt.Sprintf("%d of them", t.Len)
 		}
+
 		if t.Elem.Class.Number() || t.Elem.Class == check.String || t.Elem.Class == check.Text {
 			return "repeated " + protoScalars[t.Elem.Class], comment
 		}
+
 		return "repeated " + e.message(t.Elem), comment
 	case check.Map:
 		return "repeated " + e.entry(t), "each key once"
 	}
+
 	return e.message(t), ""
 }
 
@@ -312,6 +346,7 @@ func (e *protoEmitter) helper(name, doc, fields string) string {
 		fmt.Fprintf(b, "// %s %s\nmessage %s {\n%s}\n", claimed, doc, claimed, fields)
 		e.texts[claimed] = b
 	}
+
 	return e.helpers[name]
 }
 
@@ -325,6 +360,7 @@ func (e *protoEmitter) entry(t *check.Type) string {
 		e.texts[claimed] = b
 		fmt.Fprintf(b, "message %s {\n  %s key = 1;\n  %s value = 2;\n}\n", claimed, e.message(t.Key), e.message(t.Elem))
 	}
+
 	return e.helpers[name]
 }
 
@@ -332,7 +368,8 @@ func (e *protoEmitter) errorMessage() string {
 	known := e.helper("KnownError", "is an error of the package by its number, with what it holds.", "  uint64 number = 1;\n  bytes value = 2;\n")
 	block := e.helper("BlockID", "names an atomic block, or a call.", "  uint64 client = 1;\n  uint64 seq = 2;\n")
 	return e.helper("Error", "is an error: its text, and what it is or wraps, by numbers.",
-		fmt.Sprintf("  string text = 1;\n  repeated uint64 framework = 2 [packed = false];\n  repeated %s known = 3;\n  repeated %s in_doubt = 4;\n  repeated %s call = 5;\n", known, block, block))
+		fmt.Sprintf("  string text = 1;\n  repeated uint64 framework = 2 [packed = false];\n  repeated %s known = 3;\n  repeated %s "+
+			"in_doubt = 4;\n  repeated %s call = 5;\n", known, block, block))
 }
 
 // foreign returns the field type for a protobuf message that is declared elsewhere. A well-known message is imported. Any
@@ -343,6 +380,7 @@ func (e *protoEmitter) foreign(t *check.Type) (text, comment string) {
 		e.imports[path] = true
 		return ".google.protobuf." + o.Name(), ""
 	}
+
 	return "bytes", "an encoded message, in Go " + o.Pkg().Name() + "." + o.Name()
 }
 
@@ -351,8 +389,10 @@ func (e *protoEmitter) errors() string {
 	if len(e.m.Errors) == 0 || len(e.m.Interfaces) == 0 {
 		return ""
 	}
+
 	var b strings.Builder
 	fmt.Fprintf(&b, "\n// Errors that methods return are %s; those of this package have these numbers:\n//\n", e.errorMessage())
+
 	for _, d := range e.m.Errors {
 		fmt.Fprintf(&b, "//   %d %s", d.Number, d.Name)
 		if d.Type != nil {
@@ -360,6 +400,7 @@ func (e *protoEmitter) errors() string {
 		}
 		b.WriteByte('\n')
 	}
+
 	return b.String()
 }
 
@@ -376,6 +417,7 @@ func snake(name string) string {
 		}
 		b.WriteByte(s[i])
 	}
+
 	return strings.ToLower(b.String())
 }
 
@@ -394,5 +436,6 @@ func ASCII(name string) string {
 			fmt.Fprintf(&b, "U%04X", r)
 		}
 	}
+
 	return b.String()
 }

@@ -18,23 +18,28 @@ import (
 
 // reference writes the wire.RefType of i and ParseX. For an exported interface it adds XRefType, for other packages.
 func (e *emitter) reference(i *check.Interface) {
-	ref, parse := e.declare("ref"+load.Upper(i.Name)), e.declare("Parse"+load.Upper(i.Name))
+	ref := e.declare("ref" + load.Upper(i.Name))
+	parse := e.declare("Parse" + load.Upper(i.Name))
 	e.p("var %s = %s.RefType[%s]{", ref, e.wire(), i.Name)
 	e.p("Kind: %q,", i.Kind)
 	e.p("Make: func(r %s.Ref) %s { return %s },", e.wire(), i.Name, stubOf(e, i.Type, "r"))
+
 	if check := e.keyCheck(i.Key); check != "" {
 		e.p("Check: func(key string) error {\n_, err := %s\nreturn err\n},", check)
 	}
 	if others := e.ownStubs(i.Type); others != "" {
 		e.p("Others: []%s.Stub{\n%s},", e.wire(), others)
 	}
+
 	e.p("}\n")
 	e.p("// %s is the opposite of what a reference prints as: %q and the text of the key.", parse, i.Kind+"/")
 	e.p("// It makes no call. The error is a *wire.RefError, which says what is wrong with the text.")
 	e.p("func %s(c %s.Caller, text string) (%s, error) { return %s.Parse(c, text) }\n", parse, e.grains(), i.Name, ref)
+
 	if load.Upper(i.Name) != i.Name {
 		return
 	}
+
 	typ := e.declare(i.Name + "RefType")
 	e.p("// %s is for the generated code of packages that pass references to %s on.", typ, i.Name)
 	e.p("func %s() *%s.RefType[%s] { return &%s }\n", typ, e.wire(), i.Name, ref)
@@ -101,6 +106,7 @@ func (e *emitter) keyCheck(k types.Type) string {
 	case *types.Array:
 		return e.wire() + ".ParseBytesKey(key)"
 	}
+
 	return e.keyCodec(k) + ".Parse(key)"
 }
 
@@ -113,10 +119,12 @@ func (e *emitter) ref(t *check.Type) string {
 	if name := e.foreign[n]; name != "" {
 		return name
 	}
+
 	name := "ref" + t.Name
 	for i := 2; e.declared[name]; i++ {
 		name = fmt.Sprintf("ref%s%d", t.Name, i)
 	}
+
 	e.foreign[n] = e.declare(name)
 	return name
 }
@@ -157,11 +165,13 @@ func (e *emitter) bind(t *check.Type) string {
 	if !t.HoldsRef() {
 		return ""
 	}
+
 	if !e.binds[t] {
 		e.binds[t] = true
 		e.bindQueue = append(e.bindQueue, t)
 		e.declare("bind" + t.Name)
 	}
+
 	return "bind" + t.Name
 }
 
@@ -205,5 +215,6 @@ func (e *emitter) binder(t *check.Type, typ string, args bool) {
 		}
 		e.p("for i := range v {\nv[i] = %s(e, v[i])\n}", e.bind(t.Elem))
 	}
+
 	e.p("return v\n}\n")
 }

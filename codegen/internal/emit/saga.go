@@ -14,6 +14,7 @@ func (e *emitter) sagas() {
 	if len(e.m.Errors) > 0 {
 		table = "errorTable"
 	}
+
 	for _, s := range e.m.Sagas {
 		args := []string{s.Name, e.storedCodec(s.Data, s.History), table}
 		for _, signal := range e.m.Signals {
@@ -33,9 +34,11 @@ func (e *emitter) sharedWithDependencies(names []string) string {
 			values = append(values, fmt.Sprintf("%s.Provide[%s](%s)", e.txn(), e.typ(d.Type), names[n]))
 		}
 	}
+
 	if len(values) == 0 {
 		return "Shared()"
 	}
+
 	return fmt.Sprintf("%s.WithDependencies(Shared(), %s)", e.txn(), strings.Join(values, ", "))
 }
 

@@ -23,29 +23,40 @@ func (e *emitter) schema(s *wire.Schema) {
 	if e.m.Queried() {
 		use = "Shared calls it, because the package imports grains/query."
 	}
+
 	e.p("// %s describes what the package stores and sends. %s", e.declare(e.m.SchemaFunc()), use)
 	e.p("func %s() *%s.Schema {\nreturn &%[2]s.Schema{\nPackage: %q,", e.m.SchemaFunc(), w, s.Package)
 	var imports []string
 	for _, p := range e.m.Imports() {
 		imports = append(imports, e.use(p.Path(), p.Name())+"."+load.SchemaFunc+"()")
 	}
+
 	if e.m.Queried() { // Package graintest learns from this what Shared has.
 		imports = append(imports, fmt.Sprintf("{Package: %q}", load.QueryPath))
 	}
+
 	errors := slices.DeleteFunc(slices.Clone(s.Errors), func(f wire.FieldSchema) bool { // leave out the errors that this variant of the package lacks
 		return !slices.ContainsFunc(e.m.Errors, func(d *check.ErrorDef) bool { return d.Number == f.Number })
 	})
-	for _, field := range []string{list("Imports", "*"+w+".Schema", imports), e.kindSchemas(s.Kinds), e.interfaceSchemas(s.Interfaces), e.fieldSchemas("Errors", errors)} {
+	for _, field := range []string{
+		list("Imports", "*"+w+".Schema", imports),
+		e.kindSchemas(s.Kinds),
+		e.interfaceSchemas(s.Interfaces),
+		e.fieldSchemas("Errors", errors),
+	} {
 		if field != "" {
 			e.p("%s,", field)
 		}
 	}
+
 	messageConverters(e, s)
 	e.p("Types: map[string]%s.TypeSchema{", w)
+
 	for _, name := range slices.Sorted(maps.Keys(s.Types)) {
 		t := s.Types[name]
 		e.p("%q: %s,", name, literal(keyed("Class", t.Class), keyed("Len", t.Len), values("Of", t.Of), e.fieldSchemas("Fields", t.Fields)))
 	}
+
 	e.p("},\n}\n}\n")
 }
 
@@ -59,8 +70,11 @@ func (e *emitter) kindSchemas(kinds []wire.KindSchema) string {
 				values("Types", p.Types), keyed("Back", p.Back), e.constantSchemas(p.Constants),
 			))
 		}
-		all = append(all, literal(keyed("Name", k.Name), keyed("Is", k.Is), keyed("Paged", k.Paged), keyed("Key", k.Key), values("KeyFields", k.KeyFields), list("Parts", e.wire()+".PartSchema", parts)))
+
+		all = append(all, literal(keyed("Name", k.Name), keyed("Is", k.Is), keyed("Paged", k.Paged),
+			keyed("Key", k.Key), values("KeyFields", k.KeyFields), list("Parts", e.wire()+".PartSchema", parts)))
 	}
+
 	return list("Kinds", e.wire()+".KindSchema", all)
 }
 
@@ -69,10 +83,14 @@ func (e *emitter) interfaceSchemas(interfaces []wire.InterfaceSchema) string {
 	for _, i := range interfaces {
 		var methods []string
 		for _, m := range i.Methods {
-			methods = append(methods, literal(keyed("Number", m.Number), keyed("Name", m.Name), values("Was", m.Was), e.traits(check.Traits(m.Traits)), keyed("Result", m.Result), e.fieldSchemas("Args", m.Args)))
+			methods = append(methods, literal(keyed("Number", m.Number), keyed("Name", m.Name), values("Was", m.Was),
+				e.traits(check.Traits(m.Traits)), keyed("Result", m.Result), e.fieldSchemas("Args", m.Args)))
 		}
-		all = append(all, literal(keyed("Name", i.Name), keyed("Is", i.Is), keyed("Ref", i.Ref), keyed("Key", i.Key), values("KeyFields", i.KeyFields), list("Methods", e.wire()+".MethodSchema", methods)))
+
+		all = append(all, literal(keyed("Name", i.Name), keyed("Is", i.Is), keyed("Ref", i.Ref), keyed("Key", i.Key),
+			values("KeyFields", i.KeyFields), list("Methods", e.wire()+".MethodSchema", methods)))
 	}
+
 	return list("Interfaces", e.wire()+".InterfaceSchema", all)
 }
 
@@ -84,6 +102,7 @@ func (e *emitter) fieldSchemas(name string, fields []wire.FieldSchema) string {
 			keyed("JSON", f.JSON), e.constantSchemas(f.Constants),
 		))
 	}
+
 	return list(name, e.wire()+".FieldSchema", all)
 }
 
@@ -117,6 +136,7 @@ func keyed[T ~string | ~uint32 | ~int64 | ~bool](name string, v T) string {
 	if _, isNumber := any(v).(uint32); isNumber { // %#v would write it in hexadecimal
 		return fmt.Sprintf("%s: %v", name, v)
 	}
+
 	return fmt.Sprintf("%s: %#v", name, v)
 }
 
@@ -135,6 +155,7 @@ func list(name, typ string, literals []string) string {
 	case 1:
 		return fmt.Sprintf("%s: []%s{%s}", name, typ, literals[0])
 	}
+
 	return fmt.Sprintf("%s: []%s{\n%s,\n}", name, typ, strings.Join(literals, ",\n"))
 }
 
@@ -144,25 +165,33 @@ func (e *emitter) storedCodec(t *check.Type, h check.History) string {
 	if len(h.Steps) == 0 && h.Oldest <= 1 {
 		return e.codec(t)
 	}
-	version, oldest := h.Oldest, t
+
+	version := h.Oldest
+	oldest := t
 	if len(h.Steps) > 0 {
 		oldest = h.Steps[0].From
 	}
+
 	value := e.codec(oldest)
 	if version > 1 {
 		value = fmt.Sprintf("%s.Since(%d, %s)", e.wire(), version, value)
 	}
+
 	for _, step := range h.Steps {
 		back := "nil"
-		if version++; step.Back != nil {
+		version++
+		if step.Back != nil {
 			back = step.Back.Name()
 		}
+
 		value = fmt.Sprintf("%s.Migrated(%d, %s, %s, %s, %s)", e.wire(), version, value, e.codec(step.To), step.Func.Name(), back)
 	}
+
 	at := slices.Index(e.migrated, value)
 	if at < 0 {
 		at, e.migrated = len(e.migrated), append(e.migrated, value)
 	}
+
 	return e.declare(migratedName(at))
 }
 
@@ -176,6 +205,7 @@ func (e *emitter) valueCodec(t *check.Type, h check.History) string {
 	if t.HasFloats() {
 		codec = e.wire() + ".WithoutNaN(" + codec + ")"
 	}
+
 	return codec
 }
 

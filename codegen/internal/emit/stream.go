@@ -25,6 +25,7 @@ func (e *emitter) streams() {
 		default:
 			codec = e.storedCodec(s.Elem, s.History)
 		}
+
 		e.p("%s.Kind%s(%s, %s),", e.stream(), by(s.Key != nil), s.Name, codec)
 	}
 }
@@ -35,6 +36,7 @@ func (e *emitter) receives(i *check.Impl) (ends string) {
 	if len(i.Receives) == 0 {
 		return ""
 	}
+
 	e.p("%s.Subscribed(", e.stream())
 	var all []string
 	for _, r := range i.Receives {
@@ -42,12 +44,15 @@ func (e *emitter) receives(i *check.Impl) (ends string) {
 		if r.Stream.Pkg() != e.m.Package.Types {
 			name = e.use(r.Stream.Pkg().Path(), r.Stream.Pkg().Name()) + "." + name
 		}
+
 		handler := fmt.Sprintf("%s.Handle%s(%s, %q, (*%s).%s)", e.stream(), by(r.Keyed), name, r.First, i.Name, r.Method)
 		if r.Limits != (check.Limits{}) {
 			handler += ".Limited(" + e.limits(r.Limits) + ")"
 		}
+
 		all = append(all, handler+",\n")
 	}
+
 	return ",\n" + strings.Join(all, "") + ")"
 }
 
@@ -60,6 +65,7 @@ func (e *emitter) limits(l check.Limits) string {
 	if l.Tries != 0 {
 		fields = append(fields, fmt.Sprintf("Tries: %d", l.Tries))
 	}
+
 	return e.wire() + ".Limits{" + strings.Join(fields, ", ") + "}"
 }
 

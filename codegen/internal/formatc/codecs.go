@@ -47,29 +47,35 @@ func (s *schema) codecs() []byte {
 			s.decoder(m)
 		}
 	}
+
 	body := s.flush()
 	if body == "" {
 		return nil
 	}
+
 	// Package wire has messages too, and cannot import itself.
 	if s.pkg.Path() == module+"grains/wire" {
 		body = regexp.MustCompile(`\bwire\.`).ReplaceAllString(body, "")
 	}
+
 	paths := map[string]string{"math": "math", "slices": "slices", "wire": module + "grains/wire", "meter": module + "crdt/meter",
 		"protowire": "google.golang.org/protobuf/encoding/protowire"}
 	for name, p := range s.imports {
 		paths[name] = p.Path()
 	}
+
 	s.line("%spackage %s\n\nimport (", header, s.pkg.Name())
 	for _, name := range slices.Sorted(maps.Keys(paths)) {
 		if regexp.MustCompile(`[^.\w]` + name + `\.[A-Z]`).MatchString(body) {
 			s.line("%q", paths[name])
 		}
 	}
+
 	text, err := format.Source([]byte(s.flush() + ")\n" + body))
 	if err != nil {
 		s.err = cmp.Or(s.err, fmt.Errorf("%s: an option is no Go expression: %w", s.pkg.Path(), err))
 	}
+
 	return text
 }
 
@@ -110,18 +116,27 @@ func (s *schema) wrappers(m *message) {
 	if name, ptr := strings.CutPrefix(m.options["append"], "*"); name != "" {
 		receiver, v := t, "&v"
 		if ptr {
-			receiver, v = "*"+t, "v"
+			receiver = "*" + t
+			v = "v"
 		}
+
 		s.line("\n// %s appends the encoding to b.\nfunc (v %s) %[1]s(b []byte) []byte { return put%[3]s(b, %s) }", name, receiver, m.name, v)
 	}
+
 	if name, ptr := strings.CutPrefix(m.options["decode"], "*"); name != "" {
-		result, v, err := t, "v", "err"
+		result := t
+		v := "v"
+		err := "err"
+
 		if ptr {
-			result, v = "*"+t, "&v"
+			result = "*" + t
+			v = "&v"
 		}
+
 		if m.has("wrap") {
 			err = call(m.options["wrap"], 0, err)
 		}
+
 		s.line("\n// %s decodes the message %s. Bytes alias b, unless their field is copied.", name, m.name)
 		s.line("func %s(b []byte) (none %s, _ error) {\nvar v %s", name, result, t)
 		s.line("if err := take%s(b, &v); err != nil {\nreturn none, %s\n}\nreturn %s, nil\n}", m.name, err, v)
@@ -133,8 +148,10 @@ func (s *schema) wrappers(m *message) {
 func (s *schema) signature(m *message, with string) string {
 	name, t := m.name, s.goType(m.typ)
 	if at := strings.Index(t, "["); at >= 0 {
-		name, t = name+t[at:], strings.ReplaceAll(t, " any", "")
+		name = name + t[at:]
+		t = strings.ReplaceAll(t, " any", "")
 	}
+
 	return fmt.Sprintf("%s(b []byte, v *%s%s)", name, t, third(with, "c "+with))
 }
 
@@ -143,11 +160,13 @@ func (s *schema) encoder(m *message) {
 	if m.has("grow") {
 		s.line("b = slices.Grow(b, %s)", m.options["grow"])
 	}
+
 	for _, f := range m.fields {
 		if f.options["write"] != "-" {
 			s.put(f)
 		}
 	}
+
 	s.line("return b\n}")
 }
 
@@ -158,6 +177,7 @@ func (s *schema) put(f *field) {
 	if f.id != "" {
 		x += "()"
 	}
+
 	depth := 0
 	within := func(needed bool, statement string) {
 		if needed {
@@ -165,6 +185,7 @@ func (s *schema) put(f *field) {
 			depth++
 		}
 	}
+
 	tag := func(t protowire.Type) string {
 		return strings.ReplaceAll(fmt.Sprintf("% #x", protowire.AppendTag(nil, protowire.Number(f.number), t)), " ", ", ")
 	}
@@ -176,16 +197,20 @@ func (s *schema) put(f *field) {
 		within(true, "for i := range "+x)
 		x += "[i]"
 	}
+
 	within(f.ptr && !whole, "if "+x+" != nil")
 	value, address := x, "&"+x
 	if f.ptr {
-		value, address = "(*"+x+")", x
+		value = "(*" + x + ")"
+		address = x
 	}
+
 	// Nested bytes follow their tag and one spare byte, into which wire.Sealed puts their length.
 	nested := "b = append(b, %s, 0)\nb = wire.Sealed(%s, len(b))"
 	if head := protowire.SizeTag(protowire.Number(f.number)) + 1; f.has("omitempty") {
 		nested = fmt.Sprintf("b = append(b, %%s, 0)\nb = wire.SealedUnlessEmpty(%%s, len(b)-%d, %[1]d)", head)
 	}
+
 	// A zero must be written where its presence means something: in a list, behind a pointer, or with the option has.
 	switch always := (f.has("always") || f.has("has") || f.list || f.ptr) && !f.has("omitempty"); {
 	case f.has("write"):
@@ -203,6 +228,7 @@ func (s *schema) put(f *field) {
 	default:
 		s.line("b = "+scalar.field, f.number, x)
 	}
+
 	s.out.WriteString(strings.Repeat("}\n", depth))
 }
 
@@ -211,23 +237,29 @@ func (s *schema) decoder(m *message) {
 	if m.has("before") {
 		s.line("if err := %s; err != nil {\nreturn err\n}", call(m.options["before"], 0, "v", "b"))
 	}
+
 	s.line("var f wire.Field\nfor off := 0; off < len(b) && err == nil; {\noff, err = f.Read(b, off)")
 	if m.has("vet") {
 		s.line("err = %s(&f, err)", m.options["vet"])
 	}
+
 	s.line("if err != nil {\nreturn err\n}\nswitch f.Number {")
 	for _, f := range m.fields {
-		if s.line("case %d:", f.number); f.options["read"] != "-" {
+		s.line("case %d:", f.number)
+		if f.options["read"] != "-" {
 			s.take(f)
 		}
 	}
+
 	if m.has("unknown") {
 		s.line("default:\nerr = %s(f)", m.options["unknown"])
 	}
+
 	s.line("}\n}")
 	if m.has("check") {
 		s.line("if err == nil {\nerr = %s\n}", call(m.options["check"], 0, "v"))
 	}
+
 	s.line("return err\n}")
 }
 
@@ -244,6 +276,7 @@ func (s *schema) take(f *field) {
 	if f.has("known") {
 		s.line("if !(%s) {\nerr = %s(f)\ncontinue\n}", f.options["known"], f.of.options["unknown"])
 	}
+
 	s.refuse(f.has("once"), x+" != nil", "it comes twice")
 	limit, tooMany := f.options["limit"], "more than %d "+strings.ReplaceAll(f.name(), "_", " ")
 	if f.has("counted") {
@@ -253,6 +286,7 @@ func (s *schema) take(f *field) {
 	} else {
 		s.refuse(limit != "", "len("+x+") >= "+limit, tooMany, limit)
 	}
+
 	if f.has("roomy") {
 		s.line("if %s, err = wire.Roomy(%[1]s, b, f); err != nil {\nreturn err\n}", x)
 	}
@@ -262,6 +296,7 @@ func (s *schema) take(f *field) {
 	if f.has("has") {
 		s.line("v.%s = true", f.options["has"])
 	}
+
 	switch {
 	case f.has("read"):
 		s.line("err = %s", call(f.options["read"], 0, "v", "f"))
@@ -272,9 +307,12 @@ func (s *schema) take(f *field) {
 		if strings.HasSuffix(f.path, "Key") {
 			kind, key = f.id+".Kind()", kind
 		}
-		if x = f.id; x == "v" {
+
+		x = f.id
+		if x == "v" {
 			x = "*v"
 		}
+
 		s.line("%s = wire.NewID(%s, %s)", x, kind, key)
 	case f.list:
 		s.line("%s = append(%[1]s, %s)", x, s.value(f))
@@ -293,12 +331,15 @@ func (s *schema) value(f *field) string {
 		s.line("var x %s\nx, err = %s(f)", t, f.options["get"])
 		return "x"
 	}
+
 	read, value := scalars[kind].read, t+"(raw)"
 	if f.has("dec") {
 		read = "Bytes"
 	} else if kind == "bool" && f.has("cast") {
-		read, value = "Uint", "raw != 0"
+		read = "Uint"
+		value = "raw != 0"
 	}
+
 	switch {
 	case f.has("loose") && read == "Bytes":
 		s.line("_, raw := f.Raw()")
@@ -307,11 +348,13 @@ func (s *schema) value(f *field) string {
 	default:
 		s.line("raw, bad := f.%s()\nif bad != nil {\nreturn bad\n}", read)
 	}
+
 	if most := f.options["max"]; read == "Bytes" {
 		s.refuse(most != "", "len(raw) > "+most, "%d bytes, of %d at most", "len(raw)", most)
 	} else {
 		s.refuse(most != "", "uint64(raw) > uint64("+most+")", "%d, of %d at most", "raw", "uint64("+most+")")
 	}
+
 	switch {
 	case f.has("dec"):
 		s.line("var x %s\nx, err = %s(raw)", t, f.options["dec"])
@@ -321,6 +364,7 @@ func (s *schema) value(f *field) string {
 		if f.of.given() == "" && !f.has("pass") {
 			f.options["pass"] = "*new(" + m.given() + ")"
 		}
+
 		s.line("var x %s\nerr = take%s(raw, &x%s)", t, m.name, third(m.given(), f.options["pass"]))
 		value = "x"
 	case f.has("clamp"):
@@ -334,8 +378,10 @@ func (s *schema) value(f *field) string {
 		narrow := !strings.HasSuffix(f.typ.Underlying().String(), "64")
 		s.refuse(narrow, "uint64("+value+") != uint64(raw)", "%d does not fit into its type", "raw")
 	}
+
 	if f.ptr {
 		return "new(" + value + ")"
 	}
+
 	return value
 }

@@ -32,6 +32,7 @@ var encodedAs = map[string]string{
 // The library of protobuf reads all golden bytes by the descriptions. It must know each field, and meet each one.
 func TestDescriptionsFitTheGoldenBytes(t *testing.T) {
 	t.Parallel()
+
 	const root = "../../.."
 	var protos []string
 	goldens := map[string]string{}
@@ -46,32 +47,40 @@ func TestDescriptionsFitTheGoldenBytes(t *testing.T) {
 			goldens[name] = string(text)
 			return err
 		}
+
 		return err
 	}))
+
 	require.Contains(t, protos, "txn/commit/"+protoFile)
 	files, err := (&protocompile.Compiler{Resolver: &protocompile.SourceResolver{ImportPaths: []string{root}}}).Compile(t.Context(), protos...)
 	require.NoError(t, err)
+
 	d := described{t, map[string]protoreflect.MessageDescriptor{}, map[protoreflect.FullName]bool{}}
 	for _, f := range files {
 		d.add(path.Dir(f.Path()), f.Messages())
 	}
+
 	for file, text := range goldens {
 		dir, _, _ := strings.Cut(file, "/testdata/")
 		if name, ok := strings.CutSuffix(path.Base(file), ".hex"); ok {
-			if name, _, _ = strings.Cut(name, "-"); strings.HasSuffix(file, "-digest.hex") {
+			name, _, _ = strings.Cut(name, "-")
+			if strings.HasSuffix(file, "-digest.hex") {
 				name += "Digest"
 			}
 			if !strings.HasPrefix(name, "Struct") { // the application numbers its fields
 				d.parse(dir, cmp.Or(encodedAs[name], name), strings.ReplaceAll(text, "\n", ""))
 			}
+
 			continue
 		}
+
 		for line := range strings.Lines(text) {
 			columns := strings.Split(line, "\t")
 			name, _, _ := strings.Cut(columns[0], "/")
 			d.parse(dir, name, columns[1][1:])
 		}
 	}
+
 	require.Empty(t, slices.Sorted(maps.Keys(d.unmet)), "no golden bytes have these fields: see integration/README.md")
 }
 
@@ -86,9 +95,11 @@ func (d described) add(dir string, all protoreflect.MessageDescriptors) {
 		m := all.Get(i)
 		name := strings.ToLower(dir + "." + string(m.Name()))
 		d.messages[name] = m
+
 		for j := range m.Fields().Len() {
 			d.unmet[m.Fields().Get(j).FullName()] = true
 		}
+
 		d.add(name, m.Messages())
 	}
 }
@@ -97,6 +108,7 @@ func (d described) add(dir string, all protoreflect.MessageDescriptors) {
 func (d described) parse(dir, names, digits string) {
 	b, err := hex.DecodeString(digits)
 	require.NoError(d, err)
+
 	for name := range strings.SplitSeq(names, "+") {
 		of := d.messages[strings.ToLower(dir+"."+name)]
 		require.NotNil(d, of, "%s describes no %s", dir, name)
@@ -104,6 +116,7 @@ func (d described) parse(dir, names, digits string) {
 		assert.NoError(d, proto.Unmarshal(b, m), "%s: %s", of.FullName(), digits)
 		b = d.meet(m)
 	}
+
 	assert.Empty(d, b, "%s of %s has fields that are not described", names, dir)
 }
 
@@ -116,13 +129,16 @@ func (d described) meet(m protoreflect.Message) []byte {
 				assert.Empty(d, d.meet(v.Message()), "%s has fields that are not described", f.FullName())
 			}
 		}
+
 		if !f.IsList() {
 			inner(v)
 			continue
 		}
+
 		for i := range v.List().Len() {
 			inner(v.List().Get(i))
 		}
 	}
+
 	return m.GetUnknown()
 }

@@ -34,6 +34,7 @@ func main() {
 	check := flag.Bool("check", false, "write nothing, and fail if a file is stale")
 	flag.Parse()
 	log.SetFlags(0)
+
 	if err := run(flag.Args(), *check); err != nil {
 		log.Fatal(err)
 	}
@@ -43,17 +44,20 @@ func run(dirs []string, check bool) (err error) {
 	if len(dirs) == 0 {
 		dirs, err = marked()
 	}
+
 	l := &loader{token.NewFileSet(), map[string]*source{}}
 	for _, dir := range dirs {
 		path := module + filepath.ToSlash(filepath.Clean(dir))
 		if _, err := l.Import(path); err != nil {
 			return err
 		}
+
 		s := newSchema(l.sources[path])
 		files := map[string][]byte{goFile: s.codecs(), protoFile: s.description()}
 		if s.err != nil {
 			return s.err
 		}
+
 		for name, text := range files {
 			name = filepath.Join(dir, name)
 			switch old, _ := os.ReadFile(name); {
@@ -67,6 +71,7 @@ func run(dirs []string, check bool) (err error) {
 			}
 		}
 	}
+
 	return err
 }
 
@@ -83,12 +88,15 @@ func marked() (dirs []string, _ error) {
 		if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
 			return err
 		}
+
 		text, err := os.ReadFile(path)
 		if bytes.Contains(text, []byte("pb:")) && tag.Match(text) && !slices.Contains(dirs, filepath.Dir(path)) {
 			dirs = append(dirs, filepath.Dir(path))
 		}
+
 		return err
 	})
+
 	return dirs, err
 }
 
@@ -111,11 +119,13 @@ func (l *loader) Import(path string) (*types.Package, error) {
 	if s := l.sources[path]; s != nil {
 		return s.pkg, nil
 	}
+
 	if dir, ok := strings.CutPrefix(path, module); !ok && path != "time" {
 		return nil, errors.ErrUnsupported
 	} else if ok {
 		return l.load(path, "./"+dir)
 	}
+
 	return l.load(path, path)
 }
 
@@ -124,6 +134,7 @@ func (l *loader) load(path, where string) (*types.Package, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	s := &source{fset: l.fset}
 	for _, name := range slices.DeleteFunc(found.GoFiles, func(name string) bool { return name == goFile }) {
 		file, err := parser.ParseFile(l.fset, filepath.Join(found.Dir, name), nil, parser.ParseComments|parser.SkipObjectResolution)
@@ -132,8 +143,10 @@ func (l *loader) load(path, where string) (*types.Package, error) {
 		}
 		s.files = append(s.files, file)
 	}
+
 	config := types.Config{Importer: l, IgnoreFuncBodies: true, Error: func(error) {}}
 	s.pkg, _ = config.Check(path, l.fset, s.files, nil)
 	l.sources[path] = s
+
 	return s.pkg, nil
 }

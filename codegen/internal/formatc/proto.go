@@ -21,6 +21,7 @@ func (s *schema) description() []byte {
 		if m.has("described") {
 			return nil
 		}
+
 		s.line("\n%smessage %s {", comment("", m.doc), m.name)
 		said := ""
 		for _, f := range m.fields {
@@ -30,16 +31,21 @@ func (s *schema) description() []byte {
 			said = f.doc
 			s.line("%s  %s %s = %d;", comment("  ", constants(f.typ)), s.protoType(f, imports), f.name(), f.number)
 		}
+
 		s.line("}")
 	}
+
 	body := s.flush()
 	s.line("%ssyntax = \"proto2\";\n\npackage %s;", header, protoPackage(s.pkg))
+
 	for _, path := range slices.Sorted(maps.Keys(imports)) {
 		s.line("import %q;", strings.TrimPrefix(path, module)+"/"+protoFile)
 	}
+
 	if strings.Contains(body, " UnixTime ") {
 		s.line("\nmessage UnixTime {\n  optional sint64 seconds = 1;\n  optional sint64 nanoseconds = 2;\n}")
 	}
+
 	return []byte(s.flush() + body)
 }
 
@@ -60,9 +66,11 @@ func (s *schema) protoType(f *field, imports map[string]bool) string {
 	case t == "time":
 		t = "UnixTime"
 	}
+
 	if list || f.list {
 		return "repeated " + t
 	}
+
 	return "optional " + t
 }
 
@@ -79,6 +87,7 @@ func constants(t types.Type) string {
 	if !ok || !types.Identical(t.Underlying(), types.Typ[types.Uint8]) {
 		return ""
 	}
+
 	var lines []string
 	scope := named.Obj().Pkg().Scope()
 	for _, name := range scope.Names() {
@@ -86,6 +95,7 @@ func constants(t types.Type) string {
 			lines = append(lines, fmt.Sprintf("%4s %s\n", c.Val(), name))
 		}
 	}
+
 	slices.Sort(lines)
 	return strings.Join(lines, "")
 }

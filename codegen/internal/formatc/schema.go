@@ -22,7 +22,8 @@ const (
 	// The known options. A field takes over the inherited ones from its message.
 	inherited      = "always copy cast loose"
 	messageOptions = inherited + " described append decode wrap order grow before check unknown vet with given"
-	fieldOptions   = inherited + " zigzag fixed clamp positive omitzero omitempty known pass if has max limit once counted roomy meter as type name enc dec get put add write read"
+	fieldOptions   = inherited + " zigzag fixed clamp positive omitzero omitempty known pass if has max limit once counted roomy meter as " +
+		"type name enc dec get put add write read"
 )
 
 // options maps the names of options to their values. An option without a value has "on".
@@ -70,6 +71,7 @@ func newSchema(src *source) *schema {
 	for _, p := range s.pkg.Imports() {
 		s.imports[p.Name()] = p
 	}
+
 	structs := s.structs()
 	var shared message
 	for _, file := range s.files {
@@ -83,7 +85,8 @@ func newSchema(src *source) *schema {
 					shared.words = append(shared.words, words[1:]...)
 				case words[0] == "//pb:message" && len(words) > 2:
 					m = &message{name: words[1], doc: doc, pos: c.Pos(), words: words[3:]}
-					m.typ, doc = s.lookup(m, words[2]), ""
+					m.typ = s.lookup(m, words[2])
+					doc = ""
 					s.messages = append(s.messages, m)
 				case (words[0] == "//pb:options" || words[0] == "//pb:fields") && m != nil:
 					m.words = append(m.words, words[1:]...)
@@ -93,10 +96,12 @@ func newSchema(src *source) *schema {
 			}
 		}
 	}
+
 	s.messages = slices.DeleteFunc(s.messages, func(m *message) bool { return len(m.words) == 0 })
 	for _, m := range s.messages {
 		s.parse(m, slices.Concat(shared.words, m.words))
 	}
+
 	s.messages = slices.DeleteFunc(s.messages, func(m *message) bool { return s.inlined[m.typ] && !m.has("append") && !m.has("decode") })
 	return s
 }
@@ -116,17 +121,21 @@ func (s *schema) structs() map[*ast.CommentGroup]*message {
 			case *ast.Field:
 				s.docs[n.Pos()] = n.Doc.Text() + n.Comment.Text()
 			case *ast.TypeSpec:
-				doc, name := cmp.Or(n.Doc, outer), n.Name.Name
+				doc := cmp.Or(n.Doc, outer)
+				name := n.Name.Name
 				if _, ok := n.Type.(*ast.StructType); ok {
 					m := &message{name: strings.ToUpper(name[:1]) + name[1:], doc: doc.Text(), pos: n.Pos()}
 					m.typ = s.lookup(m, name)
 					m.words = s.tags(m.typ, "")
-					s.messages, byDoc[doc] = append(s.messages, m), m
+					s.messages = append(s.messages, m)
+					byDoc[doc] = m
 				}
 			}
+
 			return true
 		})
 	}
+
 	return byDoc
 }
 
@@ -141,11 +150,13 @@ func (s *schema) tags(t types.Type, prefix string) (words []string) {
 				words = append(words, s.tags(st.Field(i).Type(), path+".")...)
 				continue
 			}
+
 			head, rest, _ := strings.Cut(word, ",")
 			number, inner, _ := strings.Cut(head, "=")
 			words = append(words, number+"="+strings.TrimSuffix(path+"."+inner, ".")+","+rest)
 		}
 	}
+
 	return words
 }
 
@@ -154,14 +165,18 @@ func (s *schema) tags(t types.Type, prefix string) (words []string) {
 func (s *schema) lookup(m *message, name string) types.Type {
 	scope := s.pkg.Scope()
 	if pkg, rest, _ := strings.Cut(name, "."); rest != "" && s.imports[pkg] != nil {
-		scope, name = s.imports[pkg].Scope(), rest
+		scope = s.imports[pkg].Scope()
+		name = rest
 	}
+
 	if found := scope.Lookup(name); found != nil {
 		return found.Type()
 	}
+
 	if name != "-" {
 		s.fail(m, "the type %s is unknown", name)
 	}
+
 	return nil
 }
 
@@ -171,7 +186,9 @@ func (s *schema) set(m *message, o options, known, word string) {
 	if !slices.Contains(strings.Fields(known), name) {
 		s.fail(m, "the option %q is unknown", name)
 	}
-	if o[name] = cmp.Or(value, "on"); value == "off" {
+
+	o[name] = cmp.Or(value, "on")
+	if value == "off" {
 		delete(o, name)
 	}
 }
@@ -187,6 +204,7 @@ func (s *schema) parse(m *message, words []string) {
 			s.set(m, m.options, messageOptions, word)
 		}
 	}
+
 	for _, word := range fields {
 		parts := strings.Split(strings.TrimSuffix(word, ","), ",")
 		number, path, _ := strings.Cut(parts[0], "=")
@@ -195,18 +213,23 @@ func (s *schema) parse(m *message, words []string) {
 		if f.number == 0 || slices.ContainsFunc(m.fields, func(g *field) bool { return g.number == f.number }) {
 			s.fail(m, "the number %s is invalid or taken", number)
 		}
+
 		for _, name := range strings.Fields(inherited) {
 			f.options[name] = m.options[name]
 		}
+
 		for _, option := range parts[1:] {
 			s.set(m, f.options, fieldOptions, option)
 		}
+
 		if f.has("positive") {
 			f.options["if"], f.options["max"] = "v."+path+">0", "math.MaxInt64"
 		}
+
 		s.resolve(f)
 		m.fields = append(m.fields, f)
 	}
+
 	slices.SortFunc(m.fields, func(f, g *field) int { return cmp.Or(f.rank()-g.rank(), f.number-g.number) })
 }
 
@@ -220,6 +243,7 @@ func (f *field) rank() int {
 			return i
 		}
 	}
+
 	return len(spans)
 }
 
@@ -229,19 +253,28 @@ func (s *schema) resolve(f *field) {
 	for step := range strings.SplitSeq(f.path, ".") {
 		found, _, _ := types.LookupFieldOrMethod(t, true, s.pkg, step)
 		if v, ok := found.(*types.Var); ok {
-			t, f.doc = v.Type(), cmp.Or(f.doc, s.docs[v.Pos()])
+			t = v.Type()
+			f.doc = cmp.Or(f.doc, s.docs[v.Pos()])
 		} else if types.Unalias(t).String() == module+"grains/wire.ID" && (step == "Kind" || step == "Key") {
 			t, f.id = types.Typ[types.String], strings.TrimSuffix("v."+f.path, "."+step)
-		} else if t = types.Typ[types.Invalid]; !f.has("type") {
-			s.fail(f.of, "there is no field %s", f.path)
+		} else {
+			t = types.Typ[types.Invalid]
+			if !f.has("type") {
+				s.fail(f.of, "there is no field %s", f.path)
+			}
 		}
 	}
+
 	if list, ok := t.Underlying().(*types.Slice); ok && !types.Identical(list.Elem(), types.Typ[types.Byte]) {
-		t, f.list = list.Elem(), true
+		t = list.Elem()
+		f.list = true
 	}
+
 	if ptr, ok := t.(*types.Pointer); ok {
-		t, f.ptr = ptr.Elem(), true
+		t = ptr.Elem()
+		f.ptr = true
 	}
+
 	f.typ, s.inlined[t] = t, false // a field holds t as a whole, so t stays a message even if it is inlined elsewhere
 }
 
@@ -268,9 +301,11 @@ func (f *field) kind() string {
 			return t.Name()
 		}
 	}
+
 	if f.typ.String() == "time.Time" {
 		return "time"
 	}
+
 	return "message"
 }
 
@@ -281,6 +316,7 @@ func (s *schema) messageOf(f *field) *message {
 			return m
 		}
 	}
+
 	s.fail(f.of, "%s: no message has the type %s: declare one, or give the field a type and functions", f.path, f.typ)
 	return f.of
 }

@@ -40,11 +40,13 @@ func constraintsOf(fset *token.FileSet, files []*ast.File, ignored []string) map
 		if filepath.Ext(name) != ".go" || strings.HasSuffix(name, "_test.go") || IsGenerated(name) {
 			continue
 		}
+
 		f, _ := parser.ParseFile(token.NewFileSet(), name, nil, parser.SkipObjectResolution) // what is no Go declares nothing
 		if f != nil && len(files) > 0 && f.Name.Name == files[0].Name.Name {
 			declarations(f, func(name string, _ token.Pos) { elsewhere[name] = true })
 		}
 	}
+
 	all := map[token.Pos]constraint.Expr{}
 	for _, f := range files {
 		if c := constraintOf(fset.Position(f.Package).Filename, f); c != nil {
@@ -55,6 +57,7 @@ func constraintsOf(fset *token.FileSet, files []*ast.File, ignored []string) map
 			})
 		}
 	}
+
 	return all
 }
 
@@ -63,20 +66,24 @@ func constraintOf(path string, f *ast.File) (all constraint.Expr) {
 	name, _, _ := strings.Cut(filepath.Base(path), ".")
 	for _, tag := range []string{build.Default.GOARCH, build.Default.GOOS} {
 		var has bool
-		if name, has = strings.CutSuffix(name, "_"+tag); has {
+		name, has = strings.CutSuffix(name, "_"+tag)
+		if has {
 			all = And(&constraint.TagExpr{Tag: tag}, all)
 		}
 	}
+
 	for _, g := range f.Comments {
 		for _, line := range g.List {
 			if line.Pos() > f.Package || !constraint.IsGoBuild(line.Text) {
 				continue
 			}
+
 			if c, err := constraint.Parse(line.Text); err == nil {
 				all = And(all, c)
 			}
 		}
 	}
+
 	return all
 }
 
@@ -113,6 +120,7 @@ func And(a, b constraint.Expr) constraint.Expr {
 	case b == nil:
 		return a
 	}
+
 	return &constraint.AndExpr{X: a, Y: b}
 }
 
@@ -130,6 +138,7 @@ func Implies(a, b constraint.Expr) bool {
 	if b == nil {
 		return true
 	}
+
 	counterexample := And(a, Not(b))
 	var tags []string
 	counterexample.Eval(func(tag string) bool { // Eval visits every tag
@@ -138,10 +147,12 @@ func Implies(a, b constraint.Expr) bool {
 		}
 		return false
 	})
+
 	for set := range 1 << len(tags) {
 		if counterexample.Eval(func(tag string) bool { return set>>slices.Index(tags, tag)&1 == 1 }) {
 			return false
 		}
 	}
+
 	return true
 }

@@ -38,12 +38,14 @@ func dependencyUses(fset *token.FileSet, p *Package) (all []DependencyUse) {
 			if !ok || id.Name != "Dependency" {
 				continue
 			}
+
 			f, ok := p.Info.Uses[id].(*types.Func)
 			if args := p.Info.Instances[id].TypeArgs; ok && f.Pkg().Path() == Module+"/txn" && args.Len() == 1 {
 				all = append(all, DependencyUse{id.Pos(), args.At(0), constraintOf(fset.Position(file.Package).Filename, file)})
 			}
 		}
 	}
+
 	return all
 }
 
@@ -59,23 +61,28 @@ func Dependencies(constructors []*types.Func, uses []DependencyUse) []Dependency
 			all[i].ForSteps = true
 		}
 	}
+
 	for _, f := range constructors {
 		for v := range f.Signature().Params().Variables() {
 			add(Dependency{Name: v.Name(), Type: v.Type()})
 		}
 	}
+
 	for _, use := range uses {
 		forSteps = append(forSteps, Dependency{parameterName(use.Type), use.Type, true})
 	}
+
 	slices.SortFunc(forSteps, func(a, b Dependency) int {
 		return cmp.Or(strings.Compare(a.Name, b.Name), strings.Compare(a.Type.String(), b.Type.String()))
 	})
+
 	for _, d := range forSteps {
 		// With aliases, one type can have several names.
 		if !slices.ContainsFunc(all, func(o Dependency) bool { return o.ForSteps && types.Identical(o.Type, d.Type) }) {
 			add(d)
 		}
 	}
+
 	return all
 }
 
@@ -85,18 +92,22 @@ func parameterName(t types.Type) string {
 	if pointer, ok := t.(*types.Pointer); ok {
 		t = pointer.Elem()
 	}
+
 	var name []rune
 	if declared, ok := t.(interface{ Obj() *types.TypeName }); ok {
 		name = []rune(declared.Obj().Name())
 	}
+
 	for i := 0; i < len(name) && unicode.IsUpper(name[i]); i++ {
 		if beginsWord := i > 0 && i+1 < len(name) && unicode.IsLower(name[i+1]); !beginsWord {
 			name[i] = unicode.ToLower(name[i])
 		}
 	}
+
 	if !token.IsIdentifier(string(name)) || types.Universe.Lookup(string(name)) != nil {
 		return "dependency"
 	}
+
 	return string(name)
 }
 
@@ -109,5 +120,6 @@ func (p *Package) StepDependencies() []DependencyUse {
 			return p.DependencyUses
 		}
 	}
+
 	return nil
 }

@@ -35,6 +35,7 @@ func KeyOf(t types.Type) (types.Type, bool) {
 	if !ok {
 		return nil, false
 	}
+
 	for e := range iface.EmbeddedTypes() {
 		if args, ok := Is(e, grainsPath, "Keyed"); ok && len(args) == 1 {
 			return args[0], true
@@ -43,6 +44,7 @@ func KeyOf(t types.Type) (types.Type, bool) {
 			return k, true
 		}
 	}
+
 	return nil, false
 }
 
@@ -52,6 +54,7 @@ func Implemented(t types.Type) (types.Type, bool) {
 	if !ok {
 		return nil, false
 	}
+
 	for f := range s.Fields() {
 		if !f.Embedded() {
 			continue
@@ -60,6 +63,7 @@ func Implemented(t types.Type) (types.Type, bool) {
 			return args[0], true
 		}
 	}
+
 	return nil, false
 }
 
@@ -71,6 +75,7 @@ func TypeNames(fset *token.FileSet, pkg *types.Package) []*types.TypeName {
 			found = append(found, t)
 		}
 	}
+
 	slices.SortFunc(found, func(a, b *types.TypeName) int { return InSource(fset, a.Pos(), b.Pos()) })
 	return found
 }
@@ -84,6 +89,7 @@ func InSource(fset *token.FileSet, a, b token.Pos) int {
 		}
 		return 1
 	}
+
 	return x.Offset - y.Offset
 }
 
@@ -176,5 +182,6 @@ func HasLists(pkg *types.Package) bool {
 			}
 		}
 	}
+
 	return false
 }

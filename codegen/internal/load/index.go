@@ -39,16 +39,19 @@ func Indexes(p *Package, impl *types.TypeName) (all []Index) {
 	if !ok {
 		return nil
 	}
+
 	_, name, _ := named(iface)
 	for f := range impl.Type().Underlying().(*types.Struct).Fields() {
 		pkg, kind, args := named(f.Type())
 		if kind != "State" || pkg != grainsPath && pkg != Module+"/txn" || args.Len() != 1 {
 			continue
 		}
+
 		x := Index{Name: Upper(name) + Upper(f.Name()), State: f, Of: args.At(0)}
 		if indexed(p, f) {
 			x.Columns = append(x.Columns, column("Value", x.Of, f))
 		}
+
 		if s, ok := x.Of.Underlying().(*types.Struct); ok {
 			for inner := range s.Fields() {
 				if indexed(p, inner) {
@@ -56,10 +59,12 @@ func Indexes(p *Package, impl *types.TypeName) (all []Index) {
 				}
 			}
 		}
+
 		if len(x.Columns) > 0 {
 			all = append(all, x)
 		}
 	}
+
 	return all
 }
 
@@ -80,6 +85,7 @@ func indexed(p *Package, field *types.Var) (found bool) {
 			return n != nil && n.Pos() <= field.Pos() && field.Pos() < n.End()
 		})
 	}
+
 	return found
 }
 
@@ -92,6 +98,7 @@ func (x Index) Clash() (Column, bool) {
 			return c, true
 		}
 	}
+
 	return Column{}, false
 }
 
@@ -99,6 +106,7 @@ func (x Index) Clash() (Column, bool) {
 func (x Index) Row(key types.Type, show func(types.Type) string) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "type %sRow struct {\nKey %s\n", x.Name, show(key))
+
 	for _, c := range x.Columns {
 		unit := ""
 		if c.Time {
@@ -106,6 +114,7 @@ func (x Index) Row(key types.Type, show func(types.Type) string) string {
 		}
 		fmt.Fprintf(&b, "%s %s%s\n", c.Name, show(c.Type), unit)
 	}
+
 	return b.String() + "}\n"
 }
 
@@ -118,9 +127,11 @@ func indexStub(p *Package, impl *types.TypeName, key types.Type, qualify types.Q
 		if _, clash := x.Clash(); clash || scope.Lookup(x.Name+"Row") != nil || scope.Lookup(x.Name+"Index") != nil {
 			continue
 		}
+
 		if row := x.Row(key, func(t types.Type) string { return types.TypeString(t, qualify) }); !strings.Contains(row, "invalid type") {
 			fmt.Fprintf(&b, "%svar %sIndex %s.Node[%[2]sRow]\n", row, x.Name, qualify(types.NewPackage(flowPath, "")))
 		}
 	}
+
 	return b.String()
 }

@@ -24,11 +24,13 @@ func latticeStructs(files []*ast.File) (names []string) {
 			if !ok {
 				continue
 			}
+
 			for _, s := range g.Specs {
 				t, ok := s.(*ast.TypeSpec)
 				if !ok || t.TypeParams != nil || t.Assign.IsValid() {
 					continue
 				}
+
 				_, isStruct := t.Type.(*ast.StructType)
 				if isStruct && (marked(t.Doc, LatticeDirective) || len(g.Specs) == 1 && marked(g.Doc, LatticeDirective)) {
 					names = append(names, t.Name.Name)
@@ -36,6 +38,7 @@ func latticeStructs(files []*ast.File) (names []string) {
 			}
 		}
 	}
+
 	return names
 }
 
@@ -43,11 +46,13 @@ func marked(doc *ast.CommentGroup, directive string) bool {
 	if doc == nil {
 		return false
 	}
+
 	for _, line := range doc.List {
 		if strings.TrimSpace(line.Text) == directive {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -94,13 +99,16 @@ func latticeStub(p *Package, firstPass *types.Package, qualify func(string) stri
 		if !ok {
 			continue
 		}
+
 		for _, m := range LatticeMethods(name, qualify(crdtPath)) {
 			if !hasMethod(t, m.Name) {
 				fmt.Fprintf(&b, "func (s *%s) %s%s { panic(0) }\n", name, m.Name, m.Signature)
 			}
 		}
+
 		declare("New"+Upper(name), fmt.Sprintf("() *%s { panic(0) }", name))
 		declare("Decode"+Upper(name), fmt.Sprintf("(b []byte) (*%s, error) { panic(0) }", name))
 	}
+
 	return b.String()
 }

@@ -19,10 +19,12 @@ func list(ctx context.Context, dir string, patterns []string) ([]*packages.Packa
 		Context: ctx, Dir: dir,
 		Mode: packages.NeedName | packages.NeedFiles | packages.NeedImports | packages.NeedDeps | packages.NeedModule,
 	}
+
 	roots, err := packages.Load(cfg, patterns...)
 	if err != nil {
 		return nil, err
 	}
+
 	for p := range packages.Postorder(roots) {
 		p.CompiledGoFiles = p.GoFiles
 		if (fromSource(p) || slices.Contains(roots, p)) && (len(p.OtherFiles) > 0 || slices.ContainsFunc(p.GoFiles, importsC)) {
@@ -30,6 +32,7 @@ func list(ctx context.Context, dir string, patterns []string) ([]*packages.Packa
 			return packages.Load(cfg, patterns...)
 		}
 	}
+
 	return roots, nil
 }
 

@@ -71,9 +71,11 @@ func (p Problem) String() string {
 	if p.Warning {
 		text = "warning: " + text
 	}
+
 	if !p.Pos.IsValid() {
 		return text
 	}
+
 	return fmt.Sprintf("%s: %s", p.Pos, text)
 }
 
@@ -127,43 +129,53 @@ type loader struct {
 // with them is in their Problems; the error is about the listing itself.
 func Load(ctx context.Context, dir string, patterns []string) (*Program, error) {
 	fset := token.NewFileSet()
+
 	// The root packages are those that match the patterns, and the one whose names the stubs use.
 	roots, err := list(ctx, dir, append(slices.Clone(patterns), grainsPath))
 	if err != nil {
 		return nil, fmt.Errorf("list %s: %w", strings.Join(patterns, " "), err)
 	}
+
 	asked := map[string]bool{}
 	for _, p := range roots {
 		asked[p.PkgPath] = p.PkgPath != grainsPath
 	}
+
 	l := &loader{
 		ctx: ctx, dir: dir, fset: fset,
 		files:   map[string]string{},
 		listed:  map[string]*packages.Package{},
 		program: &Program{Fset: fset, Source: map[string]*Package{}},
 	}
-	l.program.listed, l.program.messageNames = l.listed, map[string]map[string]string{}
+
+	l.program.listed = l.listed
+	l.program.messageNames = map[string]map[string]string{}
 	if at := slices.IndexFunc(roots, fromSource); at >= 0 {
 		l.program.Module = roots[at].Module.Path
 	}
+
 	l.exports = gc.ForCompiler(fset, "gc", l.exportFile)
 	packages.Visit(roots, nil, func(p *packages.Package) { l.listed[p.PkgPath] = p })
 	if err := l.exportFiles(asked); err != nil {
 		return nil, err
 	}
+
 	packages.Visit(roots, nil, func(p *packages.Package) {
 		if err == nil && (fromSource(p) || asked[p.PkgPath]) {
 			err = l.check(p, asked[p.PkgPath])
 		}
 	})
+
 	if err != nil {
 		return nil, err
 	}
+
 	for _, p := range l.program.Source {
 		if p.Target {
 			l.program.Targets = append(l.program.Targets, p)
 		}
 	}
+
 	slices.SortFunc(l.program.Targets, func(a, b *Package) int { return strings.Compare(a.Path, b.Path) })
 	return l.program, nil
 }
@@ -176,33 +188,40 @@ func (l *loader) exportFiles(asked map[string]bool) error {
 		if !fromSource(p) && !asked[p.PkgPath] {
 			continue
 		}
+
 		for _, i := range p.Imports {
 			if !fromSource(i) && !asked[i.PkgPath] && i.PkgPath != "unsafe" && len(i.CompiledGoFiles) > 0 {
 				paths = append(paths, i.PkgPath)
 			}
 		}
 	}
+
 	if p := l.listed[grainsPath]; p != nil && !fromSource(p) {
 		paths = append(paths, grainsPath)
 	}
+
 	if len(paths) == 0 {
 		return nil
 	}
+
 	slices.Sort(paths)
 	return l.listExports(slices.Compact(paths))
 }
 
 func (l *loader) listExports(paths []string) error {
 	cfg := &packages.Config{Context: l.ctx, Dir: l.dir, Mode: packages.NeedName | packages.NeedExportFile}
+
 	// Directives are read from the files that the export data names. GOFLAGS must not shorten their paths.
 	cfg.BuildFlags = []string{"-trimpath=false"}
 	found, err := packages.Load(cfg, paths...)
 	if err != nil {
 		return fmt.Errorf("export data of imported packages: %w", err)
 	}
+
 	for _, p := range found {
 		l.files[p.PkgPath] = p.ExportFile
 	}
+
 	return nil
 }
 
@@ -214,39 +233,49 @@ func (l *loader) check(listed *packages.Package, target bool) error {
 	p := &Package{Path: listed.PkgPath, Name: listed.Name, Target: target}
 	l.program.Source[p.Path] = p
 	l.listingErrors(listed, p)
+
 	if len(listed.CompiledGoFiles) == 0 {
 		return nil
 	}
+
 	p.Dir = filepath.Dir(listed.CompiledGoFiles[0])
 	if len(listed.GoFiles) > 0 {
 		p.Dir = filepath.Dir(listed.GoFiles[0])
 	}
+
 	for _, name := range listed.CompiledGoFiles {
 		if IsGenerated(name) {
 			continue
 		}
+
 		f, err := parser.ParseFile(l.fset, name, nil, parser.ParseComments|parser.SkipObjectResolution)
 		if err != nil {
-			p.Problems, p.Unparsed = append(p.Problems, Problem{Text: err.Error()}), true
+			p.Problems = append(p.Problems, Problem{Text: err.Error()})
+			p.Unparsed = true
 		}
+
 		if f != nil {
 			p.Files, p.Name = append(p.Files, f), f.Name.Name // the generated file may have the package's old name
 		}
 	}
+
 	// A target with such problems is not type-checked. Other packages are, as far as possible, for those that import them.
 	if len(p.Problems) > 0 && target {
 		p.Types = types.NewPackage(p.Path, p.Name)
 		p.Info = newInfo()
 		return nil
 	}
+
 	if target {
 		p.Constraints = constraintsOf(l.fset, p.Files, listed.IgnoredFiles)
 	}
+
 	firstPass, _, _ := l.typeCheck(listed, p.Files, true) // tolerant: the generated names are still missing
 	p.Types = firstPass
 	if err := l.checkWithStub(listed, p, firstPass); err != nil || len(p.DependencyUses) == 0 {
 		return err
 	}
+
 	// The first pass has skipped the bodies of functions, so the stub's Grains lacked the parameters for txn.Dependency.
 	return l.checkWithStub(listed, p, firstPass)
 }
@@ -258,12 +287,15 @@ func (l *loader) checkWithStub(listed *packages.Package, p *Package, firstPass *
 	if err != nil {
 		return err
 	}
+
 	if stub != nil {
 		files = append(slices.Clip(files), stub)
 	}
+
 	var problems []Problem
 	p.Types, p.Info, problems = l.typeCheck(listed, files, false)
-	p.DependencyUses, p.TypeErrors = dependencyUses(l.fset, p), nil
+	p.DependencyUses = dependencyUses(l.fset, p)
+	p.TypeErrors = nil
 	generated := false
 	for _, problem := range problems {
 		// An indented message continues the error before it, and is kept or dropped with that.
@@ -272,6 +304,7 @@ func (l *loader) checkWithStub(listed *packages.Package, p *Package, firstPass *
 			p.TypeErrors = append(p.TypeErrors, problem)
 		}
 	}
+
 	return nil
 }
 
@@ -284,10 +317,12 @@ func (l *loader) listingErrors(listed *packages.Package, p *Package) {
 		if compiling || IsGenerated(e.Pos) || IsGenerated(e.Msg) {
 			continue
 		}
+
 		text := e.Msg
 		if e.Pos != "" && e.Pos != "-" {
 			text = e.Pos + ": " + e.Msg
 		}
+
 		p.Problems = append(p.Problems, Problem{Text: text})
 	}
 }
@@ -303,6 +338,7 @@ func newInfo() *types.Info {
 func (l *loader) typeCheck(listed *packages.Package, files []*ast.File, tolerant bool) (*types.Package, *types.Info, []Problem) {
 	var problems []Problem
 	info := newInfo()
+
 	cfg := &types.Config{
 		Importer:         importer{l, listed},
 		Sizes:            types.SizesFor("gc", "amd64"),
@@ -313,12 +349,15 @@ func (l *loader) typeCheck(listed *packages.Package, files []*ast.File, tolerant
 				problems = append(problems, Problem{Text: err.Error()})
 				return
 			}
+
 			problems = append(problems, Problem{Pos: e.Fset.Position(e.Pos), Text: e.Msg})
 		},
 	}
+
 	if m := listed.Module; m != nil && m.GoVersion != "" {
 		cfg.GoVersion = "go" + m.GoVersion
 	}
+
 	pkg, _ := cfg.Check(listed.PkgPath, l.fset, files, info) // the error is the first of problems
 	return pkg, info, problems
 }
@@ -333,19 +372,23 @@ func (i importer) Import(path string) (*types.Package, error) {
 	if path == "unsafe" {
 		return types.Unsafe, nil
 	}
+
 	p := i.of.Imports[path]
 	if p == nil {
 		// An import of the stub.
-		if p = i.l.listed[path]; p == nil {
+		p = i.l.listed[path]
+		if p == nil {
 			return nil, fmt.Errorf("package %s was not found", path)
 		}
 	}
+
 	if s, ok := i.l.program.Source[p.PkgPath]; ok {
 		if s.Types == nil {
 			return nil, fmt.Errorf("package %s has no Go files", path)
 		}
 		return s.Types, nil
 	}
+
 	return i.l.exports.Import(p.PkgPath)
 }
 
@@ -358,6 +401,7 @@ func (l *loader) exportFile(path string) (io.ReadCloser, error) {
 			return nil, err
 		}
 	}
+
 	if l.files[path] == "" {
 		text := "it does not compile"
 		if p := l.listed[path]; p != nil && len(p.Errors) > 0 {
@@ -365,5 +409,6 @@ func (l *loader) exportFile(path string) (io.ReadCloser, error) {
 		}
 		return nil, fmt.Errorf("package %s cannot be used: %s", path, text)
 	}
+
 	return os.Open(l.files[path])
 }

@@ -12,11 +12,13 @@ func IsObserver(t types.Type) bool {
 	if !ok {
 		return false
 	}
+
 	for e := range iface.EmbeddedTypes() {
 		if _, ok := Is(e, grainsPath, "Observer"); ok || IsObserver(e) {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -30,17 +32,22 @@ func (l *loader) observerStub(firstPass *types.Package, qualify types.Qualifier,
 		if !IsObserver(t.Type()) || generic(t) || firstPass.Scope().Lookup(ref) != nil {
 			continue
 		}
+
 		fmt.Fprintf(&b, "type %s struct { %s.ObserverRef }\n", ref, name(Module+"/grains/wire"))
 		declare("Observe"+Upper(t.Name()), fmt.Sprintf("(%s.Caller, %s) (%s, func(), error) { panic(0) }", name(grainsPath), t.Name(), ref))
+
 		for m := range t.Type().Underlying().(*types.Interface).Methods() {
 			params := []string{name("context") + ".Context"}
 			for i := 1; i < m.Signature().Params().Len(); i++ {
 				params = append(params, types.TypeString(m.Signature().Params().At(i).Type(), qualify))
 			}
-			if method := fmt.Sprintf("func (%s) %s(%s) error { panic(0) }\n", ref, m.Name(), strings.Join(params, ", ")); !strings.Contains(method, "invalid type") {
+
+			if method := fmt.Sprintf("func (%s) %s(%s) error { panic(0) }\n", ref, m.Name(),
+				strings.Join(params, ", ")); !strings.Contains(method, "invalid type") {
 				b.WriteString(method)
 			}
 		}
 	}
+
 	return b.String()
 }

@@ -56,16 +56,19 @@ func (p *Program) ProtoTypes(paths []string) map[string]ProtoType {
 		if seen[path] || len(files) == 0 {
 			continue
 		}
+
 		seen[path] = true
 
 		for _, name := range files {
 			file := descriptorIn(name)
 			addProtoTypes(all, file.GetPackage(), "", file.GetMessageType(), file.GetEnumType())
 		}
+
 		for _, imported := range p.listed[path].Imports {
 			queue = append(queue, imported.PkgPath)
 		}
 	}
+
 	return all
 }
 

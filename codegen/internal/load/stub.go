@@ -25,15 +25,19 @@ func (l *loader) stub(p *Package, firstPass *types.Package) (*ast.File, error) {
 		if o.Path() == p.Path {
 			return ""
 		}
+
 		if imports[o.Path()] == "" {
 			imports[o.Path()] = fmt.Sprintf("p%d_", len(imports))
 		}
+
 		return imports[o.Path()]
 	}
+
 	grains := l.listed[grainsPath]
 	if grains == nil || p.Path == grainsPath {
 		return nil, nil
 	}
+
 	imports[grainsPath] = "grains_"
 	var b strings.Builder
 	declare := func(name, rest string) {
@@ -41,12 +45,14 @@ func (l *loader) stub(p *Package, firstPass *types.Package) (*ast.File, error) {
 			fmt.Fprintf(&b, "func %s%s\n", name, rest)
 		}
 	}
+
 	hasInterface := false
 	for _, t := range TypeNames(l.fset, firstPass) {
 		if k, ok := KeyOf(t.Type()); ok && types.IsInterface(t.Type()) && !generic(t) {
 			hasInterface = true
 			declare("Get"+Upper(t.Name()), fmt.Sprintf("(grains_.Caller, %s) %s { panic(0) }", types.TypeString(k, qualify), t.Name()))
 			declare("Parse"+Upper(t.Name()), fmt.Sprintf("(grains_.Caller, string) (%s, error) { panic(0) }", t.Name()))
+
 			for m := range t.Type().Underlying().(*types.Interface).Methods() {
 				// The stub reads no directives of methods, so each that could be a reminder gets these functions.
 				if IsTicked(m.Signature()) {
@@ -56,10 +62,12 @@ func (l *loader) stub(p *Package, firstPass *types.Package) (*ast.File, error) {
 				}
 			}
 		}
+
 		iface, ok := Implemented(t.Type())
 		if !ok || generic(t) {
 			continue
 		}
+
 		if k, ok := KeyOf(iface); ok {
 			b.WriteString(indexStub(p, t, k, qualify))
 		}
@@ -67,29 +75,37 @@ func (l *loader) stub(p *Package, firstPass *types.Package) (*ast.File, error) {
 			fmt.Fprintf(&b, "func (*%s) Key() %s { panic(0) }\n", t.Name(), types.TypeString(k, qualify))
 		}
 	}
+
 	methods := latticeStub(p, firstPass, func(path string) string { return qualify(types.NewPackage(path, "")) }, declare)
 	b.WriteString(methods)
 	observers := l.observerStub(firstPass, qualify, declare)
 	b.WriteString(observers)
+
 	if HasLists(firstPass) {
 		var params []string
 		for _, d := range dependencies(l, p) {
 			params = append(params, types.TypeString(d.Type, qualify))
 		}
+
 		declare("Grains", fmt.Sprintf("(%s) []grains_.Kind { panic(0) }", strings.Join(params, ", ")))
 		declare("Shared", "() []grains_.Kind { panic(0) }")
 	}
+
 	if hasInterface || observers != "" || HasLists(firstPass) {
 		declare(SchemaFunc, fmt.Sprintf("() *%s.Schema { panic(0) }", qualify(types.NewPackage(Module+"/grains/wire", ""))))
 	}
+
 	if b.Len() == 0 {
 		return nil, nil
 	}
+
 	var head strings.Builder
 	fmt.Fprintf(&head, "package %s\n", firstPass.Name())
+
 	for _, path := range slices.Sorted(maps.Keys(imports)) {
 		fmt.Fprintf(&head, "import %s %q\n", imports[path], path)
 	}
+
 	// This keeps the import of package grains in use.
 	head.WriteString("type _ = grains_.Kind\n")
 	text := head.String() + b.String()
@@ -97,6 +113,7 @@ func (l *loader) stub(p *Package, firstPass *types.Package) (*ast.File, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: the stub of generated code is no Go; please report this with the package: %w\n%s", p.Path, err, text)
 	}
+
 	return f, nil
 }
 
@@ -119,11 +136,13 @@ func hasMethod(t *types.TypeName, name string) bool {
 	if !ok {
 		return false
 	}
+
 	for m := range n.Methods() {
 		if m.Name() == name {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -134,9 +153,11 @@ func dependencies(l *loader, p *Package) []Dependency {
 		if _, ok := Implemented(t.Type()); !ok {
 			continue
 		}
+
 		if f := Constructor(t); f != nil {
 			constructors = append(constructors, f)
 		}
 	}
+
 	return Dependencies(constructors, p.StepDependencies())
 }

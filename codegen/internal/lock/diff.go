@@ -18,12 +18,15 @@ func (f *File) Diff() []string {
 	if f.IsNew() {
 		return nil
 	}
+
 	for _, title := range f.removed {
 		lines = append(lines, title+": removed")
 	}
+
 	for _, s := range f.sorted() {
 		lines = append(lines, s.diff()...)
 	}
+
 	return lines
 }
 
@@ -38,9 +41,11 @@ func (s *Section) diff() []string {
 		say("new")
 		was = &Section{Title: s.Title, Lineage: s.Lineage, Key: s.Key}
 	}
+
 	if was.Title != s.Title {
 		say("was called %s", was.Title)
 	}
+
 	switch {
 	case was.Lineage == s.Lineage:
 	case was.Lineage == 0:
@@ -48,6 +53,7 @@ func (s *Section) diff() []string {
 	default:
 		say("lineage %#016x is now %#016x: silos and callers of the two cannot talk", was.Lineage, s.Lineage)
 	}
+
 	if was.Kind != "" && was.Kind != s.Kind {
 		say("kind %s is now %s", was.Kind, s.Kind)
 	}
@@ -57,6 +63,7 @@ func (s *Section) diff() []string {
 	if was.Version != s.Version {
 		say("version %d is now %d", was.Version, s.Version)
 	}
+
 	switch {
 	case was.Key == s.Key:
 	case was.Key == "":
@@ -64,6 +71,7 @@ func (s *Section) diff() []string {
 	default:
 		say("keys of %s cannot become %s: refused", was.Key, s.Key)
 	}
+
 	for _, e := range s.byNumber() {
 		switch text := e.text(); {
 		case e.was == nil:
@@ -87,17 +95,20 @@ func (s *Section) diff() []string {
 			}
 		}
 	}
+
 	return lines
 }
 
 // traits says which directives a method has no longer, and which it has now.
 func (s *Section) traits(e *Entry, say func(format string, args ...any)) {
-	had, has := strings.Fields(e.was.Traits), strings.Fields(e.Traits)
+	had := strings.Fields(e.was.Traits)
+	has := strings.Fields(e.Traits)
 	for _, one := range had {
 		if !slices.Contains(has, one) {
 			say("%d %s is no longer %s", e.Number, e.Name, one)
 		}
 	}
+
 	for _, one := range has {
 		if !slices.Contains(had, one) {
 			say("%d %s is %s now", e.Number, e.Name, one)

@@ -97,7 +97,11 @@ func (f *File) Section(title string) *Section {
 		s = &Section{Title: title}
 		f.sections[title] = s
 	}
-	s.asked, s.used, s.Dropped = true, true, false
+
+	s.asked = true
+	s.used = true
+	s.Dropped = false
+
 	return s
 }
 
@@ -111,6 +115,7 @@ func (f *File) Unused(prefix string) (unused []*Section) {
 			unused = append(unused, s)
 		}
 	}
+
 	return unused
 }
 
@@ -137,6 +142,7 @@ func (f *File) Live(title string) (lines []string) {
 			}
 		}
 	}
+
 	slices.Sort(lines)
 	return lines
 }
@@ -148,6 +154,7 @@ func (f *File) Titles(prefix string) (titles []string) {
 			titles = append(titles, s.Title)
 		}
 	}
+
 	return titles
 }
 
@@ -159,12 +166,14 @@ func (f *File) RenameWords(words map[string]string) {
 		for _, e := range s.Entries {
 			e.Shape = RenameWords(e.Shape, words)
 		}
+
 		if at := strings.IndexByte(s.Title, '['); at >= 0 && strings.HasPrefix(s.Title, "struct ") {
 			delete(f.sections, s.Title)
 			s.Title = s.Title[:at] + RenameWords(s.Title[at:], words)
 			instances = append(instances, s)
 		}
 	}
+
 	for _, s := range instances {
 		if f.sections[s.Title] == nil || s.was != nil && s.was.Title != s.Title { // if two get one title, the renamed one has the data and wins
 			f.sections[s.Title] = s
@@ -180,18 +189,22 @@ func RenameWords(text string, words map[string]string) string {
 		for j < len(text) && wordByte(text[j]) {
 			j++
 		}
+
 		if j == i {
 			b.WriteByte(text[i])
 			i++
 			continue
 		}
+
 		word := text[i:j]
 		if to, ok := words[word]; ok {
 			word = to
 		}
+
 		b.WriteString(word)
 		i = j
 	}
+
 	return b.String()
 }
 
@@ -221,11 +234,13 @@ func (s *Section) Take(name, shape string) (uint32, error) {
 		e = &Entry{Number: s.next(), Name: name, Shape: shape}
 		s.Entries = append(s.Entries, e)
 	}
+
 	e.taken = true
 	if e.Shape != shape {
 		e.refused = shape
 		return e.Number, &Changed{s.Title, name, e.Number, e.Shape, shape}
 	}
+
 	return e.Number, nil
 }
 
@@ -236,6 +251,7 @@ func (s *Section) Entry(name string) *Entry {
 			return e
 		}
 	}
+
 	return nil
 }
 
@@ -244,9 +260,11 @@ func (s *Section) next() uint32 {
 	for _, e := range s.Entries {
 		last = max(last, e.Number)
 	}
+
 	if last >= 19000-1 && last < 20000 {
 		return 20000 // 19000 to 19999 are protobuf's own
 	}
+
 	return max(last+1, s.First)
 }
 
@@ -256,11 +274,13 @@ func (f *File) Retired(title string) (numbers []uint32) {
 	if s == nil {
 		return nil
 	}
+
 	for _, e := range s.byNumber() {
 		if e.Retired || s.used && !e.taken {
 			numbers = append(numbers, e.Number)
 		}
 	}
+
 	return numbers
 }
 
@@ -271,6 +291,7 @@ func (s *Section) RetiredAs(name string) (numbers []uint32) {
 			numbers = append(numbers, e.Number)
 		}
 	}
+
 	return numbers
 }
 
@@ -281,6 +302,7 @@ func (s *Section) Missing() (missing []*Entry) {
 			missing = append(missing, e)
 		}
 	}
+
 	return missing
 }
 
@@ -306,6 +328,7 @@ func (f *File) Empty() bool {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -316,10 +339,12 @@ func (e *Entry) Narrowed(bits []int) (was, now int, narrows bool) {
 		if i < len(e.Bits) {
 			was = e.Bits[i]
 		}
+
 		if now < was {
 			return was, now, true
 		}
 	}
+
 	return 0, 0, false
 }
 
@@ -332,7 +357,8 @@ func (e *Entry) Widths(n int) []int {
 
 // SetBits locks the widths of the integers.
 func (e *Entry) SetBits(bits []int) {
-	if e.Bits = bits; !slices.ContainsFunc(bits, func(n int) bool { return n != 64 }) {
+	e.Bits = bits
+	if !slices.ContainsFunc(bits, func(n int) bool { return n != 64 }) {
 		e.Bits = nil
 	}
 }

@@ -57,19 +57,23 @@ func (s *Section) Rename(declared []Rename) []error {
 	for n, move := range moves {
 		from[n] = s.Entry(move.Was)
 	}
+
 	for n, move := range moves {
 		from[n].Name = move.Name
 		from[n].Remember(move.Was)
 	}
+
 	for n, err := range errs {
 		if err == errUnknown {
 			errs[n] = &Unknown{s.Title, declared[n].Was}
 			continue
 		}
+
 		if err != nil {
 			s.used = false // the caller takes no numbers now, so no entry may count as removed
 		}
 	}
+
 	return errs
 }
 
@@ -90,15 +94,18 @@ func (f *File) RenameSections(declared []Rename) (made []Rename, errs []error) {
 		from[n] = f.sections[move.Was]
 		delete(f.sections, move.Was)
 	}
+
 	for n, move := range moves {
 		from[n].Title = move.Name
 		f.sections[move.Name] = from[n]
 	}
+
 	for n, err := range errs {
 		if err == errUnknown {
 			errs[n] = &Unknown{declared[n].Name, declared[n].Was}
 		}
 	}
+
 	return moves, errs
 }
 
@@ -112,7 +119,9 @@ func renames(declared []Rename, locked func(string) bool, retire bool) (moves []
 	for n, d := range declared {
 		index[d.Name] = n
 	}
+
 	pending := make([]bool, len(declared))
+
 	// A rename is pending if its old name is locked, and its new name is free or is freed by another pending rename. So each
 	// round may find more.
 	for more := true; more; {
@@ -121,22 +130,27 @@ func renames(declared []Rename, locked func(string) bool, retire bool) (moves []
 			if pending[n] || d.Was == "" || d.Was == d.Name || !locked(d.Was) {
 				continue
 			}
+
 			// taken says that a pending rename takes the entry of d.Name away, and so frees that name.
 			taken := slices.ContainsFunc(declared, func(o Rename) bool { return o.Was == d.Name && pending[index[o.Name]] })
 			if !locked(d.Name) || taken {
-				pending[n], more = true, true
+				pending[n] = true
+				more = true
 			}
 		}
 	}
+
 	taker := map[string]string{}
 	for n, d := range declared {
 		if d.Was == "" || d.Was == d.Name {
 			continue
 		}
+
 		if cycle := cycleOf(declared, index, n); cycle != nil {
 			errs[n] = &Swapped{cycle}
 			continue
 		}
+
 		keeper, declaredStill := index[d.Was]
 		switch {
 		case !pending[n]: // it was made before, unless the file lacks the new name, or has both
@@ -154,10 +168,12 @@ func renames(declared []Rename, locked func(string) bool, retire bool) (moves []
 			moves = append(moves, d)
 		}
 	}
+
 	// After an error nothing is moved: numbers would go astray.
 	if slices.ContainsFunc(errs, func(err error) bool { return err != nil && err != errUnknown }) {
 		moves = nil
 	}
+
 	return moves, errs
 }
 
@@ -173,7 +189,10 @@ func cycleOf(declared []Rename, index map[string]int, n int) []string {
 		if next == n {
 			return cycle
 		}
-		cycle, at = append(cycle, declared[next].Name), next
+
+		cycle = append(cycle, declared[next].Name)
+		at = next
 	}
+
 	return nil
 }

@@ -52,7 +52,8 @@ func Parse(text string) (*File, error) {
 		case strings.HasPrefix(trimmed, "<<<<<<<") || strings.HasPrefix(trimmed, "=======") || strings.HasPrefix(trimmed, ">>>>>>>"):
 			err = fmt.Errorf("an unresolved merge conflict: keep the lines of the branch that was deployed first, give the others fresh numbers")
 		case strings.HasPrefix(line, "format "):
-			if f.Format, err = strconv.Atoi(strings.TrimPrefix(trimmed, "format ")); err != nil || f.Format > Format {
+			f.Format, err = strconv.Atoi(strings.TrimPrefix(trimmed, "format "))
+			if err != nil || f.Format > Format {
 				err = fmt.Errorf("the file has %s, and this grainc reads up to format %d: use the version of the module that wrote it", trimmed, Format)
 			}
 		case line[0] != '\t' && line[0] != ' ':
@@ -66,22 +67,28 @@ func Parse(text string) (*File, error) {
 		default:
 			err = section.parse(trimmed)
 		}
+
 		if err != nil {
 			return nil, &Error{i + 1, err.Error()}
 		}
 	}
+
 	if len(f.sections) == 0 {
 		f.Format = Format
 	}
+
 	// Diff compares with these copies.
 	for _, s := range f.sections {
 		was := *s
-		s.was, was.Entries = &was, nil
+		s.was = &was
+		was.Entries = nil
+
 		for _, e := range s.Entries {
 			was := *e
 			e.was = &was
 		}
 	}
+
 	return f, nil
 }
 
@@ -95,10 +102,12 @@ func (s *Section) parse(line string) error {
 		if word == "version" {
 			bits = 32
 		}
+
 		n, err := strconv.ParseUint(value, 0, bits)
 		if err != nil || n == 0 {
 			return fmt.Errorf("%q is no %s: restore the line from version control", value, word)
 		}
+
 		if word == "version" {
 			s.Version = uint32(n)
 		} else {
@@ -116,6 +125,7 @@ func (s *Section) parse(line string) error {
 	default:
 		return s.parseEntry(line)
 	}
+
 	return nil
 }
 
@@ -128,18 +138,23 @@ func (s *Section) parseEntry(line string) error {
 	if err != nil || n == 0 || n > maxNumber {
 		return fmt.Errorf("%q is no number from 1 to %d", number, maxNumber)
 	}
+
 	e.Number = uint32(n)
-	if e.Name, e.Shape, _ = strings.Cut(rest, " "); e.Name == "" {
+	e.Name, e.Shape, _ = strings.Cut(rest, " ")
+	if e.Name == "" {
 		return fmt.Errorf("number %d has no name", n)
 	}
+
 	for _, other := range s.Entries {
 		if other.Number == e.Number {
-			return fmt.Errorf("number %d of %q is given twice, to %s and to %s (by two branches?): keep the one that was deployed first, remove the other line", n, s.Title, other.Name, e.Name)
+			return fmt.Errorf("number %d of %q is given twice, to %s and to %s (by two branches?): keep the one that was deployed first, "+
+				"remove the other line", n, s.Title, other.Name, e.Name)
 		}
 		if other.Name == e.Name && !other.Retired && !e.Retired {
 			return fmt.Errorf("%s of %q has two numbers, %d and %d: retire one", e.Name, s.Title, other.Number, n)
 		}
 	}
+
 	s.Entries = append(s.Entries, e)
 	return e.parseNotes(notes)
 }
@@ -184,6 +199,7 @@ func (e *Entry) parseNotes(notes string) error {
 			e.Traits = note
 		}
 	}
+
 	return nil
 }
 
@@ -215,21 +231,25 @@ func (s *Section) write(b *strings.Builder) {
 			fmt.Fprintf(b, "\t"+format+"\n", args...)
 		}
 	}
+
 	line(s.Dropped, "dropped")
 	line(s.Global, "global")
 	line(s.Lineage != 0, "lineage %#016x", s.Lineage)
 	line(s.Version != 0, "version %d", s.Version)
 	line(s.Kind != "", "kind %s", s.Kind)
 	line(s.Key != "", "key %s", withNotes(s.Key, strings.Join(s.KeyFields, " ")))
+
 	for _, e := range s.byNumber() {
 		if e.Retired || s.used && !e.taken {
 			line(true, "%s", withNotes(e.text(), note("bits", e.Bits), note("was", e.Was))+retired)
 			continue
 		}
+
 		once := ""
 		if e.Stored {
 			once = "once stored"
 		}
+
 		line(true, "%s", withNotes(e.text(), e.Traits, once, note("takes", e.Arguments), note("bits", e.Bits), note("was", e.Was),
 			note("json", escaped(e.JSON)), note("params", e.Params)))
 	}
@@ -247,14 +267,17 @@ func note[T any](word string, values []T) string {
 	if len(values) == 0 {
 		return ""
 	}
+
 	for _, v := range values {
 		word += fmt.Sprint(" ", v)
 	}
+
 	return word
 }
 
 func withNotes(text string, notes ...string) string {
-	if notes = slices.DeleteFunc(notes, func(note string) bool { return note == "" }); len(notes) == 0 {
+	notes = slices.DeleteFunc(notes, func(note string) bool { return note == "" })
+	if len(notes) == 0 {
 		return text
 	}
 	return text + comment + strings.Join(notes, "; ")

@@ -134,7 +134,9 @@ type scriptedCall struct {
 type scriptedCallKey struct{}
 
 func (t *scriptedCall) begin(method string, key any, args []any) {
-	t.method, t.key, t.got = method, key, args
+	t.method = method
+	t.key = key
+	t.got = args
 }
 
 // Do is the body of a method that returns an error alone, Give that of one with a result, Stream that of a stream.
@@ -152,6 +154,7 @@ func Give[R any](ctx context.Context, method string, key any, args ...any) (r R,
 	if t.err == nil {
 		reflect.ValueOf(&r).Elem().Set(t.result)
 	}
+
 	return r, t.err
 }
 
@@ -159,12 +162,14 @@ func Give[R any](ctx context.Context, method string, key any, args ...any) (r R,
 func Stream[R any](ctx context.Context, method string, key any, args ...any) iter.Seq2[R, error] {
 	t := ctx.Value(scriptedCallKey{}).(*scriptedCall)
 	t.begin(method, key, args)
+
 	return func(yield func(R, error) bool) {
 		for n, one := range t.results {
 			var r R
 			if t.errs[n] == nil {
 				reflect.ValueOf(&r).Elem().Set(one)
 			}
+
 			if !yield(r, t.errs[n]) {
 				return
 			}
@@ -179,6 +184,7 @@ func (t *tester) call(ref Ref, n int) {
 	if method.Name == "GrainID" {
 		return
 	}
+
 	for _, t.engine.remote = range []bool{false, true, true} {
 		get := reflect.ValueOf(ref.Get)
 		key := t.any(get.Type().In(1))
@@ -186,12 +192,14 @@ func (t *tester) call(ref Ref, n int) {
 		if t.engine.kinds[stub.Interface().(wire.Referrer).GrainID().Kind()].Grain() == nil {
 			return // it is implemented in another package
 		}
+
 		now := &scriptedCall{}
 		ctx := context.WithValue(context.Background(), scriptedCallKey{}, now)
 		args := []reflect.Value{reflect.ValueOf(ctx)}
 		for p := range method.Type.NumIn() - 1 {
 			args = append(args, t.any(method.Type.In(p+1)))
 		}
+
 		outs := method.Type.NumOut()
 		stream := outs == 1 && method.Type.Out(0) != errorType
 		switch {
@@ -203,12 +211,15 @@ func (t *tester) call(ref Ref, n int) {
 			} else if outs == 2 {
 				now.result = t.any(method.Type.Out(0))
 			}
+
 			out := stub.Method(n).Call(args)
 			err, _ := out[outs-1].Interface().(error)
 			t.transfer = t.called("returned", false)
+
 			if path := t.differentErrors(now.err, err, true); path != "" {
 				t.fail("the method returns %v, and the call %v: they differ in %s", now.err, err, path)
 			}
+
 			if outs == 2 && err == nil {
 				t.same(now.result, out[0], t.called("returned", false))
 				if path := shared(now.result, out[0], 0); path != "" {
@@ -216,18 +227,22 @@ func (t *tester) call(ref Ref, n int) {
 				}
 			}
 		}
+
 		if now.method != method.Name {
 			t.fail("the call is one of %q", now.method)
 		}
+
 		t.same(key, reflect.ValueOf(now.key), transfer{text: "taken as the key of a grain", encoded: true})
 		if len(now.got) != len(args)-1 {
 			t.fail("the method got %d arguments of %d", len(now.got), len(args)-1)
 		}
+
 		for p, arg := range args[1:] {
 			got := reflect.New(arg.Type()).Elem()
 			if now.got[p] != nil {
 				got.Set(reflect.ValueOf(now.got[p]))
 			}
+
 			t.same(arg, got, t.called("passed", true))
 			if path := shared(arg, got, 0); path != "" {
 				t.fail("argument %d of the method has %s in common with the caller's", p+1, path)
@@ -255,15 +270,18 @@ func (t *tester) stream(now *scriptedCall, seq reflect.Value) {
 		}
 		now.results, now.errs = append(now.results, t.any(element)), append(now.errs, err)
 	}
+
 	n, stop := 0, len(now.results)+1
 	if t.r.IntN(3) == 0 {
 		stop = 1 + t.r.IntN(stop)
 	}
+
 	seq.Call([]reflect.Value{reflect.MakeFunc(seq.Type().In(0), func(in []reflect.Value) []reflect.Value {
 		err, _ := in[1].Interface().(error)
 		if n == len(now.results) {
 			t.fail("the stream has another element: %v (%v)", in[0], err)
 		}
+
 		t.transfer = t.called("an element of a stream", false)
 		if path := t.differentErrors(now.errs[n], err, true); path != "" {
 			t.fail("element %d of the stream is the error %v and arrives as %v: they differ in %s", n, now.errs[n], err, path)
@@ -271,9 +289,11 @@ func (t *tester) stream(now *scriptedCall, seq reflect.Value) {
 		if err == nil {
 			t.same(now.results[n], in[0], t.called("an element of a stream", false))
 		}
+
 		n++
 		return []reflect.Value{reflect.ValueOf(n < stop)}
 	})})
+
 	if n < min(stop, len(now.results)) {
 		t.fail("the stream ended after %d of %d elements", n, stop)
 	}

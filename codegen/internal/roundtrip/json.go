@@ -35,6 +35,7 @@ func (c *codecTester) inJSON(encoded []byte) {
 	if err != nil || !json.Valid(text) {
 		c.fail("%x is in JSON %s: %v", encoded, text, err)
 	}
+
 	forms := [][]byte{text, c.shuffled(text)}
 	if c.p.Detour != nil {
 		back, err := c.p.Detour.pass(c.typeUse, text)
@@ -43,6 +44,7 @@ func (c *codecTester) inJSON(encoded []byte) {
 		}
 		forms = append(forms, back)
 	}
+
 	for _, form := range forms {
 		back, err := c.json.FromJSON([]byte("before"), form, transcode.Options{})
 		if err != nil || string(back) != "before"+string(encoded) {
@@ -70,9 +72,11 @@ func (c *codecTester) shuffled(text []byte) []byte {
 	default:
 		return text
 	}
+
 	if err != nil {
 		c.fail("%s cannot be taken apart: %v", text, err)
 	}
+
 	return fmt.Appendf(nil, "%c %s %c", text[0], bytes.Join(parts, []byte(" ,\r\n")), text[len(text)-1])
 }
 
@@ -101,10 +105,12 @@ func StartDetour(name string, args ...string) (*Detour, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	out, err := cmd.StdoutPipe()
 	if err != nil {
 		return nil, err
 	}
+
 	return &Detour{cmd: cmd, in: in, out: bufio.NewReader(out)}, cmd.Start()
 }
 

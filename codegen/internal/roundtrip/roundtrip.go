@@ -67,9 +67,11 @@ func (p Package) Run(seed uint64, values int, refs []Ref) (err error) {
 			panic(fmt.Sprintf("%s: %s: %v", p.Name, at, e))
 		}
 	}()
+
 	for _, ref := range refs {
 		t.refs[reflect.TypeOf(ref.Get).Out(0)] = ref
 	}
+
 	handlers := slices.Clone(p.Handlers)
 	for _, k := range p.Kinds {
 		for _, h := range k.Grain().Methods {
@@ -78,6 +80,7 @@ func (p Package) Run(seed uint64, values int, refs []Ref) (err error) {
 			}
 		}
 	}
+
 	for _, h := range handlers {
 		info := h.Info()
 		m := reflect.ValueOf(h).Elem()
@@ -88,10 +91,12 @@ func (p Package) Run(seed uint64, values int, refs []Ref) (err error) {
 			}
 		}
 	}
+
 	for _, ref := range p.Refs {
 		at = fmt.Sprint(reflect.TypeOf(ref.Get).Out(0))
 		t.keys(ref)
 	}
+
 	for _, ref := range p.Refs {
 		iface := reflect.TypeOf(ref.Get).Out(0)
 		for n := range iface.NumMethod() {
@@ -99,6 +104,7 @@ func (p Package) Run(seed uint64, values int, refs []Ref) (err error) {
 			t.call(ref, n)
 		}
 	}
+
 	return nil
 }
 
@@ -143,6 +149,7 @@ func (t *tester) codec(at typeUse, codec, bind reflect.Value, values int) {
 		tester: t, append: codec.FieldByName("Append"), dec: codec.FieldByName("Decode"), clone: codec.FieldByName("Clone"), bind: bind,
 		typeUse: at, json: at.typeIn(t.table),
 	}
+
 	c.typ = c.dec.Type().Out(0)
 	// A codec must have a clone exactly if its type needs one, and a bind exactly if it holds references.
 	if needsClone(c.typ) == c.clone.IsNil() {
@@ -151,6 +158,7 @@ func (t *tester) codec(at typeUse, codec, bind reflect.Value, values int) {
 	if t.holdsRef(c.typ, nil) == c.bind.IsNil() {
 		c.fail("%v holds references: %v; they are bound: %v", c.typ, t.holdsRef(c.typ, nil), !c.bind.IsNil())
 	}
+
 	c.value(reflect.Zero(c.typ))
 	for range values {
 		t.left = 60
@@ -158,6 +166,7 @@ func (t *tester) codec(at typeUse, codec, bind reflect.Value, values int) {
 		t.fill(v, 0)
 		c.value(v)
 	}
+
 	for range values {
 		c.hostile(t.noise())
 	}
@@ -168,6 +177,7 @@ func (c *codecTester) value(v reflect.Value) {
 	b := c.encode(nil, v)
 	got := c.mustDecode(b, v)
 	c.same(v, got, transfer{text: "decoded", encoded: true})
+
 	if again := c.encode(nil, v); !bytes.Equal(b, again) {
 		c.fail("%+v is encoded as %x and as %x", v, b, again)
 	}
@@ -177,11 +187,14 @@ func (c *codecTester) value(v reflect.Value) {
 	if again := c.encode(nil, got); !bytes.Equal(b, again) && !holdsError(c.typ, nil) {
 		c.fail("%+v is encoded as %x, and once decoded as %x", v, b, again)
 	}
+
 	scribbled := bytes.Clone(b)
 	got = c.mustDecode(scribbled, v)
+
 	for n := range scribbled {
 		scribbled[n] ^= 0xff
 	}
+
 	c.same(v, got, transfer{text: "decoded from bytes that changed later", encoded: true})
 	unknown := protowire.AppendString(protowire.AppendTag(bytes.Clone(b), 7777, protowire.BytesType), "of a newer sender")
 	got = c.mustDecode(unknown, v)
@@ -193,11 +206,14 @@ func (c *codecTester) value(v reflect.Value) {
 	if again := c.encode(nil, got); !bytes.Equal(want, again) && !holdsError(c.typ, nil) {
 		c.fail("%x has an unknown field, and once decoded is encoded as %x", unknown, again)
 	}
+
 	c.clones(v, b)
 	c.inJSON(b)
+
 	for n := range 4 {
 		c.hostile(b[:len(b)*n/4])
 	}
+
 	for range 6 {
 		c.hostile(c.mutate(bytes.Clone(b)))
 	}
@@ -208,11 +224,13 @@ func keepsUnknown(t reflect.Type) bool {
 	if t.Kind() != reflect.Struct {
 		return false
 	}
+
 	for n := range t.NumField() {
 		if t.Field(n).Type == unknownType {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -220,7 +238,9 @@ func (c *codecTester) clones(v reflect.Value, b []byte) {
 	if c.clone.IsNil() {
 		return
 	}
+
 	copied := c.clone.Call([]reflect.Value{v})[0]
+
 	// A copy is what the receiver of a local call gets, and is bound in place.
 	c.same(v, c.bound(copied), transfer{text: "copied", encoded: true})
 	if path := shared(v, copied, 0); path != "" {
@@ -241,6 +261,7 @@ func (c *codecTester) hostile(b []byte) {
 			c.fail("decoding %x panics: %v", b, e)
 		}
 	}()
+
 	c.hostileInJSON(b)
 	v, err := c.decode(b)
 	if err != nil {
@@ -249,6 +270,7 @@ func (c *codecTester) hostile(b []byte) {
 		}
 		return
 	}
+
 	once := c.encode(nil, v)
 	again, err := c.decode(once)
 	if err != nil {
@@ -265,6 +287,7 @@ func (t *tester) mutate(b []byte) []byte {
 		if len(b) == 0 {
 			break
 		}
+
 		switch i := t.r.IntN(len(b)); t.r.IntN(4) {
 		case 0:
 			b[i] = byte(t.r.Uint32())
@@ -276,6 +299,7 @@ func (t *tester) mutate(b []byte) []byte {
 			b = append(b, b[:i]...)
 		}
 	}
+
 	return b
 }
 
@@ -293,6 +317,7 @@ func (t *tester) noise() (b []byte) {
 			b = append(b, t.bytes(t.r.IntN(9))...)
 		}
 	}
+
 	return b
 }
 

@@ -53,12 +53,14 @@ func reaches(t reflect.Type, seen []reflect.Type, does func(reflect.Type) bool) 
 			return false
 		}
 	}
+
 	if does(t) {
 		return true
 	}
 	if t == timeType || t == unknownType {
 		return false
 	}
+
 	seen = append(seen, t)
 	switch t.Kind() {
 	case reflect.Pointer:
@@ -74,6 +76,7 @@ func reaches(t reflect.Type, seen []reflect.Type, does func(reflect.Type) bool) 
 			}
 		}
 	}
+
 	return false
 }
 
@@ -101,14 +104,17 @@ func (t *tester) text() string {
 	case 1:
 		return string(t.bytes(t.r.IntN(200)))
 	}
+
 	return []string{"a", "a,b", `a\`, "wine/x", "ä", "7"}[t.r.IntN(6)]
 }
 
 // fill sets v to a random value. Nested ones become smaller, so that recursive types end.
 func (t *tester) fill(v reflect.Value, depth int) {
-	if t.left--; t.r.IntN(8) == 0 {
+	t.left--
+	if t.r.IntN(8) == 0 {
 		return
 	}
+
 	switch {
 	case v.Type() == unknownType:
 		return
@@ -128,13 +134,16 @@ func (t *tester) fill(v reflect.Value, depth int) {
 		if !ok {
 			t.fail("no reference to a %v can be made", v.Type())
 		}
+
 		v.Set(t.reference(ref))
 		return
 	}
+
 	size := 0
 	if t.left > 0 && depth < 8 {
 		size = t.r.IntN(4)
 	}
+
 	switch v.Kind() {
 	case reflect.Bool:
 		v.SetBool(t.r.IntN(2) == 0)
@@ -157,6 +166,7 @@ func (t *tester) fill(v reflect.Value, depth int) {
 			v.SetBytes(t.bytes(t.r.IntN(150)))
 			return
 		}
+
 		v.Set(reflect.MakeSlice(v.Type(), size, size+t.r.IntN(2)))
 		for n := range size {
 			t.fill(v.Index(n), depth+1)
@@ -168,7 +178,8 @@ func (t *tester) fill(v reflect.Value, depth int) {
 	case reflect.Map:
 		v.Set(reflect.MakeMap(v.Type()))
 		for range size {
-			key, value := reflect.New(v.Type().Key()).Elem(), reflect.New(v.Type().Elem()).Elem()
+			key := reflect.New(v.Type().Key()).Elem()
+			value := reflect.New(v.Type().Elem()).Elem()
 			t.fill(key, depth+1)
 			t.fill(value, depth+1)
 			v.SetMapIndex(key, value)
@@ -193,6 +204,7 @@ func (t *tester) time() time.Time {
 	case 3:
 		return time.Unix(int64(t.number())>>8, int64(t.r.IntN(1e9))).UTC()
 	}
+
 	return time.Unix(t.r.Int64N(4e9), int64(t.r.IntN(1e9))).In(farZone)
 }
 
@@ -210,10 +222,12 @@ func (t *tester) err(depth int) error {
 			t.fill(v.Elem(), 5)
 			return v.Interface().(error)
 		}
+
 		v := reflect.New(form).Elem()
 		t.fill(v, 5)
 		return v.Interface().(error)
 	}
+
 	return errors.New(t.text())
 }
 
@@ -243,10 +257,12 @@ func (t *tester) differ(want, got reflect.Value, inError bool) string {
 	case want.Type() == unknownType:
 		return ""
 	case want.Type() == timeType:
-		a, b := want.Interface().(time.Time), got.Interface().(time.Time)
+		a := want.Interface().(time.Time)
+		b := got.Interface().(time.Time)
 		if !a.Equal(b) || t.transfer.encoded && (b.Location() != time.UTC || b != b.Round(0)) {
 			return fmt.Sprintf("the time, %v and %v", a, b)
 		}
+
 		return ""
 	case want.Type() == errorType:
 		a, _ := want.Interface().(error)
@@ -258,6 +274,7 @@ func (t *tester) differ(want, got reflect.Value, inError bool) string {
 		}
 		return ""
 	}
+
 	switch want.Kind() {
 	case reflect.Interface:
 		if want.Interface() == got.Interface() {
@@ -277,6 +294,7 @@ func (t *tester) differ(want, got reflect.Value, inError bool) string {
 			}
 			return ""
 		}
+
 		return t.differ(want.Elem(), got.Elem(), inError)
 	case reflect.Slice, reflect.Array:
 		if want.Len() != got.Len() {
@@ -285,6 +303,7 @@ func (t *tester) differ(want, got reflect.Value, inError bool) string {
 		if want.Kind() == reflect.Slice && got.Len() == 0 && !got.IsNil() {
 			return "a slice that is empty and not nil"
 		}
+
 		for n := range want.Len() {
 			if path := t.differ(want.Index(n), got.Index(n), inError); path != "" {
 				return fmt.Sprintf("[%d]: %s", n, path)
@@ -297,6 +316,7 @@ func (t *tester) differ(want, got reflect.Value, inError bool) string {
 		if got.Len() == 0 && !got.IsNil() {
 			return "a map that is empty and not nil"
 		}
+
 		for _, k := range want.MapKeys() {
 			if !got.MapIndex(k).IsValid() {
 				return fmt.Sprintf("key %+v", k)
@@ -316,6 +336,7 @@ func (t *tester) differ(want, got reflect.Value, inError bool) string {
 			return fmt.Sprintf("the value, %v and %v", want, got)
 		}
 	}
+
 	return ""
 }
 
@@ -329,19 +350,23 @@ func (t *tester) differentErrors(want, got error, returned bool) string {
 		}
 		return ""
 	}
+
 	if want.Error() != got.Error() {
 		return fmt.Sprintf("the text of an error, %q and %q", want, got)
 	}
+
 	for _, known := range t.p.Sentinels {
 		if errors.Is(want, known) != errors.Is(got, known) {
 			return fmt.Sprintf("an error that is %v", known)
 		}
 	}
+
 	for _, s := range t.p.Structs {
 		form := reflect.TypeOf(s)
 		if reflect.TypeOf(want) != form || !returned && holdsError(form, nil) {
 			continue
 		}
+
 		found := reflect.New(form)
 		if !errors.As(got, found.Interface()) {
 			return fmt.Sprintf("an error that is a %v", form)
@@ -349,8 +374,10 @@ func (t *tester) differentErrors(want, got error, returned bool) string {
 		if !t.transfer.encoded {
 			return ""
 		}
+
 		return t.differ(reflect.ValueOf(want), found.Elem(), false)
 	}
+
 	return ""
 }
 
@@ -359,6 +386,7 @@ func shared(a, b reflect.Value, depth int) string {
 	if depth > 20 || a.Type() == timeType || a.Type() == unknownType || a.Kind() == reflect.Interface {
 		return ""
 	}
+
 	switch a.Kind() {
 	case reflect.Pointer, reflect.Map, reflect.Slice:
 		sized := a.Kind() == reflect.Map || a.Type().Elem().Size() > 0
@@ -369,6 +397,7 @@ func shared(a, b reflect.Value, depth int) string {
 			return "this " + a.Type().String()
 		}
 	}
+
 	switch a.Kind() {
 	case reflect.Pointer:
 		if a.Type() != protoType {
@@ -393,5 +422,6 @@ func shared(a, b reflect.Value, depth int) string {
 			}
 		}
 	}
+
 	return ""
 }

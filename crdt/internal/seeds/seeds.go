@@ -24,12 +24,14 @@ func Of(t testing.TB, n int) iter.Seq[uint64] {
 // UpTo yields n seeds, for what stops at the first that serves.
 func UpTo(t testing.TB, n int) iter.Seq[uint64] {
 	t.Helper()
+
 	base := base()
 	t.Cleanup(func() {
 		if t.Failed() {
 			t.Logf("run it again with -rapid.seed=%d", base)
 		}
 	})
+
 	return func(yield func(uint64) bool) {
 		r := rand.New(rand.NewPCG(base, 0))
 		for range n {
@@ -46,5 +48,6 @@ func base() uint64 {
 			return given
 		}
 	}
+
 	return rand.Uint64()
 }

@@ -32,19 +32,23 @@ func GraphOf(kinds map[string]wire.Kind, node string) *flow.Graph {
 		if seen[name] || kind == nil || kind.Bound.Spec() == nil {
 			return
 		}
+
 		seen[name] = true
 		nodes = append(nodes, kind.Bound)
+
 		for _, in := range kind.Bound.Spec().Inputs {
 			if in != nil {
 				visit(in.Name)
 			}
 		}
 	}
+
 	visit(node)
 	graph, err := flow.Compile(nodes)
 	if err != nil || len(nodes) == 0 {
 		return nil
 	}
+
 	return graph
 }
 
@@ -59,6 +63,7 @@ func BuildOf(kinds map[string]wire.Kind, node string) wire.Build {
 	if graph == nil {
 		return wire.Build{}
 	}
+
 	info, _ := graph.Node(node)
 	return wire.Build{Fingerprint: info.Fingerprint, Code: info.Code}
 }
@@ -80,6 +85,7 @@ func Sum(batches [][]byte) ([]byte, error) {
 	if len(batches) <= 1 {
 		return slices.Concat(batches...), nil
 	}
+
 	var items []flow.Weighted[string]
 	for _, b := range batches {
 		more, err := flow.DecodeBatch(b, Opaque)
@@ -88,6 +94,7 @@ func Sum(batches [][]byte) ([]byte, error) {
 		}
 		items = append(items, more...)
 	}
+
 	return flow.AppendBatch(nil, items, Opaque), nil
 }
 
@@ -103,11 +110,15 @@ func Weigh(items []flow.Weighted[string], kind *wire.NodeKind, elements any, wei
 func Panicked(node flow.NodeInfo, p any) *wire.OperatorError {
 	e := &wire.OperatorError{Operator: node.Name, Place: node.Place}
 	if f, ok := p.(*flow.Panicked); ok {
-		e.Operator, e.Place, p = f.Node, f.Place, f.Value
+		e.Operator = f.Node
+		e.Place = f.Place
+		p = f.Value
+
 		if f.Element != nil {
 			e.Element = Short(f.Element)
 		}
 	}
+
 	e.Panic = Short(p)
 	return e
 }

@@ -39,9 +39,11 @@ func (ws *Watchers) Add() *Watcher {
 	w := &Watcher{of: ws, wake: make(chan struct{}, 1)}
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
+
 	if ws.all == nil {
 		ws.all = map[*Watcher]struct{}{}
 	}
+
 	ws.all[w] = struct{}{}
 	return w
 }
@@ -51,8 +53,10 @@ func (ws *Watchers) Tell(born, died any, began bool) {
 	if Len(born)+Len(died) == 0 {
 		return
 	}
+
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
+
 	for w := range ws.all {
 		w.put(Change{born, died, began && Len(died) > 0})
 	}
@@ -81,9 +85,11 @@ func (w *Watcher) Woken() <-chan struct{} { return w.wake }
 // wait, and ends with the error of that. Once stopped is closed, check must return an error. stopped may be nil.
 func (w *Watcher) Run(ctx context.Context, all any, stopped <-chan struct{}, check func() error, changed func(born, died any, reset bool) bool) error {
 	defer w.Stop()
+
 	if !changed(all, nil, false) {
 		return nil
 	}
+
 	for {
 		for _, c := range w.Take() {
 			if ctx.Err() != nil {
@@ -93,9 +99,11 @@ func (w *Watcher) Run(ctx context.Context, all any, stopped <-chan struct{}, che
 				return nil
 			}
 		}
+
 		if err := check(); err != nil {
 			return err
 		}
+
 		var ended error
 		wire.AwaitNext(ctx, func(leaving <-chan struct{}) bool {
 			select {
@@ -106,8 +114,10 @@ func (w *Watcher) Run(ctx context.Context, all any, stopped <-chan struct{}, che
 			case <-stopped:
 			case <-w.wake:
 			}
+
 			return ended == wire.ErrStreamLost
 		})
+
 		if ended != nil {
 			return ended
 		}
@@ -145,12 +155,14 @@ func (w *Watcher) put(c Change) {
 		for _, old := range w.queue {
 			w.changeSum.add(old)
 		}
+
 		w.changeSum.add(c)
 		w.queue = nil
 	default:
 		w.queue = append(w.queue, c)
 	}
 	w.mu.Unlock()
+
 	w.look()
 }
 
@@ -165,11 +177,14 @@ func (w *Watcher) look() {
 func (w *Watcher) Take() []Change {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	queue := w.queue
 	if w.changeSum != nil {
 		queue = append(queue, w.changeSum.change())
 	}
-	w.queue, w.changeSum = nil, nil
+
+	w.queue = nil
+	w.changeSum = nil
 	return queue
 }
 
@@ -197,6 +212,7 @@ func (n *changeSum) sum(elements any, by int) {
 	if !v.IsValid() {
 		return
 	}
+
 	n.slice = v.Type()
 	for i := range v.Len() {
 		e := v.Index(i).Interface()
@@ -204,6 +220,7 @@ func (n *changeSum) sum(elements any, by int) {
 		if n.kind != nil {
 			key = n.kind.Bound.Key(e)
 		}
+
 		if sum := n.of[key].sum + by; sum == 0 {
 			delete(n.of, key)
 		} else {
@@ -213,7 +230,8 @@ func (n *changeSum) sum(elements any, by int) {
 }
 
 func (n *changeSum) change() Change {
-	born, died := reflect.MakeSlice(n.slice, 0, 0), reflect.MakeSlice(n.slice, 0, 0)
+	born := reflect.MakeSlice(n.slice, 0, 0)
+	died := reflect.MakeSlice(n.slice, 0, 0)
 	for _, one := range n.of {
 		if one.sum > 0 {
 			born = reflect.Append(born, reflect.ValueOf(one.element))
@@ -221,6 +239,7 @@ func (n *changeSum) change() Change {
 			died = reflect.Append(died, reflect.ValueOf(one.element))
 		}
 	}
+
 	return Change{born.Interface(), died.Interface(), n.reset && died.Len() > 0}
 }
 

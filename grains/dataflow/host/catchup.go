@@ -166,7 +166,8 @@ func (s *scheduler) catchesUp(j *job, what subject) bool {
 
 // access calls do with the context for one read or write of a subject.
 func (t *turn) access(ctx context.Context, what subject, do func(context.Context) error) error {
-	s, j := t.s, t.job
+	s := t.s
+	j := t.job
 	process := &wire.ProcessAccess{Kind: j.grant.Kind, Slot: j.grant.Slot, Token: j.grant.Token}
 	if s.host.hooks.unfenced.On() {
 		process = &wire.ProcessAccess{}
@@ -224,7 +225,8 @@ var errMoved = errors.New("the process has moved to another silo")
 // waiting calls a read that may wait for other silos. A seal cancels the run at once during that time, because the grains of the
 // slot would otherwise wait for it too.
 func (t *turn) waiting(read func() error) error {
-	s, j := t.s, t.job
+	s := t.s
+	j := t.job
 
 	s.mu.Lock()
 	gone := j.gone

@@ -75,6 +75,7 @@ func kinds(more ...wire.Kind) map[string]wire.Kind {
 	}, more...) {
 		all[k.Name()] = k
 	}
+
 	return all
 }
 
@@ -130,15 +131,19 @@ func newWorld(t *testing.T, silos int, seed uint64, more ...wire.Kind) *world {
 		t: t, kinds: kinds(more...), views: &view.Holder{}, limit: 1 << 16, times: quick,
 		rng: rand.New(rand.NewPCG(seed, 1)), nodes: map[string]*node{},
 	}
+
 	for i := range silos {
-		w.view = append(w.view, view.Member{Run: view.Run{ID: view.SiloID(fmt.Sprintf("silo-%d", i)), Incarnation: 1}, State: view.Active, Voter: true, Addr: fmt.Sprintf("addr-%d", i),
+		w.view = append(w.view, view.Member{Run: view.Run{ID: view.SiloID(fmt.Sprintf("silo-%d", i)), Incarnation: 1},
+			State: view.Active, Voter: true, Addr: fmt.Sprintf("addr-%d", i),
 			Versions: []view.Pair{view.FormatVersion()}})
 	}
+
 	w.setView()
 	for _, s := range w.view {
 		w.add(s)
 	}
 	t.Cleanup(w.close)
+
 	return w
 }
 
@@ -152,15 +157,19 @@ func quiet() *slog.Logger { return slog.New(slog.NewTextHandler(io.Discard, nil)
 func (w *world) add(s view.Member) *node {
 	n := &node{w: w, addr: s.Addr, id: s.ID, vars: newReplica(w), inbox: make(chan envelope, 1<<14), stopped: make(chan struct{})}
 	c := Config{
-		Self: s.ID, Incarnation: s.Incarnation, Views: w.views, Standing: w.standing(s.Run), Now: func() time.Duration { return 0 }, Kinds: w.kinds, Variables: n.vars, Engine: &testEngine{n},
+		Self: s.ID, Incarnation: s.Incarnation, Views: w.views, Standing: w.standing(s.Run),
+		Now: func() time.Duration { return 0 }, Kinds: w.kinds, Variables: n.vars, Engine: &testEngine{n},
 		Transport: &network{w, s.Addr}, Limit: w.limit, Logger: quiet(), timing: w.times,
 	}
+
 	if w.tune != nil {
 		w.tune(&c)
 	}
+
 	h, err := New(c)
 	require.NoError(w.t, err)
 	n.host = h
+
 	w.mu.Lock()
 	for _, other := range w.nodes {
 		if other.vars != nil && !other.dead {
@@ -170,6 +179,7 @@ func (w *world) add(s view.Member) *node {
 	}
 	w.nodes[s.Addr] = n
 	w.mu.Unlock()
+
 	require.NoError(w.t, h.Start(w.t.Context()))
 	go n.serve()
 	return n
@@ -180,9 +190,11 @@ func (w *world) addClient(addr string) *node {
 	graph, err := compile(w.kinds)
 	require.NoError(w.t, err)
 	n.client = newFollower(&peers{views: w.views, transport: &network{w, addr}}, w.kinds, graph, w.times, w.limit, quiet())
+
 	w.mu.Lock()
 	w.nodes[addr] = n
 	w.mu.Unlock()
+
 	go n.serve()
 	return n
 }
@@ -208,6 +220,7 @@ func (n *node) stop() {
 	} else {
 		require.NoError(n.w.t, n.host.Stop(context.Background()))
 	}
+
 	close(n.stopped)
 }
 
@@ -215,6 +228,7 @@ func (w *world) close() {
 	w.mu.Lock()
 	all := slices.Collect(maps.Values(w.nodes))
 	w.mu.Unlock()
+
 	for _, n := range all {
 		if !n.dead {
 			n.stop()
@@ -238,6 +252,7 @@ func (w *world) kill(i int) {
 	n := w.nodes[w.view[i].Addr]
 	n.dead = true
 	w.mu.Unlock()
+
 	n.stop()
 	w.view[i].State = view.Dead
 	w.setView()
@@ -288,6 +303,7 @@ func (n *network) RequestAt(ctx context.Context, addr string, payload []byte) ([
 	if !ok || to.host == nil {
 		return nil, errDead
 	}
+
 	b, err := to.host.ServeRequest(ctx, n.from, slices.Clone(payload))
 	if _, ok := n.find(addr); !ok || n.losesAnswer() {
 		return nil, errDead
@@ -295,6 +311,7 @@ func (n *network) RequestAt(ctx context.Context, addr string, payload []byte) ([
 	if len(b) > n.w.limit {
 		return nil, wire.ErrTooLarge
 	}
+
 	return b, err
 }
 
@@ -311,31 +328,38 @@ func (n *network) NotifyAt(addr string, payload []byte) error {
 	if len(payload) > n.w.limit {
 		return wire.ErrTooLarge
 	}
+
 	e := envelope{n.from, slices.Clone(payload)}
 	n.w.mu.Lock()
 	defer n.w.mu.Unlock()
+
 	n.w.sent++
 	if n.w.rng.Float64() < n.w.loss {
 		return nil
 	}
+
 	put := func(e envelope) {
 		select {
 		case to.inbox <- e:
 		default:
 		}
 	}
+
 	if to.held == nil && n.w.rng.Float64() < n.w.swap {
 		to.held = &e
 		return nil
 	}
+
 	put(e)
 	if n.w.rng.Float64() < n.w.dup {
 		put(e)
 	}
+
 	if to.held != nil {
 		put(*to.held)
 		to.held = nil
 	}
+
 	return nil
 }
 
@@ -369,19 +393,23 @@ func (r *replica) object(id wire.ID) wire.Object {
 		o = r.w.kinds[id.Kind()].Variable().Lattice.New()
 		r.objects[id] = o
 	}
+
 	return o
 }
 
 func (r *replica) join(id wire.ID, delta []byte) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	novelty, err := r.object(id).Join(delta)
 	if err != nil {
 		panic(err)
 	}
+
 	if novelty == nil {
 		return
 	}
+
 	for _, f := range r.watchers {
 		f(id, novelty)
 	}
@@ -390,6 +418,7 @@ func (r *replica) join(id wire.ID, delta []byte) {
 func (r *replica) Watch(match func(wire.ID) bool, f func(wire.ID, []byte)) (cancel func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	r.next++
 	n := r.next
 	r.watchers[n] = func(id wire.ID, b []byte) {
@@ -397,6 +426,7 @@ func (r *replica) Watch(match func(wire.ID) bool, f func(wire.ID, []byte)) (canc
 			f(id, b)
 		}
 	}
+
 	return func() {
 		r.mu.Lock()
 		defer r.mu.Unlock()
@@ -437,21 +467,25 @@ func (r *replica) Snapshot(kind string, each func(wire.ID, []byte)) error {
 		}
 	}
 	r.mu.Unlock()
+
 	for id, s := range states {
 		each(id, s)
 	}
+
 	return nil
 }
 
 func (r *replica) Keys(_ context.Context, family string) ([]string, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	var keys []string
 	for id, o := range r.objects {
 		if id.Kind() == family && !o.Empty() {
 			keys = append(keys, id.Key())
 		}
 	}
+
 	slices.Sort(keys)
 	return keys, nil
 }
@@ -461,9 +495,11 @@ func (r *replica) Gather(context.Context, string, func(wire.ID) bool) (unheard i
 	elsewhere := r.elsewhere
 	r.elsewhere = nil
 	r.mu.Unlock()
+
 	for id, delta := range elsewhere {
 		r.join(id, delta)
 	}
+
 	return 0
 }
 
@@ -474,9 +510,11 @@ func (w *world) mutate(at *node, id wire.ID, op []byte) error {
 	at.vars.mu.Lock()
 	prepared, err := at.vars.object(id).Prepare(time.Now().UnixNano(), op)
 	at.vars.mu.Unlock()
+
 	if err != nil {
 		return err
 	}
+
 	w.mu.Lock()
 	v, _ := owns.LoadOrStore(w, map[wire.ID][]byte{})
 	own := v.(map[wire.ID][]byte)
@@ -486,14 +524,17 @@ func (w *world) mutate(at *node, id wire.ID, op []byte) error {
 	}
 	all := slices.Collect(maps.Values(w.nodes))
 	w.mu.Unlock()
+
 	if err != nil || len(delta) == 0 {
 		return err
 	}
+
 	for _, n := range all {
 		if n.vars != nil {
 			n.vars.join(id, delta)
 		}
 	}
+
 	return nil
 }
 
@@ -535,9 +576,12 @@ func (n *node) place() wire.AtPlace { return wire.NewPlace(&testEngine{n}) }
 // eventually waits for the condition, and says what was last wrong.
 func eventually(t *testing.T, ok func() error) {
 	t.Helper()
-	tick, late := time.NewTicker(2*time.Millisecond), time.NewTimer(20*time.Second)
+
+	tick := time.NewTicker(2 * time.Millisecond)
+	late := time.NewTimer(20 * time.Second)
 	defer tick.Stop()
 	defer late.Stop()
+
 	for err := ok(); err != nil; err = ok() {
 		select {
 		case <-tick.C:

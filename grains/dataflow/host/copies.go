@@ -27,9 +27,11 @@ func NewCopies(stopped <-chan struct{}) *Copies {
 func (f *Follower) adopt() {
 	f.copies.mu.Lock()
 	defer f.copies.mu.Unlock()
+
 	if f.copies.feeder.Swap(f) == f {
 		return
 	}
+
 	for _, c := range f.copies.all {
 		c.stalled(nil)
 		f.feed(f.life, c)
@@ -43,8 +45,10 @@ func (cs *Copies) copyOf(node string, kind *wire.NodeKind) (*outputCopy, error) 
 		return nil, ErrStopped
 	default:
 	}
+
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
+
 	c := cs.all[node]
 	if c == nil {
 		f := cs.feeder.Load()
@@ -54,5 +58,6 @@ func (cs *Copies) copyOf(node string, kind *wire.NodeKind) (*outputCopy, error) 
 		cs.all[node] = c
 		f.feed(life, c)
 	}
+
 	return c, nil
 }

@@ -24,6 +24,7 @@ func (c *linkCounts) took(m *message, arrived time.Time) {
 	for range flow.SplitBatch(m.Batch, 1) {
 		n++
 	}
+
 	if n > 0 {
 		c.elements.Add(n)
 		c.delay.Store(int64(time.Since(arrived)))

@@ -28,9 +28,11 @@ func (q *changeQueue) putOfVariable(id wire.ID, delta []byte) {
 		q.put(id.Key(), delta)
 		return
 	}
+
 	q.mu.Lock()
 	q.items = append(q.items, novelty{key: id.Key(), came: time.Now(), deleted: true})
 	q.mu.Unlock()
+
 	q.signal()
 }
 
@@ -43,8 +45,10 @@ func deletions(items []novelty) []novelty {
 // drop takes a deleted variable out of a source. It is called with the lock held.
 func (s *operatorInstance) drop(key string) (batch []byte) {
 	if feed, ok := s.source.(flow.ReplacingFeed); ok {
-		batch, _ = feed.Replace(key, s.host.kinds[s.node.Source].Variable().Lattice.New().State()) // an error is harmless: the feed has no elements of a key that it refuses
+		// an error is harmless: the feed has no elements of a key that it refuses
+		batch, _ = feed.Replace(key, s.host.kinds[s.node.Source].Variable().Lattice.New().State())
 	}
+
 	s.unread.note(key, nil)
 	return batch
 }
@@ -52,7 +56,8 @@ func (s *operatorInstance) drop(key string) (batch []byte) {
 // RecordsOf returns what the processes of a variable's key delete when they retire: variables, and the owners of states.
 func (h *Host) RecordsOf(id wire.ID) (variables, owners []wire.ID) {
 	for _, p := range h.scheduler.of[id.Kind()] {
-		variables, owners = append(variables, p.records(id.Key())...), append(owners, wire.NewID(p.name, id.Key()))
+		variables = append(variables, p.records(id.Key())...)
+		owners = append(owners, wire.NewID(p.name, id.Key()))
 	}
 	return variables, owners
 }
@@ -62,12 +67,14 @@ func (h *Host) Unretired(family string) (records []wire.ID) {
 	h.scheduler.mu.Lock()
 	keys := slices.Collect(maps.Keys(h.scheduler.keys[family]))
 	h.scheduler.mu.Unlock()
+
 	for _, key := range keys {
 		if id := wire.NewID(family, key); h.isDeleted(id) {
 			of, _ := h.RecordsOf(id)
 			records = append(records, slices.DeleteFunc(of, h.isDeleted)...)
 		}
 	}
+
 	return records
 }
 
@@ -79,6 +86,7 @@ func (p *process) records(key string) (all []wire.ID) {
 			all = append(all, wire.NewID(record.Name, record.Key(name, key)))
 		}
 	}
+
 	return all
 }
 
@@ -102,6 +110,7 @@ func (s *scheduler) dropRetired(id wire.ID) {
 	if records, _ := s.host.RecordsOf(id); len(slices.DeleteFunc(records, s.host.isDeleted)) > 0 {
 		return
 	}
+
 	delete(s.keys[id.Kind()], id.Key())
 	for _, p := range s.of[id.Kind()] {
 		if j := p.jobs[id.Key()]; j != nil {
@@ -113,26 +122,32 @@ func (s *scheduler) dropRetired(id wire.ID) {
 // retire is the run of a job whose variable is deleted. It removes what the job has assigned, clears the state of its
 // action, and deletes its records.
 func (t *turn) retire(ctx context.Context) error {
-	p, key := t.job.p, t.job.key
+	p := t.job.p
+	key := t.job.key
 	records := slices.DeleteFunc(p.records(key), t.s.host.isDeleted)
 	if len(records) == 0 {
 		return nil
 	}
+
 	entries, err := record.Read(wire.WithConsistency(ctx, func(c *wire.Consistency) { c.Level = wire.Majority }), t.engine, p.name, key)
 	if err == nil {
 		err = record.TakeBack(ctx, t, entries)
 	} else if t.s.host.config.CheckID(wire.NewID(record.Name, record.Key(p.name, key))) != nil {
 		err = nil // the key is too long to have a record
 	}
+
 	if err == nil && p.kind.Acts {
 		// Clear the durable record of the action (fenced.go), if there is one.
-		if _, err = t.Load(ctx); err == nil && t.version != "" {
+		_, err = t.Load(ctx)
+		if err == nil && t.version != "" {
 			err = t.Save(ctx, nil)
 		}
 	}
+
 	for i := 0; i < len(records) && err == nil; i++ {
 		err = fenced{t.engine, t}.DeleteVariable(ctx, records[i])
 	}
+
 	return err
 }
 
@@ -142,10 +157,12 @@ func (t *turn) IsDeleted(variable wire.ID) bool { return t.s.host.isDeleted(vari
 // forgetDeleted comes after a successful run. It removes from the job's record the entries of output variables that are
 // deleted. It also notes the other output variables, so that the job runs again when one of them is deleted.
 func (t *turn) forgetDeleted(ctx context.Context) (err error) {
-	s, j := t.s, t.job
+	s := t.s
+	j := t.job
 	if j.p.kind.Acts || j.p.kind.Stays || s.host.config.IsDeleted == nil {
 		return nil
 	}
+
 	if j.outputs == nil { // it has assigned nothing on this silo
 		recorded := false
 		err = s.host.variables.ReadCopy(wire.NewID(record.Name, record.Key(j.p.name, j.key)), func(o wire.Object) { recorded = o.Hash() != 0 })
@@ -156,11 +173,14 @@ func (t *turn) forgetDeleted(ctx context.Context) (err error) {
 		// Outputs reads the whole record into j.outputs, whichever variable it is asked about.
 		_, _, err = t.Outputs(ctx, wire.ID{})
 	}
-	deleted, some := map[wire.ID]bool{}, false
+
+	deleted := map[wire.ID]bool{}
+	some := false
 	for entry := range j.outputs {
 		id, _, _ := record.Element(entry)
 		if _, seen := deleted[id]; !seen {
 			s.mu.Lock()
+
 			// Note the dependency before asking, so that a deletion in between is not missed.
 			note(s, j, id, struct{}{}, j.read.outputs, j.fresh.outputs, s.byOutput)
 			s.mu.Unlock()
@@ -168,9 +188,11 @@ func (t *turn) forgetDeleted(ctx context.Context) (err error) {
 			some = some || deleted[id]
 		}
 	}
+
 	if !some {
 		return err
 	}
+
 	err = t.removeEntries(ctx, func(entry string) bool { // it needs no lease: nobody uses these entries
 		id, _, _ := record.Element(entry)
 		return deleted[id]
@@ -178,6 +200,7 @@ func (t *turn) forgetDeleted(ctx context.Context) (err error) {
 	if err != nil {
 		j.outputs = nil // the next run reads what is left
 	}
+
 	return err
 }
 

@@ -56,7 +56,8 @@ func (d *doubts) set(output string, since time.Time) {
 // read updates the doubts from the entries that the record has now. left are the entries that this job knew before. The wait
 // begins now for a doubtful entry that is new to the job.
 func (d *doubts) read(left, entries map[string]struct{}) {
-	before, now := d.since, time.Now()
+	before := d.since
+	now := time.Now()
 	d.since = nil
 	for entry := range entries {
 		mark, output, _ := record.Parse(entry)
@@ -97,20 +98,25 @@ func (t *turn) Ripe(variable wire.ID, least int) (elems []string) {
 	if len(d.since) <= least || time.Since(d.asked) < askAgain {
 		return nil
 	}
+
 	wait := doubtTime
 	away := func(m view.Member) bool { return m.State != view.Active && t.s.host.mayReturn(m) }
 	if v := t.s.host.config.Views.Current(); v == nil || slices.ContainsFunc(v.Members, away) {
 		wait = doubtTimeWithDead
 	}
-	prefix, before := record.Output(variable, ""), time.Now().Add(-wait)
+
+	prefix := record.Output(variable, "")
+	before := time.Now().Add(-wait)
 	for output, since := range d.since {
 		if e, ours := strings.CutPrefix(output, prefix); ours && since.Before(before) {
 			elems = append(elems, e)
 		}
 	}
+
 	if len(elems) <= least {
 		return nil
 	}
+
 	d.asked = time.Now()
 	return elems
 }
@@ -120,11 +126,13 @@ func (t *turn) Forget(ctx context.Context, variable wire.ID, elems []string) err
 	if err := t.may(); err != nil {
 		return fmt.Errorf("the record of what process %s writes to variable %s: %w", t.job.p.name, variable, err)
 	}
+
 	t.job.doubts.asked = time.Time{}
 	outputs := map[string]bool{}
 	for _, e := range elems {
 		outputs[record.Output(variable, e)] = true
 	}
+
 	return t.removeEntries(ctx, func(entry string) bool {
 		mark, output, _ := record.Parse(entry)
 		return mark == record.Doubtful && outputs[output]
@@ -137,19 +145,24 @@ func (t *turn) removeEntries(ctx context.Context, goes func(entry string) bool) 
 	size := forgetBytes
 	for entry := range t.job.outputs {
 		if _, output, _ := record.Parse(entry); goes(entry) {
-			if size += len(entry) + entryOverhead; size > forgetBytes {
-				writes, size = append(writes, nil), len(entry)
+			size += len(entry) + entryOverhead
+			if size > forgetBytes {
+				writes = append(writes, nil)
+				size = len(entry)
 			}
+
 			writes[len(writes)-1] = append(writes[len(writes)-1], entry)
 			delete(t.job.outputs, entry)
 			delete(t.job.doubts.since, output)
 		}
 	}
+
 	for _, entries := range writes {
 		if err := record.At(t.engine, t.job.p.name, t.job.key).Remove(ctx, entries...); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 

@@ -17,7 +17,8 @@ import (
 func TestWhenADoubtIsRipe(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		views, set := new(view.Holder), wire.NewID("results", "u")
+		views := new(view.Holder)
+		set := wire.NewID("results", "u")
 		table := &view.Table{Number: 1, Members: []view.Member{{State: view.Active}}}
 		views.Set(table)
 		run := &turn{job: &job{}, s: &scheduler{host: &Host{config: Config{Views: views}}}}
@@ -27,9 +28,11 @@ func TestWhenADoubtIsRipe(t *testing.T) {
 			run.job.doubts.asked = time.Time{}
 			return run.Ripe(set, 0)
 		}
+
 		for _, e := range []string{"seen", "unseen", "shared"} {
 			put("this run  #00001", e)
 		}
+
 		run.TookBack(set, []string{"seen", "shared"})
 		left := maps.Clone(entries)
 		put("another run #001", "shared")
@@ -40,6 +43,7 @@ func TestWhenADoubtIsRipe(t *testing.T) {
 		run.job.doubts.read(entries, entries)
 		require.ElementsMatch(t, []string{"seen", "unseen", "shared"}, ripe())
 		require.Empty(t, run.Ripe(set, 0), "they were offered in vain a moment ago")
+
 		table.Members[0].State = view.Dead
 		require.Equal(t, []string{"seen"}, ripe())
 		run.job.doubts.renew(record.Output(set, "seen"))

@@ -37,11 +37,14 @@ type fallbackSink struct {
 func (f *Follower) feed(ctx context.Context, c *outputCopy) {
 	c.switching.Lock()
 	defer c.switching.Unlock()
+
 	b := &fallback{copy: c, leased: f.leased}
 	c.links = b
-	if b.placed = f.open(ctx, f.target(c.node), fallbackSink{b, ctx, false}); b.placed == nil || !f.plan.everywhere[c.node] {
+	b.placed = f.open(ctx, f.target(c.node), fallbackSink{b, ctx, false})
+	if b.placed == nil || !f.plan.everywhere[c.node] {
 		return
 	}
+
 	f.work.TryGo(func() {
 		for b.look(ctx, f); backoff.Sleep(ctx, f.timing.beat); {
 			f.peers.views.Lull.Await(ctx.Done())
@@ -70,7 +73,9 @@ func (b *fallback) cutOff() bool { return b.placed.reach.cutOff.Load() || !b.lea
 func (b *fallback) look(ctx context.Context, f *Follower) {
 	b.copy.switching.Lock()
 	defer b.copy.switching.Unlock()
-	if b.settle(); b.drop == nil && (b.copy.local || b.cutOff()) && !f.hooks.neverLocal.On() {
+
+	b.settle()
+	if b.drop == nil && (b.copy.local || b.cutOff()) && !f.hooks.neverLocal.On() {
 		life, drop := context.WithCancel(ctx)
 		b.drop = drop
 		b.nearby = f.open(life, f.target(site{node: b.copy.node, local: true}.name()), fallbackSink{b, life, true})
@@ -85,9 +90,12 @@ func (b *fallback) settle() {
 	if b.drop == nil || b.cutOff() || b.copy.local && !b.copy.continueAt(b.standby) {
 		return
 	}
+
 	b.drop()
 	b.nearby = nil
-	b.copy.local, b.drop, b.localFailure = false, nil, nil
+	b.copy.local = false
+	b.drop = nil
+	b.localFailure = nil
 	b.showFailure()
 }
 
@@ -107,23 +115,28 @@ func (s fallbackSink) take(at frontiers, apply func(switched bool) error) (err e
 	c := s.copy
 	c.switching.Lock()
 	defer c.switching.Unlock()
+
 	// Nothing is applied if the link has ended, or if it is the placed one while the local one feeds the copy. The argument
 	// of apply says that the copy changes to another instance.
-	switch s.settle(); {
+	s.settle()
+	switch {
 	case s.life.Err() != nil:
 		return nil
 	case s.local == c.local:
 		err = apply(false)
 	case s.local:
-		if err = apply(true); err == nil {
+		err = apply(true)
+		if err == nil {
 			c.local = true
 			s.showFailure()
 		}
 	}
+
 	// While the local link feeds the copy, only the frontier of the placed instance is kept.
 	if !s.local && err == nil {
 		s.standby = at
 	}
+
 	s.settle()
 	return err
 }
@@ -147,6 +160,7 @@ func (s fallbackSink) failed(err error) {
 func (s fallbackSink) stalled(why *wire.OperatorError) {
 	s.copy.switching.Lock()
 	defer s.copy.switching.Unlock()
+
 	switch {
 	case s.life.Err() != nil:
 		return
@@ -155,5 +169,6 @@ func (s fallbackSink) stalled(why *wire.OperatorError) {
 	default:
 		s.placedFailure = why
 	}
+
 	s.showFailure()
 }

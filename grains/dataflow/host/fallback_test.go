@@ -16,14 +16,17 @@ func TestClientFallsBackToASiloThatItReaches(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 3, 1)
-		client, m := w.addClient("client"), model{"alice": {}}
+		client := w.addClient("client")
+		m := model{"alice": {}}
 		m.check(t, client)
 		owner, err := client.client.peers.owner("likes")
 		require.NoError(t, err)
+
 		for i, cut := range []bool{true, false, true, false} {
 			w.mu.Lock()
 			w.apart = map[string]bool{owner.Addr: cut}
 			w.mu.Unlock()
+
 			wine := fmt.Sprint("wine", i)
 			m["alice"][wine] = true
 			require.NoError(t, favorites.At(w.at(0).place(), "alice").Add(t.Context(), wine))
@@ -41,5 +44,6 @@ func isLocal(t *testing.T, p wire.Place, node string) bool {
 	f := followed.(*outputCopy)
 	f.switching.Lock()
 	defer f.switching.Unlock()
+
 	return f.local
 }

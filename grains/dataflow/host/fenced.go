@@ -37,20 +37,24 @@ func (t *turn) Load(ctx context.Context) ([]byte, error) {
 	if err := t.may(); err != nil {
 		return nil, err
 	}
+
 	all, err := t.s.host.config.Records.Load(ctx, t.owner(), []state.Field{recordField})
 	if err != nil {
 		return nil, fmt.Errorf("loading its record: %w", err)
 	}
+
 	t.version = all[0].Version
 	if record := t.job.unsaved; record != nil {
 		return record, t.Finish(ctx, record)
 	}
+
 	return all[0].Value, nil
 }
 
 // Save implements wire.Fenced.
 func (t *turn) Save(ctx context.Context, record []byte) (err error) {
-	if t.version, err = t.s.host.config.Records.Save(ctx, t.owner(), recordField, state.Record{Version: t.version, Value: record}); err != nil {
+	t.version, err = t.s.host.config.Records.Save(ctx, t.owner(), recordField, state.Record{Version: t.version, Value: record})
+	if err != nil {
 		return fmt.Errorf("saving its record: %w", err)
 	}
 	return t.may() // the silo may have stood still meanwhile
@@ -194,6 +198,7 @@ func (f fencedFiles) Put(ctx context.Context, id wire.ID, content io.Reader, u s
 		info, err = f.Host.Put(ctx, id, content, u)
 		return err
 	})
+
 	return info, err
 }
 

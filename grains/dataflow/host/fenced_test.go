@@ -23,7 +23,8 @@ func (c conditionalFiles) Put(ctx context.Context, id wire.ID, _ io.Reader, u se
 }
 
 func (c conditionalFiles) Delete(_ context.Context, _ wire.ID, allows seam.Condition) error {
-	if c.meanwhile(); allows != nil && !allows("tag") {
+	c.meanwhile()
+	if allows != nil && !allows("tag") {
 		return seam.ErrChanged
 	}
 	return nil
@@ -41,7 +42,8 @@ func TestAnActionThatLosesItsKeyChangesNoFile(t *testing.T) {
 		{nil, errLost, errLost},
 	} {
 		var lost error
-		f, id := fencedFiles{conditionalFiles{meanwhile: func() { lost = c.lost }}, "develop", func() error { return lost }}, wire.NewID("files:photos", "k")
+		f := fencedFiles{conditionalFiles{meanwhile: func() { lost = c.lost }}, "develop", func() error { return lost }}
+		id := wire.NewID("files:photos", "k")
 		_, err := f.Put(t.Context(), id, nil, seam.Upload{Allows: c.allows})
 		require.ErrorIs(t, err, c.want)
 		require.ErrorIs(t, f.Delete(t.Context(), id, c.allows), c.want)

@@ -74,6 +74,7 @@ func NewFollower(c FollowerConfig) *Follower {
 	if c.Limit <= 0 {
 		c.Limit = 1 << 20
 	}
+
 	// A client may be given only a part of the graph. Then graph is nil, and buildsOf looks at each node alone.
 	graph, _ := compile(c.Kinds)
 	return newFollower(&peers{views: c.Views, transport: c.Transport}, c.Kinds, graph, defaultTiming, c.Limit, c.Logger.With("node", c.Addr))
@@ -84,16 +85,19 @@ func newFollower(p *peers, kinds map[string]wire.Kind, graph *flow.Graph, t timi
 		kinds: kinds, graph: graph, peers: p, timing: t, limit: limit, log: log, sender: rand.Uint64(),
 		links: map[uint64]*link{}, plan: planOf(graph, kinds), changed: func(string) {}, leased: func() bool { return true },
 	}
+
 	f.builds = buildsOf(graph, kinds)
 	f.life, f.end = context.WithCancel(context.Background())
 	f.copies = NewCopies(f.life.Done())
 	f.adopt()
+
 	f.cancel = p.views.Subscribe(func(*view.Table) {
 		p.buildRefusals.keep(p.views.Current())
 		for _, l := range f.linked() {
 			l.moved()
 		}
 	})
+
 	return f
 }
 
@@ -109,8 +113,10 @@ func compile(kinds map[string]wire.Kind) (*flow.Graph, error) {
 		if spec := n.Bound.Spec(); k.Variable() == nil && spec != nil && spec.Source != "" && kinds[spec.Source].Variable() != nil {
 			continue
 		}
+
 		nodes = append(nodes, n.Bound)
 	}
+
 	return flow.Compile(nodes)
 }
 
@@ -123,9 +129,11 @@ func buildsOf(graph *flow.Graph, kinds map[string]wire.Kind) map[string]wire.Bui
 		}
 		return all
 	}
+
 	for _, n := range graph.Nodes() {
 		all[n.Name] = wire.Build{Fingerprint: n.Fingerprint, Code: n.Code}
 	}
+
 	return all
 }
 
@@ -133,10 +141,12 @@ func buildsOf(graph *flow.Graph, kinds map[string]wire.Kind) map[string]wire.Bui
 func (f *Follower) linked() []*link {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	all := make([]*link, 0, len(f.links))
 	for _, l := range f.links {
 		all = append(all, l)
 	}
+
 	return all
 }
 
@@ -144,14 +154,17 @@ func (f *Follower) linked() []*link {
 func (f *Follower) open(ctx context.Context, t target, s sink) *link {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	if f.stopped {
 		return nil
 	}
+
 	f.lastLink++
 	l := &link{
 		node: t.name, build: t.build, id: f.lastLink, sender: f.sender, peers: f.peers, sink: s, timing: f.timing, log: f.log,
 		kick: make(chan struct{}, 1),
 	}
+
 	l.current.Store(f.peers.now().UnixNano())
 	if port, ok := s.(portSink); ok {
 		l.mailbox = port.s.mailbox
@@ -159,6 +172,7 @@ func (f *Follower) open(ctx context.Context, t target, s sink) *link {
 	if f.plan.everywhere[siteOf(t.name).node] && !l.foreign() {
 		f.work.Go(func() { l.probe(ctx) })
 	}
+
 	f.links[l.id] = l
 	f.work.Go(func() {
 		l.run(ctx)
@@ -166,6 +180,7 @@ func (f *Follower) open(ctx context.Context, t target, s sink) *link {
 		defer f.mu.Unlock()
 		delete(f.links, l.id)
 	})
+
 	return l
 }
 
@@ -178,6 +193,7 @@ func (f *Follower) Follow(ctx context.Context, node string) (wire.Followed, erro
 	if build, foreign := wire.BuildOf(ctx); foreign {
 		return f.followForeign(ctx, target{node, build})
 	}
+
 	kind, err := follow.KindOf(f.kinds, node)
 	if err != nil {
 		return nil, err
@@ -185,10 +201,12 @@ func (f *Follower) Follow(ctx context.Context, node string) (wire.Followed, erro
 	if q := wire.QueryOf(ctx); q != nil {
 		return nil, f.query(ctx, f.target(node), q)
 	}
+
 	c, err := f.copies.copyOf(node, kind)
 	if err != nil {
 		return nil, err
 	}
+
 	return f.await(ctx, c)
 }
 
@@ -199,11 +217,13 @@ func (f *Follower) await(ctx context.Context, c *outputCopy) (wire.Followed, err
 		if why != nil {
 			return nil, why
 		}
+
 		select {
 		case <-c.ready:
 			return c, nil
 		default:
 		}
+
 		select {
 		case <-c.ready:
 			return c, nil
@@ -224,9 +244,11 @@ func (f *Follower) turnedAway(c *outputCopy) error {
 	c.end()
 	f.copies.mu.Lock()
 	defer f.copies.mu.Unlock()
+
 	if f.copies.all[c.node] == c {
 		delete(f.copies.all, c.node)
 	}
+
 	return fmt.Errorf("view %s: %w", c.node, c.refusal())
 }
 
@@ -234,9 +256,11 @@ func (f *Follower) turnedAway(c *outputCopy) error {
 func (f *outputCopy) late(ctx context.Context) error {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
+
 	if f.trouble != nil {
 		return fmt.Errorf("view %s: waiting for its first snapshot: %w; at last: %w", f.node, context.Cause(ctx), f.trouble)
 	}
+
 	return fmt.Errorf("view %s: waiting for its first snapshot: %w", f.node, context.Cause(ctx))
 }
 
@@ -247,6 +271,7 @@ func (f *Follower) ServeNotify(from string, payload []byte) {
 		f.log.Warn("a message about a view", "from", from, "error", err)
 		return
 	}
+
 	f.told(m)
 }
 
@@ -255,10 +280,12 @@ func (f *Follower) told(m *message) {
 	f.mu.Lock()
 	l := f.links[m.Subscription]
 	f.mu.Unlock()
+
 	if l != nil && siteOf(l.node).node == siteOf(m.Node).node && (m.Type == tellChange || m.Type == tellUnknown) {
 		if m.Type == tellChange {
 			l.reach.hear(m, f.peers.now())
 		}
+
 		arrived := time.Now()
 		l.mailbox.put(m, func() {
 			l.take(m)
@@ -272,6 +299,7 @@ func (f *Follower) Stop() {
 	f.mu.Lock()
 	f.stopped = true
 	f.mu.Unlock()
+
 	f.cancel()
 	f.end()
 	f.work.Close()

@@ -25,17 +25,20 @@ func (f *Follower) followForeign(ctx context.Context, t target) (wire.Followed, 
 	if q := wire.QueryOf(ctx); q != nil {
 		return nil, f.query(ctx, t, q)
 	}
+
 	life, end := context.WithCancel(f.life)
 	stop := context.AfterFunc(ctx, end)
 	c := newCopy(t.name, follow.OpaqueKind(t.name), life.Done(), end, func() {})
 	if f.open(life, t, foreignCopy{c}) == nil {
 		return nil, ErrStopped
 	}
+
 	followed, err := f.await(ctx, c)
 	if err != nil {
 		stop()
 		end()
 	}
+
 	return followed, err
 }
 
@@ -63,6 +66,7 @@ func (h *Host) answerOlder(ctx context.Context, from subscriber, t target, m *me
 	if err := h.owns(t.name); err != nil {
 		return refused(err)
 	}
+
 	if m.Type == askQuery {
 		answer, err := h.askPlaced(ctx, t, *m)
 		if err != nil {
@@ -70,9 +74,11 @@ func (h *Host) answerOlder(ctx context.Context, from subscriber, t target, m *me
 		}
 		return answer
 	}
+
 	if _, err := h.peers.locate(t); err != nil {
 		return refused(forOlder(err))
 	}
+
 	// The relay has a key of its own, because this silo may also run its own build of the node.
 	key := fmt.Sprintf("%s\x00for %x", t.name, t.build.Fingerprint)
 	s, err := h.instanceOf(key, func() (*operatorInstance, error) {
@@ -85,6 +91,7 @@ func (h *Host) answerOlder(ctx context.Context, from subscriber, t target, m *me
 	if err != nil {
 		return refused(err)
 	}
+
 	return s.subscribe(ctx, from, m)
 }
 

@@ -23,7 +23,8 @@ type released struct{ Transport }
 
 func (r released) Request(ctx context.Context, to view.SiloID, payload []byte) ([]byte, error) {
 	m, _ := decodeMessage(payload)
-	m.Build.Code, m.Role = 0, 0
+	m.Build.Code = 0
+	m.Role = 0
 	return r.Transport.Request(ctx, to, m.append(nil))
 }
 
@@ -48,9 +49,11 @@ func newShelf(least int, coded bool, options ...variable.Option) shelf {
 		all = append(all, wire.NewNode(long, entries, uint64(least)), wire.NewNode(names, text, 1), wire.NewNode(sorted, entries, 1))
 		s.sorted = append(s.sorted, sorted)
 	}
+
 	for i := 0; coded && i < len(all); i++ {
 		all[i].WithCode(100 + all[i].Node().Bound.Fingerprint())
 	}
+
 	s.kinds = kinds(all...)
 	return s
 }
@@ -59,16 +62,23 @@ func newShelf(least int, coded bool, options ...variable.Option) shelf {
 func mixed(t *testing.T, reader shelf, builds ...shelf) (*world, *node) {
 	w := newWorld(t, 0, 1)
 	for i := range builds {
-		w.view = append(w.view, view.Member{Run: view.Run{ID: view.SiloID(fmt.Sprint("silo-", i)), Incarnation: 1}, State: view.Active, Addr: fmt.Sprint("addr-", i)})
+		w.view = append(w.view, view.Member{
+			Run:   view.Run{ID: view.SiloID(fmt.Sprint("silo-", i)), Incarnation: 1},
+			State: view.Active,
+			Addr:  fmt.Sprint("addr-", i),
+		})
 	}
+
 	w.kinds = reader.kinds
 	w.setView()
 	w.tune = func(c *Config) {
 		c.Kinds = builds[slices.IndexFunc(w.view, func(m view.Member) bool { return m.ID == c.Self })].kinds
 	}
+
 	for _, m := range w.view {
 		w.add(m)
 	}
+
 	client := w.addClient("client")
 	client.client.peers.transport = released{client.client.peers.transport}
 	return w, client
@@ -80,6 +90,7 @@ func (s shelf) shows(t *testing.T, at *node, n int) {
 		size, err := dataflow.On(at.place(), sorted).Len(t.Context())
 		require.NoError(t, err)
 		require.Equal(t, n, size)
+
 		page, err := dataflow.In(at.place(), sorted, "").Page(t.Context(), "", 10)
 		require.NoError(t, err)
 		require.Len(t, page.Items, n)
@@ -102,11 +113,13 @@ func (w *world) relays() (n int) {
 		}
 		h.instancesMu.Unlock()
 	}
+
 	return n
 }
 
 func TestReadersOfAnEarlierReleaseGoOn(t *testing.T) {
-	before, split := newShelf(2, false), newShelf(2, false, variable.Split(2))
+	before := newShelf(2, false)
+	split := newShelf(2, false, variable.Split(2))
 	for name, c := range map[string]struct {
 		builds  []shelf
 		newest  int // elements that the last silo shows for each key
@@ -127,6 +140,7 @@ func TestReadersOfAnEarlierReleaseGoOn(t *testing.T) {
 					c.builds[0].shows(t, w.at(0), 2*(i+1))
 					c.builds[2].shows(t, w.at(2), c.newest*(i+1))
 				}
+
 				require.Equal(t, c.relayed, w.relays() > 0)
 			})
 		})
@@ -161,11 +175,13 @@ func TestAReaderOfAnEarlierReleaseIsToldThatItsBuildIsGone(t *testing.T) {
 		before.shows(t, client, 2)
 		w.kill(0)
 		time.Sleep(2 * time.Second)
+
 		for _, sorted := range before.sorted {
 			_, err := dataflow.On(client.place(), sorted).Len(t.Context())
 			require.ErrorAs(t, err, new(*wire.OperatorError))
 			require.ErrorContains(t, err, "Upgrade this program")
 		}
+
 		w.restart(0)
 		w.stock("y")
 		before.shows(t, client, 4)
@@ -178,6 +194,7 @@ func TestAReaderOfAnEarlierReleaseIsToldThatItsBuildIsGone(t *testing.T) {
 // Silos are asked whether a reader with a session may read a view by its name. The name of a site would get past that.
 func TestAGuestCannotNameASite(t *testing.T) {
 	t.Parallel()
+
 	h := newWorld(t, 1, 1).at(0).host
 	ctx := wire.WithBuild(t.Context(), wire.Build{})
 	_, err := h.Follow(ctx, "likes")

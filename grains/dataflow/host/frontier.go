@@ -41,9 +41,11 @@ func (f frontiers) position() wire.Frontier {
 			return wire.Frontier{Ingress: at.Ingress, Number: at.Number}
 		}
 	}
+
 	if at, ok := f[positionKey]; ok {
 		return wire.Frontier{Ingress: at.Ingress, Number: at.Number}
 	}
+
 	return f.combined() // of an older build
 }
 
@@ -59,6 +61,7 @@ func (f frontiers) hash() (sum uint64) {
 		}
 		sum += one.Hash
 	}
+
 	// A known hash is never 0. Without any source it is not known.
 	return max(sum, uint64(min(len(f), 1)))
 }
@@ -69,6 +72,7 @@ func merge(inputs []frontiers) frontiers {
 	if len(inputs) == 1 {
 		return inputs[0]
 	}
+
 	merged := frontiers{}
 	for _, in := range inputs {
 		for source, f := range in {
@@ -84,6 +88,7 @@ func merge(inputs []frontiers) frontiers {
 			}
 		}
 	}
+
 	return merged
 }
 
@@ -94,6 +99,7 @@ func (f frontiers) behind(g frontiers) bool {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -107,9 +113,11 @@ func (f frontiers) combined() wire.Frontier {
 			all = wire.Frontier{Ingress: one.Ingress, Number: one.Number}
 			continue
 		}
+
 		all.Number += one.Number
 		all.Ingress = xxh3.HashStringSeed(source, all.Ingress^one.Ingress*0x9e3779b97f4a7c15)
 	}
+
 	return all
 }
 
@@ -139,9 +147,11 @@ func decodeFrontier(to frontiers, f wire.Field) (frontiers, error) {
 	if len(to) >= maxSources {
 		return to, f.Errorf("more than %d sources", maxSources)
 	}
+
 	if to == nil {
 		to = frontiers{}
 	}
+
 	to[one.source] = one.frontier
 	return to, nil
 }

@@ -8,5 +8,8 @@ import (
 
 func TestGoldenBytes(t *testing.T) {
 	t.Parallel()
-	decodetest.Golden(t, "Message", func(m message) []byte { m.From = min(m.From, m.To/2); return m.append(nil) }, decodeMessage)
+	decodetest.Golden(t, "Message", func(m message) []byte {
+		m.From = min(m.From, m.To/2)
+		return m.append(nil)
+	}, decodeMessage)
 }

@@ -16,8 +16,10 @@ import (
 // Examine tells of the operators, sources, copies and processes that fail here. It waits for no operator.
 func (h *Host) Examine(f *wire.Findings) {
 	h.instancesMu.Lock()
-	instances, broken := maps.Clone(h.instances), maps.Clone(h.broken)
+	instances := maps.Clone(h.instances)
+	broken := maps.Clone(h.broken)
 	h.instancesMu.Unlock()
+
 	for name, b := range broken {
 		if s := instances[name]; (s == nil || !s.works()) && h.concerns(name, b) {
 			f.Trouble(wire.Trouble{
@@ -26,12 +28,15 @@ func (h *Host) Examine(f *wire.Findings) {
 			})
 		}
 	}
+
 	for _, s := range instances {
 		s.unread.report(f, s.node.Name)
 		s.lacking.Report(f, wire.Trouble{
-			Area: wire.AreaView, Name: s.node.Name, What: "the source has begun without some variables: its views lack them, and processes that read those wait",
+			Area: wire.AreaView, Name: s.node.Name,
+			What: "the source has begun without some variables: its views lack them, and processes that read those wait",
 			Next: "Start the silos that are down, or remove them",
 		})
+
 		if since := s.busySince.Load(); since != nil && time.Since(*since) > h.timing.run {
 			f.Trouble(wire.Trouble{
 				Area: wire.AreaView, Name: s.node.Name, What: "the operator has not returned from one change for over a minute",
@@ -39,12 +44,14 @@ func (h *Host) Examine(f *wire.Findings) {
 			})
 		}
 	}
+
 	for _, l := range h.linked() {
 		l.failing.Report(f, wire.Trouble{
 			Area: wire.AreaView, Name: siteOf(l.node).node, What: "this silo cannot follow it, so its readers wait or see an old state",
 			Next: "See with siloctl flow where it runs, and whether that silo is reached and has the same build",
 		})
 	}
+
 	h.scheduler.examine(f)
 }
 
@@ -75,7 +82,9 @@ func (h *Host) noteBroken(name string, why error, pause time.Duration) {
 	if !known {
 		b.since = time.Now()
 	}
-	b.until, b.why = time.Now().Add(pause), why
+
+	b.until = time.Now().Add(pause)
+	b.why = why
 	h.broken[name] = b
 }
 
@@ -93,6 +102,7 @@ func (h *Host) tendBroken() map[string]brokenNode {
 	maps.DeleteFunc(h.broken, func(name string, _ brokenNode) bool { return h.instances[name] != nil && h.instances[name].works() })
 	broken := maps.Clone(h.broken)
 	h.instancesMu.Unlock()
+
 	for name, b := range broken {
 		switch rested := time.Since(b.until); {
 		case rested < h.timing.expire:
@@ -107,6 +117,7 @@ func (h *Host) tendBroken() map[string]brokenNode {
 			}
 		}
 	}
+
 	return broken
 }
 
@@ -121,6 +132,7 @@ func (s *operatorInstance) setPartial(partial bool) {
 	default:
 		s.lacking.Note(nil)
 	}
+
 	s.partial = partial
 }
 
@@ -137,26 +149,34 @@ func (u *unreadableKeys) note(key string, err error) {
 	if err == nil && len(u.keys) == 0 {
 		return
 	}
+
 	u.mu.Lock()
 	defer u.mu.Unlock()
+
 	if err == nil {
 		delete(u.keys, key)
 		return
 	}
+
 	if len(u.keys) == 0 {
-		u.keys, u.since = map[string]error{}, time.Now()
+		u.keys = map[string]error{}
+		u.since = time.Now()
 	}
+
 	u.keys[key] = err
 }
 
 func (u *unreadableKeys) report(f *wire.Findings, source string) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
+
 	for key, err := range u.keys {
 		f.Trouble(wire.Trouble{
 			Area: wire.AreaView, Name: source, What: "the source leaves out keys that it cannot read, so its views lack them",
-			Next: "Run a build that reads them. An index reads a key again when it is written, and the source of a variable when this silo restarts", Cause: fmt.Sprint(key, ": ", err), Count: len(u.keys), Since: u.since,
+			Next:  "Run a build that reads them. An index reads a key again when it is written, and the source of a variable when this silo restarts",
+			Cause: fmt.Sprint(key, ": ", err), Count: len(u.keys), Since: u.since,
 		})
+
 		return
 	}
 }
@@ -173,20 +193,26 @@ func (l *link) noteSync(err error) {
 func (s *scheduler) examine(f *wire.Findings) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	for _, p := range s.processes {
 		t := wire.Trouble{Area: wire.AreaProcess, Name: p.name, What: "its runs fail, and are tried again", Next: "Fix its function, or what the cause names"}
+
 		// The one job of a process that Stays is never in p.failing: runContinuously notes its failures in the job.
 		if j := p.jobs[""]; j != nil && p.kind.Stays {
 			j.failure.Report(f, t)
 		}
+
 		for j := range p.failing { // one stands for all: there may be millions
-			if t.Count, t.Since, t.Cause = len(p.failing), p.failingSince, fmt.Sprint(j.failure.Err()); j.key != "" {
+			t.Count, t.Since, t.Cause = len(p.failing), p.failingSince, fmt.Sprint(j.failure.Err())
+			if j.key != "" {
 				t.Cause = j.key + ": " + t.Cause
 			}
+
 			f.Trouble(t)
 			break
 		}
 	}
+
 	for j, began := range s.began {
 		if end := began.Add(s.host.timing.run); time.Now().After(end) {
 			f.Trouble(wire.Trouble{

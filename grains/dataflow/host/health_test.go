@@ -23,6 +23,7 @@ func troublesOf(h *Host) []wire.Trouble {
 // An operator that hangs holds the lock of its instance. Simulated time would stand still while a tick waits for that.
 func TestAnOperatorThatHangsIsATrouble(t *testing.T) {
 	t.Parallel()
+
 	w := newWorld(t, 0, 1)
 	w.times.run = 200 * time.Millisecond
 	w.view = []view.Member{{Run: view.Run{ID: "a", Incarnation: 1}, State: view.Active, Addr: "a"}}
@@ -30,6 +31,7 @@ func TestAnOperatorThatHangsIsATrouble(t *testing.T) {
 	n := w.add(w.view[0])
 	_, err := dataflow.On(n.place(), likes).Len(t.Context())
 	require.NoError(t, err)
+
 	s := n.host.running(&message{Node: "likes"})
 	hangs := func() bool {
 		for _, found := range troublesOf(n.host) {
@@ -37,13 +39,16 @@ func TestAnOperatorThatHangsIsATrouble(t *testing.T) {
 				return true
 			}
 		}
+
 		return false
 	}
+
 	func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		require.Eventually(t, hangs, 30*time.Second, 10*time.Millisecond)
 	}()
+
 	require.Eventually(t, func() bool { return !hangs() }, 30*time.Second, 10*time.Millisecond)
 }
 
@@ -56,6 +61,7 @@ func TestRowsThatCannotBeReadAreATrouble(t *testing.T) {
 			}
 			return state, nil
 		}}
+
 		s := &operatorInstance{host: newWorld(t, 1, 1).at(0).host, source: &indexFeed{of: index, held: map[string]string{}}}
 		after := func(key string, state []byte) []wire.Trouble {
 			s.join(key, state)

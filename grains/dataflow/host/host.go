@@ -139,21 +139,26 @@ func New(c Config) (*Host, error) {
 	if c.timing == (timing{}) {
 		c.timing = defaultTiming
 	}
+
 	graph, err := compile(c.Kinds)
 	if err != nil {
 		return nil, err
 	}
+
 	h := &Host{config: c, variables: c.Variables, instances: map[string]*operatorInstance{}, broken: map[string]brokenNode{}}
 	p := &peers{views: c.Views, transport: c.Transport, self: c.Self, serve: h.ServeRequest, local: make(chan []byte, localQueue)}
 	h.Follower = newFollower(p, c.Kinds, graph, c.timing, c.Limit, c.Logger)
+
 	// Runs wait for other silos and for the disk most of the time, so it takes several per processor to keep it busy.
 	h.scheduler = newScheduler(h, 8*runtime.GOMAXPROCS(0))
 	h.changed = h.scheduler.viewChanged
 	h.leased = func() bool { return c.Standing().Leased(c.Now()) }
+
 	if c.Copies != nil {
 		h.copies = c.Copies
 		h.copies.feeder.CompareAndSwap(nil, h.Follower)
 	}
+
 	return h, nil
 }
 
@@ -163,17 +168,21 @@ func (h *Host) Start(context.Context) error {
 		h.deadSilos.see(v)
 		h.endMovedInstances()
 	})
+
 	h.deadSilos.see(h.config.Views.Current())
 	h.work.Go(func() {
 		<-h.life.Done()
 		cancel()
 	})
+
 	h.endMovedInstances()
 	h.work.Go(h.deliverLocal)
 	h.work.Go(h.tick)
+
 	if len(h.plan.ordered) > 0 {
 		h.work.Go(h.findOrdered)
 	}
+
 	h.adopt()
 	return h.scheduler.start()
 }
@@ -184,21 +193,25 @@ func (h *Host) Stop(ctx context.Context) error {
 	h.mu.Lock()
 	h.stopped = true
 	h.mu.Unlock()
+
 	h.cancel()
 	h.end()
 	h.scheduler.stop()
+
 	h.instancesMu.Lock()
 	for name, s := range h.instances {
 		h.work.Go(s.close) // an operator may be at work for longer than ctx lasts
 		delete(h.instances, name)
 	}
 	h.instancesMu.Unlock()
+
 	h.work.Close()
 	done := make(chan struct{})
 	go func() {
 		h.work.Wait()
 		close(done)
 	}()
+
 	select {
 	case <-done:
 		return nil
@@ -224,6 +237,7 @@ func (h *Host) deliverLocal() {
 func (h *Host) tick() {
 	t := time.NewTicker(h.timing.tick)
 	defer t.Stop()
+
 	for {
 		h.config.Views.Lull.Await(h.life.Done())
 		select {
@@ -232,11 +246,13 @@ func (h *Host) tick() {
 		case <-t.C:
 			backoff.Align(t, h.timing.tick)
 		}
+
 		for _, node := range h.plan.ordered {
 			if as := h.placedHere(node); as != 0 && !h.onDemand(node) {
 				_, _ = h.ownInstance(node, as) // it notes its error
 			}
 		}
+
 		broken := h.tendBroken()
 		h.instancesMu.Lock()
 		all := make([]*operatorInstance, 0, len(h.instances))
@@ -244,6 +260,7 @@ func (h *Host) tick() {
 			all = append(all, s)
 		}
 		h.instancesMu.Unlock()
+
 		for _, s := range all {
 			// An instance that has failed before is not ended as idle until it has shown whether it works now.
 			if _, onTrial := broken[s.key]; s.tick(h.peers.now()) && !onTrial {
@@ -263,6 +280,7 @@ func (h *Host) endInstance(s *operatorInstance, failure error) {
 		}
 	}
 	h.instancesMu.Unlock()
+
 	s.close()
 }
 
@@ -271,6 +289,7 @@ func (h *Host) endInstance(s *operatorInstance, failure error) {
 func (h *Host) endMovedInstances() {
 	h.instancesMu.Lock()
 	defer h.instancesMu.Unlock()
+
 	for name, s := range h.instances {
 		if owner, err := h.peers.owner(s.site.name()); err == nil && owner.ID != h.config.Self && !s.site.local && !s.standIn.Load() {
 			delete(h.instances, name)
@@ -286,6 +305,7 @@ func (h *Host) ownInstance(name string, as role) (*operatorInstance, error) {
 			return nil, err
 		}
 	}
+
 	s, err := h.instanceOf(name, func() (*operatorInstance, error) {
 		at := siteOf(name)
 		info, _ := h.graph.Node(at.node)
@@ -293,11 +313,13 @@ func (h *Host) ownInstance(name string, as role) (*operatorInstance, error) {
 		if err != nil && !errors.Is(err, ErrStopped) {
 			h.noteBroken(name, err, 0)
 		}
+
 		return s, err
 	})
 	if err == nil && as == asStandIn {
 		s.standIn.Store(true)
 	}
+
 	return s, err
 }
 
@@ -305,6 +327,7 @@ func (h *Host) ownInstance(name string, as role) (*operatorInstance, error) {
 func (h *Host) instanceOf(node string, begin func() (*operatorInstance, error)) (*operatorInstance, error) {
 	h.instancesMu.Lock()
 	defer h.instancesMu.Unlock()
+
 	if h.life.Err() != nil {
 		return nil, ErrStopped
 	}
@@ -314,10 +337,12 @@ func (h *Host) instanceOf(node string, begin func() (*operatorInstance, error)) 
 	if b, failed := h.broken[node]; failed && time.Now().Before(b.until) {
 		return nil, fmt.Errorf("the operator failed a moment ago: %w", b.why)
 	}
+
 	s, err := begin()
 	if err == nil {
 		h.instances[node] = s
 	}
+
 	return s, err
 }
 
@@ -326,10 +351,12 @@ func (h *Host) owns(name string) error {
 	if siteOf(name).local {
 		return nil
 	}
+
 	owner, err := h.peers.owner(name)
 	if err == nil && owner.ID != h.config.Self {
 		err = fmt.Errorf("the operator is at silo %s in version %d of the membership", owner.Addr, h.config.Views.Current().Number)
 	}
+
 	return err
 }
 
@@ -337,6 +364,7 @@ func (h *Host) owns(name string) error {
 func (h *Host) running(m *message) *operatorInstance {
 	h.instancesMu.Lock()
 	defer h.instancesMu.Unlock()
+
 	own := h.instances[m.Node]
 	if own == nil || own.out.incarnation != m.Incarnation {
 		for _, s := range h.instances {
@@ -345,6 +373,7 @@ func (h *Host) running(m *message) *operatorInstance {
 			}
 		}
 	}
+
 	return own
 }
 
@@ -353,18 +382,23 @@ func (h *Host) running(m *message) *operatorInstance {
 func (h *Host) begin(s *operatorInstance) (_ *operatorInstance, err error) {
 	at := s.site
 	s.host, s.touched = h, h.peers.now()
-	s.ready, s.failed, s.news = make(chan struct{}), make(chan struct{}), make(chan struct{})
+	s.ready = make(chan struct{})
+	s.failed = make(chan struct{})
+	s.news = make(chan struct{})
+
 	s.out = publisher{
 		node: at.name(), limit: h.limit, timing: h.timing, send: h.peers.notify,
 		incarnation: xxh3.HashStringSeed(string(h.config.Self), h.config.Incarnation<<32+h.started.Add(1)) | 1, // never 0
 		subscribers: map[subscriber]time.Time{}, snapshots: map[uint64]*snapshot{},
 	}
+
 	s.began = time.Now()
 	s.life, s.end = context.WithCancel(h.life)
 	ctx := s.life
 	if h.config.Mailbox != nil {
 		s.mailbox = &mailbox{post: h.config.Mailbox(ctx)}
 	}
+
 	// The instance that merges the parts of a split source, and a relay, have no inputs in the graph either. They run as
 	// operators that pass their input on.
 	if len(s.node.Inputs) == 0 && !h.plan.mergesParts(at) && s.relay == nil {
@@ -372,24 +406,31 @@ func (h *Host) begin(s *operatorInstance) (_ *operatorInstance, err error) {
 	} else {
 		err = s.beginOperator(ctx)
 	}
+
 	if err != nil {
 		s.close()
 		return nil, err
 	}
+
 	return s, nil
 }
 
 // beginOperator links an instance to its inputs.
 func (s *operatorInstance) beginOperator(ctx context.Context) (err error) {
-	h, build := s.host, s.host.graph.New
+	h := s.host
+	build := s.host.graph.New
 	if s.relay != nil || h.plan.mergesParts(s.site) {
 		build = newPassThrough
 	}
-	if s.op, err = build(s.node.Name); err != nil {
+
+	s.op, err = build(s.node.Name)
+	if err != nil {
 		return err
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	for input, from := range s.inputs {
 		l := h.open(ctx, from, portSink{s, len(s.ports)})
 		if l == nil {
@@ -397,19 +438,23 @@ func (s *operatorInstance) beginOperator(ctx context.Context) (err error) {
 		}
 		s.ports = append(s.ports, port{input: input, link: l})
 	}
+
 	return nil
 }
 
 // inputs yields the instances that feed s, each with the number of the operator's input.
 func (s *operatorInstance) inputs(yield func(int, target) bool) {
-	h, names := s.host, s.node.Inputs
+	h := s.host
+	names := s.node.Inputs
 	if s.relay != nil {
 		yield(0, *s.relay)
 		return
 	}
+
 	if h.plan.mergesParts(s.site) {
 		names = []string{s.node.Name}
 	}
+
 	for i, name := range names {
 		for _, from := range h.plan.feeding(s.site, name) {
 			if !yield(i, h.target(from.name())) {
@@ -440,6 +485,7 @@ func (h *Host) answer(ctx context.Context, from subscriber, m *message) *message
 		// Shorter than the subscriber waits, so that it is told what it waits for.
 		ctx, cancel := context.WithTimeout(ctx, h.timing.request*4/5)
 		defer cancel()
+
 		if t := (target{m.Node, m.Build}); !h.serves(t, h.peers.isSilo(from.addr)) {
 			// A request without a role is from an older release, which cannot look for another silo (foreign.go). Any other
 			// reader takes Lacks as the sign to ask the next one (placement.go).
@@ -448,23 +494,28 @@ func (h *Host) answer(ctx context.Context, from subscriber, m *message) *message
 			}
 			return &message{Type: answerRefused, Lacks: true, Text: "this silo's build does not have the operator"}
 		}
+
 		if h.config.AwaitSources != nil {
 			if err := h.config.AwaitSources(ctx, siteOf(m.Node).node); err != nil {
 				return refused(err)
 			}
 		}
+
 		if m.Type == askQuery && h.config.Unready != nil {
 			if err := h.config.Unready(siteOf(m.Node).node); err != nil {
 				return refused(err)
 			}
 		}
+
 		if node := siteOf(m.Node).node; m.Type == askQuery && h.config.Stored != nil && h.config.Stored.Has(node) {
 			return h.storedPage(ctx, node, m)
 		}
+
 		s, err := h.ownInstance(m.Node, m.Role)
 		if err != nil {
 			return refused(err)
 		}
+
 		return s.subscribe(ctx, from, m)
 	case askRefresh:
 		if !h.peers.isSilo(from.addr) {
@@ -478,6 +529,7 @@ func (h *Host) answer(ctx context.Context, from subscriber, m *message) *message
 		}
 		return s.page(m)
 	}
+
 	return refusal(fmt.Sprintf("a request of unknown type %d", m.Type))
 }
 
@@ -496,6 +548,7 @@ func (h *Host) notified(from string, payload []byte, silo bool) {
 		h.log.Warn("a message about a view", "from", from, "error", err)
 		return
 	}
+
 	switch m.Type {
 	case tellAlive, tellGone:
 		s := h.running(m)
@@ -505,6 +558,7 @@ func (h *Host) notified(from string, payload []byte, silo bool) {
 		if s != nil {
 			box = s.mailbox
 		}
+
 		box.put(m, func() {
 			switch {
 			case m.Type == tellGone && s != nil:

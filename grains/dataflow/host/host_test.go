@@ -21,10 +21,12 @@ func (m model) likes() map[liked]bool {
 			counts[wine]++
 		}
 	}
+
 	all := map[liked]bool{}
 	for wine, n := range counts {
 		all[liked{Key: wine, Value: n}] = true
 	}
+
 	return all
 }
 
@@ -35,16 +37,20 @@ func (m model) names() map[string]bool {
 			all[wine] = true
 		}
 	}
+
 	return all
 }
 
 // step changes one favorite at a silo.
 func (m model) step(t *testing.T, w *world, rng *rand.Rand, at *node) {
-	user, wine := fmt.Sprintf("u%d", rng.IntN(8)), fmt.Sprintf("wine%d", rng.IntN(12))
+	user := fmt.Sprintf("u%d", rng.IntN(8))
+	wine := fmt.Sprintf("wine%d", rng.IntN(12))
 	set := favorites.At(at.place(), user)
+
 	if m[user] == nil {
 		m[user] = map[string]bool{}
 	}
+
 	if rng.IntN(3) == 0 {
 		require.NoError(t, set.Remove(t.Context(), wine))
 		delete(m[user], wine)
@@ -57,10 +63,12 @@ func (m model) step(t *testing.T, w *world, rng *rand.Rand, at *node) {
 func sameView[E comparable](v *dataflow.View[E], want map[E]bool) error {
 	ctx, cancel := context.WithTimeout(context.Background(), quick.request)
 	defer cancel()
+
 	all, err := v.All(ctx)
 	if err != nil {
 		return err
 	}
+
 	got := map[E]bool{}
 	for e := range all {
 		got[e] = true
@@ -68,9 +76,11 @@ func sameView[E comparable](v *dataflow.View[E], want map[E]bool) error {
 			return fmt.Errorf("%v is in the view and should not be", e)
 		}
 	}
+
 	if len(got) != len(want) {
 		return fmt.Errorf("the view has %d elements, not %d", len(got), len(want))
 	}
+
 	return nil
 }
 
@@ -84,11 +94,16 @@ func TestViewsEqualRecomputation(t *testing.T) {
 	for seed := range uint64(3) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
+
 			w := newWorld(t, 3, seed)
-			w.loss, w.dup, w.swap = 0.1*float64(seed), 0.05*float64(seed), 0.05*float64(seed)
+			w.loss = 0.1 * float64(seed)
+			w.dup = 0.05 * float64(seed)
+			w.swap = 0.05 * float64(seed)
 			client := w.addClient("client")
-			m, rng := model{}, rand.New(rand.NewPCG(seed, 2))
+			m := model{}
+			rng := rand.New(rand.NewPCG(seed, 2))
 			m.check(t, client)
+
 			for range 5 {
 				for range 40 {
 					m.step(t, w, rng, w.at(rng.IntN(3)))

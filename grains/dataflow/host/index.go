@@ -57,10 +57,13 @@ func (indexOrigin) awaitWhole(context.Context) bool { return true }
 // all joins every stored state, and removes the rows of states that are gone. A scan of a disk takes long, so all also
 // empties q before q overflows: each overflow would begin another scan. A state from q is newer than the scan's, and wins.
 func (s indexOrigin) all(ctx context.Context, q *changeQueue, join func(string, []byte)) error {
-	gone, newer := maps.Clone(s.held), map[string]bool{}
+	gone := maps.Clone(s.held)
+	newer := map[string]bool{}
+
 	for key := range s.unread.keys {
 		gone[key] = ""
 	}
+
 	takeNews := func() {
 		items, missed := q.take()
 		for _, n := range items {
@@ -68,12 +71,15 @@ func (s indexOrigin) all(ctx context.Context, q *changeQueue, join func(string, 
 			newer[n.key] = true
 			delete(gone, n.key)
 		}
+
 		if missed {
 			q.putAll(nil)
 		}
 	}
+
 	err := s.Indexes.Snapshot(ctx, s.of, func(key string, state []byte) {
-		if delete(gone, key); !newer[key] {
+		delete(gone, key)
+		if !newer[key] {
 			join(key, state)
 		}
 		if q.isFilling() {
@@ -83,9 +89,11 @@ func (s indexOrigin) all(ctx context.Context, q *changeQueue, join func(string, 
 	if err != nil {
 		return err
 	}
+
 	for key := range gone {
 		join(key, nil)
 	}
+
 	return nil
 }
 
@@ -103,16 +111,19 @@ func (r *indexFeed) Join(key string, state []byte) (batch []byte, err error) {
 	if old, ok := r.held[key]; ok {
 		items = append(items, flow.Weighted[string]{Elem: old, Weight: -1})
 	}
+
 	var row []byte
 	if state != nil {
 		row, err = r.of.Row(key, state)
 	}
+
 	if state == nil || err != nil {
 		delete(r.held, key)
 	} else {
 		born := flow.Weighted[string]{Elem: string(row), Weight: +1}
 		r.held[key], items = born.Elem, append(items, born)
 	}
+
 	batch = flow.AppendBatch(nil, items, follow.Opaque)
 	r.hash += flow.HashBatch(batch)
 	return batch, err

@@ -13,12 +13,14 @@ import (
 
 func TestStateThatCannotBeReadTakesItsRowAway(t *testing.T) {
 	t.Parallel()
+
 	feed := &indexFeed{held: map[string]string{}, of: &wire.Index{Row: func(_ string, state []byte) ([]byte, error) {
 		if string(state) == "of another build" {
 			return nil, wire.ErrDecode
 		}
 		return state, nil
 	}}}
+
 	s := twoInputs(t)
 	s.source = feed
 	require.Equal(t, batchOf(flow.Weighted[string]{Elem: "open", Weight: 1}), s.join("a", []byte("open")))
@@ -40,16 +42,20 @@ func (s scanned) Snapshot(_ context.Context, _ *wire.Index, each func(string, []
 
 func TestAScanDropsDeletedStatesAndKeepsUpWithWrites(t *testing.T) {
 	t.Parallel()
+
 	feed := &indexFeed{held: map[string]string{}, of: &wire.Index{Row: func(_ string, state []byte) ([]byte, error) {
 		if len(state) < 3 {
 			return nil, wire.ErrDecode
 		}
 		return state[:3], nil
 	}}}
-	s, q := twoInputs(t), &changeQueue{wake: make(chan struct{}, 1)}
+
+	s := twoInputs(t)
+	q := &changeQueue{wake: make(chan struct{}, 1)}
 	s.source = feed
 	s.join("deleted", []byte("old"))
 	s.join("unreadable and deleted", []byte("?"))
+
 	from := indexOrigin{scanned{scan: func(each func(string, []byte)) {
 		for n := range 3 {
 			q.put("2", append([]byte("new"), make([]byte, maxQueuedBytes/2)...))

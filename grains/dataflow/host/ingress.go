@@ -56,15 +56,19 @@ func (q *changeQueue) putAll(all iter.Seq2[string, []byte]) {
 		if q.lag > 0 {
 			now = time.Now()
 		}
+
 		for key, delta := range all {
 			q.items = append(q.items, novelty{key, slices.Clone(delta), now, false})
 			q.bytes += len(key) + len(delta)
 		}
 	}
+
 	if all == nil || q.bytes > maxQueuedBytes {
-		q.items, q.missed = deletions(q.items), true
+		q.items = deletions(q.items)
+		q.missed = true
 	}
 	q.mu.Unlock()
+
 	q.signal()
 }
 
@@ -78,8 +82,13 @@ func (q *changeQueue) signal() {
 func (q *changeQueue) take() (items []novelty, missed bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	items, missed = q.items, q.missed
-	q.items, q.bytes, q.missed = nil, 0, false
+
+	items = q.items
+	missed = q.missed
+	q.items = nil
+	q.bytes = 0
+	q.missed = false
+
 	return items, missed
 }
 
@@ -92,16 +101,20 @@ func (q *changeQueue) isFilling() bool {
 
 // takeDue is take. Under a lag it waits until the oldest novelties are due, and leaves the younger ones.
 func (q *changeQueue) takeDue(ctx context.Context) (items []novelty, missed bool) {
-	if items, missed = q.take(); q.lag == 0 || len(items) == 0 {
+	items, missed = q.take()
+	if q.lag == 0 || len(items) == 0 {
 		return items, missed
 	}
+
 	first := items[0].came
 	if due := slices.IndexFunc(items, func(n novelty) bool { return n.came.After(first) }); due > 0 {
 		q.mu.Lock()
-		q.items, items = slices.Concat(items[due:], q.items), items[:due]
+		q.items = slices.Concat(items[due:], q.items)
+		items = items[:due]
 		q.mu.Unlock()
 		q.signal()
 	}
+
 	backoff.Sleep(ctx, time.Until(first.Add(q.lag)))
 	return items, missed
 }
@@ -128,7 +141,8 @@ type origin interface {
 // beginIngress chooses the feed and the origin of a source, and starts the goroutine of its ingress, which runs until ctx
 // ends.
 func (s *operatorInstance) beginIngress(ctx context.Context) error {
-	h, info := s.host, s.node
+	h := s.host
+	info := s.node
 	var from origin
 	switch v, n := h.kinds[info.Source].Variable(), h.kinds[info.Name].Node(); {
 	case info.Source == "" && n != nil && n.Index != nil:
@@ -139,13 +153,16 @@ func (s *operatorInstance) beginIngress(ctx context.Context) error {
 	case v == nil:
 		return fmt.Errorf("source %q (%s) is no variable that this silo was given: add the Shared() of its package to Config.Grains", info.Source, info.Place)
 	case v.NewFeed == nil:
-		return fmt.Errorf("source %q (%s) is a variable whose type is no collection that graphs read: sets, counters, registers, maps, texts and lists are", info.Source, info.Place)
+		return fmt.Errorf("source %q (%s) is a variable whose type is no collection that graphs read: sets, counters, registers, maps, texts and lists are",
+			info.Source, info.Place)
 	default:
 		s.source, from = v.NewFeed(), variableOriginOf(s)
 	}
+
 	s.sourceAt(0) // the feed hashes from now on
 	s.origin = from
 	s.drain = make(chan chan struct{})
+
 	h.work.TryGo(func() {
 		if err := s.ingress(ctx, from); err != nil && ctx.Err() == nil {
 			s.mu.Lock()
@@ -153,6 +170,7 @@ func (s *operatorInstance) beginIngress(ctx context.Context) error {
 			s.fail(fmt.Errorf("following %s: %w", info.Name, err))
 		}
 	})
+
 	return nil
 }
 
@@ -177,12 +195,15 @@ func (s *operatorInstance) ingress(ctx context.Context, from origin) error {
 		return err
 	}
 	defer cancel()
+
 	late, whole := from.awaited(ctx)
 	if ctx.Err() != nil {
 		return nil
 	}
+
 	patience := time.NewTimer(s.host.timing.silence)
 	defer patience.Stop()
+
 	var number uint64
 	shown := false // the first output has no subscriber, and needs no batch
 	gathered := false
@@ -190,6 +211,7 @@ func (s *operatorInstance) ingress(ctx context.Context, from origin) error {
 		var batches [][]byte
 		s.mu.Lock()
 		defer s.mu.Unlock()
+
 		join := func(key string, delta []byte) {
 			if batch := s.join(key, delta); shown {
 				batches = append(batches, batch)
@@ -197,42 +219,54 @@ func (s *operatorInstance) ingress(ctx context.Context, from origin) error {
 			delete(late, key)
 			number++
 		}
+
 		for _, n := range items {
 			if !n.deleted {
 				join(n.key, n.delta)
 				continue
 			}
+
 			if batch := s.drop(n.key); shown {
 				batches = append(batches, batch)
 			}
+
 			delete(late, n.key)
 			number++
 		}
+
 		if all {
 			if err := from.all(ctx, q, join); err != nil {
 				return err
 			}
 		}
-		if shown = len(late) == 0 && gathered; shown {
+
+		shown = len(late) == 0 && gathered
+		if shown {
 			late = nil
 			s.setPartial(!whole)
 			s.learned(batches, number)
 		}
+
 		return nil
 	}
+
 	var completed chan struct{} // nil until the output has begun in part; one value, when the rest is here
 	for err = learn(nil, true); err == nil; {
 		if len(late) == 0 && !gathered {
-			whole, gathered = from.gathered(ctx) && whole, true
+			whole = from.gathered(ctx) && whole
+			gathered = true
 			if ctx.Err() != nil {
 				return nil
 			}
+
 			err = learn(q.take())
 			continue
 		}
+
 		if shown && !whole && completed == nil {
 			completed = s.completion(ctx, from)
 		}
+
 		again := false
 		select {
 		case <-ctx.Done():
@@ -250,18 +284,22 @@ func (s *operatorInstance) ingress(ctx context.Context, from origin) error {
 			continue
 		case <-q.wake:
 		}
+
 		items, missed := q.takeDue(ctx)
 		if ctx.Err() != nil {
 			return nil
 		}
+
 		awaited := len(late)
-		if err = learn(items, missed || again); len(items) >= busyBatch {
+		err = learn(items, missed || again)
+		if len(items) >= busyBatch {
 			backoff.Sleep(ctx, s.host.timing.coalesce)
 		}
 		if len(late) < awaited { // the copies are still coming
 			patience.Reset(s.host.timing.silence)
 		}
 	}
+
 	return err
 }
 
@@ -299,12 +337,15 @@ func (r variableOrigin) watch(q *changeQueue) (cancel func(), err error) {
 	} else {
 		err = variables.FollowShare(name, *r.share)
 	}
+
 	if err != nil {
 		return nil, err
 	}
+
 	stop := variables.Watch(r.has, q.putOfVariable)
 	return func() {
-		if stop(); r.share != nil {
+		stop()
+		if r.share != nil {
 			_ = variables.FollowShare(name, view.Share{Kind: r.node.Source}) // it has not failed for this kind before
 		}
 	}, nil
@@ -323,8 +364,10 @@ func (r variableOrigin) awaited(ctx context.Context) (late map[string]struct{}, 
 	if r.site.local { // some silos will not answer
 		within = r.host.timing.silence / 4
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
+
 	// Keys lists only what the silos that are up have. So the list is complete only if each variable has such a replica,
 	// before and after.
 	all = r.host.reachable(r.node.Source, 0)
@@ -332,12 +375,14 @@ func (r variableOrigin) awaited(ctx context.Context) (late map[string]struct{}, 
 	if err != nil {
 		r.host.log.Info("an ingress begins without knowing what there is", "source", r.node.Source, "error", err)
 	}
+
 	late = map[string]struct{}{}
 	for _, k := range keys {
 		if r.has(wire.NewID(r.node.Source, k)) {
 			late[k] = struct{}{}
 		}
 	}
+
 	return late, all && err == nil && r.host.reachable(r.node.Source, 0)
 }
 
@@ -349,11 +394,13 @@ func (s *operatorInstance) join(key string, delta []byte) []byte {
 		// it will be for ever.
 		s.host.log.Error("a source leaves out what it cannot read", "source", s.node.Name, "key", key, "error", err)
 	}
+
 	// A key of an index is readable again once a later state could be read, because that replaces the earlier. A key of a
 	// variable stays listed as unreadable.
 	if _, replaces := s.source.(*indexFeed); err != nil || replaces { // a later delta does not bring what an earlier one had
 		s.unread.note(key, err)
 	}
+
 	return batch
 }
 
@@ -362,10 +409,12 @@ func (s *operatorInstance) learned(batches [][]byte, number uint64) {
 	if s.ended {
 		return
 	}
+
 	batch, err := follow.Sum(batches)
 	if err != nil {
 		s.fail(fmt.Errorf("the feed of %s: %w", s.node.Name, err))
 		return
 	}
+
 	s.emit(batch, s.sourceAt(number), false)
 }

@@ -102,6 +102,7 @@ func (i portSink) stalled(why *wire.OperatorError) {
 	s := i.s
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.ports[i.n].failure = why
 	s.out.failure = nil
 	for _, p := range s.ports {
@@ -110,6 +111,7 @@ func (i portSink) stalled(why *wire.OperatorError) {
 			break
 		}
 	}
+
 	close(s.news)
 	s.news = make(chan struct{})
 	if !s.ended {
@@ -132,6 +134,7 @@ func (s *operatorInstance) anyPending() bool {
 // changes whenever an input goes back.
 func (s *operatorInstance) frontier() frontiers {
 	all := make([]frontiers, len(s.ports))
+
 	// The history is named by the incarnation and the number of breaks. Within it no input goes back, so the sum of their
 	// numbers only grows.
 	position := frontier{Ingress: s.out.incarnation + 2*s.breaks, Exact: true} // odd, so never 0
@@ -139,10 +142,12 @@ func (s *operatorInstance) frontier() frontiers {
 		all[i] = p.frontier
 		position.Number += p.frontier.position().Number
 	}
+
 	merged := merge(all)
 	if len(all) > 1 {
 		merged[positionKey] = position
 	}
+
 	return merged
 }
 
@@ -159,9 +164,11 @@ func (s *operatorInstance) advance(p *port, to frontiers) {
 func (s *operatorInstance) replace(n int, batches [][]byte, f frontiers, began bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.ended {
 		return nil
 	}
+
 	s.ports[n].pending = &snapshotIn{batches: batches, frontier: f, began: began}
 	inputs := make([][][]byte, s.op.Ports())
 	for _, p := range s.ports {
@@ -172,9 +179,11 @@ func (s *operatorInstance) replace(n int, batches [][]byte, f frontiers, began b
 			began = began || p.pending.began
 		}
 	}
+
 	if slices.ContainsFunc(s.ports, func(p port) bool { return p.pending == nil }) {
 		return nil
 	}
+
 	diff, err := s.guarded(func() ([]byte, error) { return s.op.Replace(inputs) })
 	for i := range s.ports {
 		p := &s.ports[i]
@@ -183,9 +192,11 @@ func (s *operatorInstance) replace(n int, batches [][]byte, f frontiers, began b
 		}
 		p.pending = nil
 	}
+
 	if err != nil {
 		return err
 	}
+
 	s.emit(diff, s.frontier(), began)
 	return nil
 }
@@ -194,30 +205,39 @@ func (s *operatorInstance) replace(n int, batches [][]byte, f frontiers, began b
 func (s *operatorInstance) change(n int, c *change) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.ended {
 		return nil
 	}
+
 	p := &s.ports[n]
+
 	// This input's snapshot waits for those of the others, and the change goes on top of it.
 	if in := p.pending; in != nil {
-		if in.bytes += len(c.batch); in.bytes > maxPendingBytes {
+		in.bytes += len(c.batch)
+		if in.bytes > maxPendingBytes {
 			p.pending = nil
 			return errAgain
 		}
+
 		if len(c.batch) > 0 {
 			in.batches = append(in.batches, c.batch)
 		}
+
 		in.began = in.began || c.reset
 		in.frontier = c.frontier
 		return nil
 	}
+
 	var out []byte
 	if len(c.batch) > 0 {
 		var err error
-		if out, err = s.guarded(func() ([]byte, error) { return s.op.Apply(p.input, c.batch) }); err != nil {
+		out, err = s.guarded(func() ([]byte, error) { return s.op.Apply(p.input, c.batch) })
+		if err != nil {
 			return err
 		}
 	}
+
 	s.advance(p, c.frontier)
 	s.emit(out, s.frontier(), c.reset)
 	return nil
@@ -233,6 +253,7 @@ func (s *operatorInstance) guarded(do func() ([]byte, error)) (out []byte, err e
 			s.fail(err)
 		}
 	}()
+
 	return do()
 }
 
@@ -242,6 +263,7 @@ func (s *operatorInstance) emit(batch []byte, f frontiers, reset bool) {
 	if s.op != nil {
 		s.counts.elements.Store(int64(s.op.Len()))
 	}
+
 	select {
 	case <-s.ready:
 	default:
@@ -254,7 +276,9 @@ func (s *operatorInstance) fail(err error) {
 	if s.ended {
 		return
 	}
-	s.ended, s.failure = true, err
+
+	s.ended = true
+	s.failure = err
 	close(s.failed)
 	s.out.forget()
 	go s.host.endInstance(s, err)
@@ -266,22 +290,27 @@ func (s *operatorInstance) subscribe(ctx context.Context, from subscriber, m *me
 		s.queries.Add(1)
 		defer s.queries.Add(-1)
 	}
+
 	if why := s.await(ctx); why != nil {
 		return refused(why)
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.ended {
 		if s.failure != nil {
 			return refused(s.failure)
 		}
 		return refusal("the operator moves")
 	}
+
 	now := s.host.peers.now()
 	s.touched = now
 	if m.Type == askQuery {
 		return s.query(m)
 	}
+
 	return s.out.subscribe(from, m.Incarnation, m.To, s.snapshot, now)
 }
 
@@ -293,12 +322,16 @@ func (s *operatorInstance) await(ctx context.Context) error {
 			return nil
 		default:
 		}
+
 		s.mu.Lock()
-		why, news := s.out.failure, s.news
+		why := s.out.failure
+		news := s.news
 		s.mu.Unlock()
+
 		if why != nil {
 			return why
 		}
+
 		select {
 		case <-news:
 		case <-s.ready:
@@ -328,9 +361,11 @@ func (s *operatorInstance) page(m *message) *message {
 func (s *operatorInstance) alive(from subscriber, m *message) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if _, known := s.out.subscribers[from]; !known || m.Incarnation != s.out.incarnation {
 		return false
 	}
+
 	s.out.subscribers[from] = s.host.peers.now()
 	return true
 }
@@ -351,27 +386,35 @@ func (s *operatorInstance) tick(now time.Time) (idle bool) {
 				s.busySince.Store(nil)
 			})
 		}
+
 		return false
 	}
+
 	return s.ticked(now)
 }
 
 // ticked is tick with the lock, which it releases.
 func (s *operatorInstance) ticked(now time.Time) (idle bool) {
 	defer s.mu.Unlock()
+
 	if s.ended {
 		return false
 	}
+
 	if cutOff := s.cutOff(); cutOff != s.out.cutOff {
 		// untold has the publisher send a heartbeat now.
-		s.out.cutOff, s.out.untold = cutOff, true
+		s.out.cutOff = cutOff
+		s.out.untold = true
 	}
+
 	s.out.tick(now)
+
 	// A node with pages stays without subscribers, as long as it is placed here.
 	always := s.node.Op == flow.OpOrderBy && !s.site.local && !s.host.onDemand(s.node.Name)
 	if len(s.out.subscribers) > 0 || s.queries.Load() > 0 || always && s.host.placedHere(s.key) != 0 {
 		s.touched = now
 	}
+
 	return now.Sub(s.touched) > s.out.timing.expire
 }
 
@@ -382,6 +425,7 @@ func (s *operatorInstance) close() {
 		close(s.failed)
 	}
 	s.mu.Unlock()
+
 	s.end()
 }
 

@@ -24,17 +24,24 @@ func twoInputs(t *testing.T) *operatorInstance {
 	require.NoError(t, err)
 	op, err := graph.New("both")
 	require.NoError(t, err)
+
 	s := &operatorInstance{
-		host: &Host{Follower: &Follower{peers: &peers{views: &view.Holder{}}, log: quiet()}, instances: map[string]*operatorInstance{}, broken: map[string]brokenNode{}},
+		host: &Host{
+			Follower:  &Follower{peers: &peers{views: &view.Holder{}}, log: quiet()},
+			instances: map[string]*operatorInstance{},
+			broken:    map[string]brokenNode{},
+		},
 		node: op.Node(), op: op, ready: make(chan struct{}), failed: make(chan struct{}), news: make(chan struct{}), end: func() {},
 		out: publisher{
 			node: "both", incarnation: 3, limit: 1 << 16, timing: quick, send: func(string, []byte) {},
 			subscribers: map[subscriber]time.Time{}, snapshots: map[uint64]*snapshot{},
 		},
 	}
+
 	for range 2 {
 		s.ports = append(s.ports, port{input: len(s.ports), link: &link{kick: make(chan struct{}, 1)}})
 	}
+
 	return s
 }
 
@@ -94,21 +101,26 @@ func TestStationAwaitsAllInputs(t *testing.T) {
 // A change of the view is acted on at once, not when the old owner has been silent for long.
 func TestMovesAreNoticedAtOnce(t *testing.T) {
 	t.Parallel()
+
 	w := newWorld(t, 0, 1)
 	w.times.silence = time.Hour
 	w.times.request = time.Hour
+
 	for _, addr := range []string{"a", "b"} {
 		s := view.Member{Run: view.Run{ID: view.SiloID(addr), Incarnation: 1}, Addr: addr}
 		w.view = append(w.view, s)
 	}
+
 	w.setView()
 	for _, s := range w.view {
 		w.add(s)
 	}
+
 	client := w.addClient("client")
 	m := model{"u": {"a": true}}
 	require.NoError(t, favorites.At(w.at(0).place(), "u").Add(t.Context(), "a"))
 	m.check(t, client)
+
 	for i := range 2 {
 		w.kill(i)
 		m["u"][string(rune('x'+i))] = true
@@ -128,6 +140,7 @@ func TestAStationStaysWhileAQueryWaitsForItsFirstOutput(t *testing.T) {
 		go s.subscribe(ctx, subscriber{}, &message{Type: askQuery})
 		time.Sleep(2 * quick.expire)
 		require.False(t, s.tick(time.Now()))
+
 		cancel()
 		time.Sleep(2 * quick.expire)
 		require.True(t, s.tick(time.Now()))

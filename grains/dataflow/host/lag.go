@@ -6,12 +6,14 @@ import "time"
 func (h *Host) Operators() map[string]int {
 	h.instancesMu.Lock()
 	defer h.instancesMu.Unlock()
+
 	all := map[string]int{}
 	for _, s := range h.instances {
 		if s.source == nil && s.relay == nil {
 			all[s.node.Name]++
 		}
 	}
+
 	return all
 }
 
@@ -27,5 +29,6 @@ func (f *Follower) Lags() map[string]time.Duration {
 		node := siteOf(l.node).node
 		all[node] = max(all[node], time.Duration(now-l.current.Load()))
 	}
+
 	return all
 }

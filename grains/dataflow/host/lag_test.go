@@ -28,13 +28,16 @@ func TestLags(t *testing.T) {
 			time.Sleep(400 * time.Millisecond)
 			l.take(&message{Type: tellChange, Incarnation: 7, From: from, To: to, Last: true})
 		}
+
 		for range 10 {
 			tell(5, 5)
 			require.Equal(t, map[string]time.Duration{"likes": 0}, f.Lags())
 		}
+
 		for i := range uint64(10) {
 			tell(6+i, 7+i) // that from 5 to 6 is lost
 		}
+
 		require.Equal(t, map[string]time.Duration{"likes": 4 * time.Second}, f.Lags())
 	})
 }

@@ -82,13 +82,16 @@ func (l *link) moved() {
 	owner, err := l.upstream()
 	l.upstreamMu.Lock()
 	defer l.upstreamMu.Unlock()
+
 	// Stay if there is nowhere else to go, or if the instance has not moved.
 	if errors.Is(err, errNoOwner) || err == nil && owner.same(l.at) {
 		return
 	}
+
 	if l.abort != nil {
 		l.abort()
 	}
+
 	l.gap.Store(true)
 	l.wake()
 }
@@ -98,6 +101,7 @@ func (l *link) moved() {
 func (l *link) take(m *message) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if m.Type == tellUnknown {
 		if m.Incarnation == 0 || m.Incarnation == l.rx.incarnation {
 			l.gap.Store(true)
@@ -105,13 +109,16 @@ func (l *link) take(m *message) {
 		}
 		return
 	}
+
 	if m.Incarnation == l.rx.incarnation {
 		l.heard = l.peers.now()
 	}
+
 	l.applied(l.rx.take(m))
 	if m.Incarnation == l.rx.incarnation {
 		l.stalled(m.Failure)
 	}
+
 	l.follows()
 }
 
@@ -142,6 +149,7 @@ func (l *link) applied(c *change, gap bool) {
 			gap = true
 		}
 	}
+
 	if gap {
 		l.gap.Store(true)
 		l.wake()
@@ -151,6 +159,7 @@ func (l *link) applied(c *change, gap bool) {
 // run subscribes, and does so again when something is missing, until ctx ends.
 func (l *link) run(ctx context.Context) {
 	defer l.leave()
+
 	pause := 5 * time.Millisecond
 	failing := false
 	for ctx.Err() == nil {
@@ -159,11 +168,14 @@ func (l *link) run(ctx context.Context) {
 		if errors.Is(err, errElsewhere) {
 			continue
 		}
+
 		if l.relays() {
 			err = forOlder(err)
 		}
+
 		l.noteSync(err)
-		if l.sink.failed(err); err != nil {
+		l.sink.failed(err)
+		if err != nil {
 			// A client then asks another silo for a local instance: see peers.nearby.
 			l.reach.choice.Add(1)
 			if why := (*wire.OperatorError)(nil); errors.As(err, &why) {
@@ -171,15 +183,19 @@ func (l *link) run(ctx context.Context) {
 				l.stalled(why)
 				l.mu.Unlock()
 			}
+
 			if !failing && ctx.Err() == nil && pause > l.timing.backoff/4 {
 				failing = true
 				l.log.Warn("the output of an operator cannot be followed yet", "node", siteOf(l.node).node, "error", err)
 			}
+
 			l.sleep(ctx, pause)
 			pause = backoff.Next(pause, l.timing.backoff)
 			continue
 		}
-		pause, failing = 5*time.Millisecond, false
+
+		pause = 5 * time.Millisecond
+		failing = false
 		l.await(ctx)
 	}
 }
@@ -187,6 +203,7 @@ func (l *link) run(ctx context.Context) {
 func (l *link) sleep(ctx context.Context, d time.Duration) {
 	t := time.NewTimer(d)
 	defer t.Stop()
+
 	select {
 	case <-ctx.Done():
 	case <-l.kick:
@@ -203,24 +220,32 @@ func (l *link) sync(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	force := l.sink.wanted()
 	l.upstreamMu.Lock()
-	l.at, l.abort = owner, cancel
+	l.at = owner
+	l.abort = cancel
 	l.upstreamMu.Unlock()
+
 	l.mu.Lock()
 	l.rx.unsync()
 	ask := message{Type: askSubscribe, Subscription: l.id, Sender: l.sender}
+
 	// A request without an incarnation is always answered with a snapshot.
 	if !force && !l.rx.spoiled {
-		ask.Incarnation, ask.To = l.rx.incarnation, l.rx.seq
+		ask.Incarnation = l.rx.incarnation
+		ask.To = l.rx.seq
 	}
 	l.mu.Unlock()
+
 	first, err := l.request(ctx, owner, ask)
 	if err != nil {
 		return err
 	}
+
 	var batches [][]byte
 	switch first.Type {
 	case answerCurrent:
@@ -229,7 +254,8 @@ func (l *link) sync(ctx context.Context) error {
 			return fmt.Errorf("silo %s answers with a change from %d, not %d", owner.Addr, first.From, ask.To)
 		}
 	case answerPage:
-		if batches, err = l.pages(ctx, owner, first); err != nil {
+		batches, err = l.pages(ctx, owner, first)
+		if err != nil {
 			return err
 		}
 	default:
@@ -238,6 +264,7 @@ func (l *link) sync(ctx context.Context) error {
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	switch first.Type {
 	case answerChange:
 		if err := l.sink.change(&change{first.Incarnation, first.From, first.To, first.Batch, first.Frontier, first.Reset}); err != nil {
@@ -250,9 +277,11 @@ func (l *link) sync(ctx context.Context) error {
 			return err
 		}
 	}
+
 	l.rx.snapshot(first.Incarnation, first.To, first.Frontier)
 	l.stalled(first.Failure)
 	l.heard = l.peers.now()
+
 	for {
 		c, gap := l.rx.kept()
 		l.applied(c, gap)
@@ -270,13 +299,16 @@ func (l *link) pages(ctx context.Context, owner location, first *message) ([][]b
 		if len(m.Batch) > 0 {
 			batches = append(batches, m.Batch)
 		}
+
 		if m.Last {
 			return batches, nil
 		}
+
 		ask := message{
 			Type: askPage, Subscription: l.id, Sender: l.sender,
 			Incarnation: first.Incarnation, From: first.To, To: first.To, Part: m.Part + 1,
 		}
+
 		next, err := l.request(ctx, owner, ask)
 		if err != nil {
 			return nil, err
@@ -284,6 +316,7 @@ func (l *link) pages(ctx context.Context, owner location, first *message) ([][]b
 		if next.Type != answerPage || next.Incarnation != first.Incarnation || next.To != first.To || next.Part != m.Part+1 {
 			return nil, fmt.Errorf("page %d of a snapshot at silo %s: %s", ask.Part, owner.Addr, next.Text)
 		}
+
 		m = next
 	}
 }
@@ -299,14 +332,17 @@ func (l *link) request(ctx context.Context, owner location, m message) (*message
 func (l *link) await(ctx context.Context) {
 	beat := time.NewTicker(l.timing.beat)
 	defer beat.Stop()
+
 	for {
 		wanted := l.sink.wanted()
 		l.mu.Lock()
 		due := wanted || l.gap.Load() || l.peers.now().Sub(l.heard) > l.timing.silence
 		l.mu.Unlock()
+
 		if due {
 			return
 		}
+
 		select {
 		case <-ctx.Done():
 			return
@@ -322,9 +358,11 @@ func (l *link) tell(what uint64) {
 	l.mu.Lock()
 	m := message{Type: what, Subscription: l.id, Sender: l.sender, Incarnation: l.rx.incarnation}
 	l.mu.Unlock()
+
 	l.upstreamMu.Lock()
 	at := l.at
 	l.upstreamMu.Unlock()
+
 	if at.ID != "" {
 		m.Node = at.name
 		l.peers.notify(at.Addr, m.append(nil))

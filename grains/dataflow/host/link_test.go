@@ -28,6 +28,7 @@ func (p *picky) change(c *change) error {
 // the number says.
 func TestRefusedChangeIsFollowedByASnapshot(t *testing.T) {
 	t.Parallel()
+
 	w := newWorld(t, 1, 1)
 	n := w.at(0)
 	extraNode := w.kinds["extra"].Node()
@@ -36,6 +37,7 @@ func TestRefusedChangeIsFollowedByASnapshot(t *testing.T) {
 	}}
 	l := n.host.open(n.host.life, n.host.target("extra"), sink)
 	<-sink.ready
+
 	holds := func(want int) func() error {
 		return func() (err error) {
 			sink.Use(func(v any) {
@@ -43,13 +45,16 @@ func TestRefusedChangeIsFollowedByASnapshot(t *testing.T) {
 				if m.Len() != want {
 					err = fmt.Errorf("%d elements, not %d", m.Len(), want)
 				}
+
 				for e := range m.All() {
 					require.EqualValues(t, 1, m.Weight(e), "applied twice")
 				}
 			})
+
 			return err
 		}
 	}
+
 	for i := range 10 {
 		require.NoError(t, extra.On(n.place()).Add(t.Context(), fmt.Sprint(i)))
 		eventually(t, holds(i+1))
@@ -62,24 +67,29 @@ func TestRefusedChangeIsFollowedByASnapshot(t *testing.T) {
 // Whoever follows a view knows all that a change of it has to say: from whom it comes decides.
 func TestClientsFeedNoView(t *testing.T) {
 	t.Parallel()
+
 	w := newWorld(t, 1, 1)
 	h := w.at(0).host
 	sink := &outputCopy{ready: make(chan struct{}), changed: func() {}, copy: w.kinds["extra"].Node().Materialize()}
 	l := h.open(h.life, h.target("extra"), sink)
 	<-sink.ready
+
 	seq := func() uint64 {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		return l.rx.seq
 	}
+
 	l.mu.Lock()
 	forged := message{Type: tellChange, Node: "extra", Subscription: l.id, Incarnation: l.rx.incarnation, From: l.rx.seq, To: l.rx.seq + 1, Last: true}
 	l.mu.Unlock()
+
 	h.ServeClientNotify("a client", forged.append(nil))
 	require.Equal(t, forged.From, seq(), "it is not believed")
 	unknown := message{Type: tellUnknown, Node: "extra", Subscription: l.id}
 	h.ServeClientNotify("a client", unknown.append(nil))
 	require.False(t, l.gap.Load(), "nor that the view is gone")
+
 	h.ServeNotify("a silo", forged.append(nil))
 	require.Equal(t, forged.To, seq(), "a silo is")
 }

@@ -17,10 +17,12 @@ func (b *mailbox) put(m *message, take func()) {
 		take()
 		return
 	}
+
 	size := int64(len(m.Batch) + 2*overhead)
 	if b.bytes.Load() > maxMailBytes {
 		return
 	}
+
 	b.bytes.Add(size)
 	b.post(func() {
 		b.bytes.Add(-size)

@@ -72,6 +72,7 @@ func decodeMessage(b []byte) (*message, error) {
 	if err == nil && m.From > m.To {
 		err = wire.Field{Number: 5}.Errorf("a change from %d back to %d", m.From, m.To)
 	}
+
 	return m, err
 }
 
@@ -99,6 +100,7 @@ func (m *message) refusalBy(silo view.Member) error {
 	case m.Denied:
 		return fmt.Errorf("silo %s refuses: %s: %w", silo.Addr, m.Text, wire.ErrDenied)
 	}
+
 	return fmt.Errorf("silo %s refuses: %s", silo.Addr, m.Text)
 }
 

@@ -15,6 +15,7 @@ import (
 // Each change runs the process once: that it took back what it had written does not wake it.
 func TestEachChangeRunsAProcessOnce(t *testing.T) {
 	t.Parallel()
+
 	var runs atomic.Int64
 	rule := dataflow.ForEach("sizes", favorites, func(ctx context.Context, t *dataflow.Turn, user string) error {
 		runs.Add(1)
@@ -22,8 +23,10 @@ func TestEachChangeRunsAProcessOnce(t *testing.T) {
 		if err != nil {
 			return err
 		}
+
 		return results.At(t, user).Assign(ctx, slices.Values([]string{fmt.Sprint(n)}))
 	})
+
 	w := newWorld(t, 2, 1, rule.Kind())
 	n := w.at(0)
 	shows := func(want int) func() error {
@@ -35,6 +38,7 @@ func TestEachChangeRunsAProcessOnce(t *testing.T) {
 			return nil
 		}
 	}
+
 	const changes = 20
 	for i := range changes {
 		require.NoError(t, favorites.At(n.place(), "u").Add(t.Context(), fmt.Sprint(i)))

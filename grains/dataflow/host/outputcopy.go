@@ -77,6 +77,7 @@ func (f *outputCopy) replace(batches [][]byte, at frontiers, began bool) error {
 		began = began || f.frontier.combined().Ingress != at.combined().Ingress
 		f.advance(at)
 		f.watchers.Tell(born, died, began)
+
 		select {
 		case <-f.ready:
 		default:
@@ -85,9 +86,11 @@ func (f *outputCopy) replace(batches [][]byte, at frontiers, began bool) error {
 		}
 	}
 	f.mu.Unlock()
+
 	if !first && follow.Len(born)+follow.Len(died) > 0 { // nobody has read what was before the first
 		f.changed()
 	}
+
 	return err
 }
 
@@ -105,9 +108,11 @@ func (f *outputCopy) change(c *change) error {
 		f.watchers.Tell(born, died, c.reset)
 	}
 	f.mu.Unlock()
+
 	if follow.Len(born)+follow.Len(died) > 0 {
 		f.changed()
 	}
+
 	return err
 }
 
@@ -118,12 +123,15 @@ func (f *outputCopy) wanted() bool { return false }
 func (f *outputCopy) failed(err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	f.trouble = err
+
 	// A BuildError makes the copy an orphan, and only a success ends that. Other errors change nothing.
 	if gone, is := errors.AsType[*wire.BuildError](err); (is || err == nil) && is != (f.orphaned != nil) {
 		f.orphaned = gone
 		f.announce()
 	}
+
 	// A denial ends the wait for the first snapshot. A copy that has had one stays readable.
 	if errors.Is(err, wire.ErrDenied) {
 		select {
@@ -172,6 +180,7 @@ func (f *outputCopy) fault() error {
 	case f.failure != nil:
 		return fmt.Errorf("view %s: %w", f.node, f.failure)
 	}
+
 	return nil
 }
 
@@ -204,6 +213,7 @@ func (f *outputCopy) unreadable() error {
 	if err := f.fault(); err != nil {
 		return err
 	}
+
 	select {
 	case <-f.stopped:
 		return ErrStopped

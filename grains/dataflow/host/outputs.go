@@ -39,10 +39,13 @@ func (t *turn) Outputs(ctx context.Context, variable wire.ID) (written, doubtful
 	if err != nil {
 		return nil, nil, err
 	}
+
 	// Doubtful entries that the job did not know begin their wait (doubts.go).
 	t.job.doubts.read(t.job.outputs, all)
-	t.job.outputs, t.hasRead = all, true
+	t.job.outputs = all
+	t.hasRead = true
 	written, doubtful = record.Outputs(all, variable)
+
 	return written, doubtful, nil
 }
 
@@ -51,19 +54,23 @@ func (t *turn) RecordOutputs(ctx context.Context, variable wire.ID, c wire.Outpu
 	if err := t.may(); err != nil {
 		return fmt.Errorf("the record of what process %s writes to variable %s: %w", t.job.p.name, variable, err)
 	}
+
 	// Writes to a deleted variable are ignored, so there is nothing to record.
 	if t.s.host.isDeleted(variable) {
 		return nil
 	}
+
 	if t.run == "" {
 		t.run = rand.Text()[:record.RunLength]
 	}
+
 	off := map[string]string{} // by record.Output: the marks of the entries to remove
 	on := map[string]string{}  // by record.Output: the mark of the entry to add
 	mark := func(elems []string, add, remove string) {
 		for _, e := range elems {
 			of := record.Output(variable, e)
 			off[of] += remove
+
 			// A write of the element may be under way again, so its entry must not go yet.
 			t.job.doubts.renew(of)
 			if add != "" {
@@ -71,6 +78,7 @@ func (t *turn) RecordOutputs(ctx context.Context, variable wire.ID, c wire.Outpu
 			}
 		}
 	}
+
 	// The arguments are the elements, the mark that they get, and the mark that they lose.
 	mark(c.Begun, record.Doubtful, "")
 	mark(c.Written, record.Written, record.Doubtful)
@@ -79,6 +87,7 @@ func (t *turn) RecordOutputs(ctx context.Context, variable wire.ID, c wire.Outpu
 	if now == nil {
 		now = map[string]struct{}{}
 	}
+
 	var added, removed []string
 	for e := range t.job.outputs {
 		if m, of, ok := record.Parse(e); ok && strings.Contains(off[of], m) {
@@ -86,6 +95,7 @@ func (t *turn) RecordOutputs(ctx context.Context, variable wire.ID, c wire.Outpu
 			removed = append(removed, e)
 		}
 	}
+
 	for of, m := range on {
 		e := m + t.run + of
 		if _, there := now[e]; !there {
@@ -93,6 +103,7 @@ func (t *turn) RecordOutputs(ctx context.Context, variable wire.ID, c wire.Outpu
 			added = append(added, e)
 		}
 	}
+
 	// If Change fails, job.outputs may differ from the record. The next Assign begins with Outputs, which reads it again.
 	t.job.outputs = now
 	return record.At(t.records(), t.job.p.name, t.job.key).Change(ctx, added, removed)

@@ -17,13 +17,16 @@ import (
 // had written and somebody brings now.
 func late(t *testing.T, w *world, actor crdt.Actor, id wire.ID, elem string) {
 	t.Helper()
+
 	codec := wire.StringCodec[string]()
 	if id.Kind() == record.Name {
 		codec = wire.Codec[string]{Append: func(b []byte, v string) []byte { return append(b, v...) }}
 	}
+
 	op := crdt.AppendSetOp(nil, crdt.SetOp[string]{Add: []string{elem}}, codec)
 	delta, _, err := w.kinds[id.Kind()].Variable().Lattice.Effect(actor, nil, op)
 	require.NoError(t, err)
+
 	for _, n := range w.nodes {
 		if n.vars != nil {
 			n.vars.join(id, delta)
@@ -35,6 +38,7 @@ func late(t *testing.T, w *world, actor crdt.Actor, id wire.ID, elem string) {
 // the output, or the output without the record, in either order. In the end it is taken back.
 func TestLateOutputsOfAPredecessorAreTakenBack(t *testing.T) {
 	t.Parallel()
+
 	result := wire.NewID("results", "u")
 	kept := wire.NewID(record.Name, record.Key("rank", "u"))
 	elem := string(wire.StringCodec[string]().Append(nil, "ghost=7"))
@@ -47,6 +51,7 @@ func TestLateOutputsOfAPredecessorAreTakenBack(t *testing.T) {
 			late(t, w, a+2, kept, record.Written+"another run #002"+record.Output(result, elem))
 		},
 	}
+
 	for i, order := range [][]string{
 		{"begun", "output"}, {"output", "begun"}, {"output", "recorded"}, {"recorded", "output"},
 		{"begun", "recorded", "output"}, {"begun", "output", "recorded"},
@@ -55,13 +60,16 @@ func TestLateOutputsOfAPredecessorAreTakenBack(t *testing.T) {
 	} {
 		t.Run(fmt.Sprint(order), func(t *testing.T) {
 			t.Parallel()
+
 			var runs atomic.Int64
 			w := newWorld(t, 1, uint64(i), rank(&runs, 0).Kind())
 			m := model{"u": {"a": true}}
 			require.NoError(t, favorites.At(w.at(0).place(), "u").Add(t.Context(), "a"))
 			eventually(t, func() error { return m.ranked(w, w.at(0)) })
+
 			for n, step := range order {
 				steps[step](t, w, crdt.Actor(100+10*n))
+
 				// Settled in between, so that the process has seen the pieces one by one.
 				eventually(t, func() error {
 					if !w.at(0).host.Idle() {
@@ -70,6 +78,7 @@ func TestLateOutputsOfAPredecessorAreTakenBack(t *testing.T) {
 					return nil
 				})
 			}
+
 			eventually(t, func() error { return m.ranked(w, w.at(0)) })
 		})
 	}
@@ -79,9 +88,11 @@ func TestLateOutputsOfAPredecessorAreTakenBack(t *testing.T) {
 // and may come back when it has been away in between.
 func TestRemovedOutputsStayAway(t *testing.T) {
 	t.Parallel()
+
 	var runs atomic.Int64
 	w := newWorld(t, 1, 1, rank(&runs, 0).Kind())
-	at, ctx := w.at(0).place(), t.Context()
+	at := w.at(0).place()
+	ctx := t.Context()
 	holds := func(want ...string) {
 		t.Helper()
 		eventually(t, func() error {
@@ -92,15 +103,18 @@ func TestRemovedOutputsStayAway(t *testing.T) {
 			if have := slices.Sorted(got); !slices.Equal(have, want) || !w.at(0).host.Idle() {
 				return fmt.Errorf("%v, not %v; %+v", have, want, w.at(0).host.Progress())
 			}
+
 			return nil
 		})
 	}
+
 	require.NoError(t, favorites.At(at, "u").Add(ctx, "a", "b"))
 	holds("a=1", "b=1")
 	require.NoError(t, results.At(at, "u").Remove(ctx, "a=1"))
 	require.NoError(t, favorites.At(at, "u").Add(ctx, "c"))
 	holds("b=1", "c=1")
 	require.NoError(t, favorites.At(at, "u").Remove(ctx, "a"))
+
 	holds("b=1", "c=1")
 	require.NoError(t, favorites.At(at, "u").Add(ctx, "a"))
 	holds("a=1", "b=1", "c=1")
@@ -110,6 +124,7 @@ func TestRemovedOutputsStayAway(t *testing.T) {
 // writes only then, stays on record, or nobody would ever take the write back.
 func TestARunLeavesOthersOnRecord(t *testing.T) {
 	t.Parallel()
+
 	var runs atomic.Int64
 	w := newWorld(t, 1, 1, rank(&runs, 0).Kind())
 	ctx := t.Context()
@@ -118,6 +133,7 @@ func TestARunLeavesOthersOnRecord(t *testing.T) {
 	s := w.at(0).host.scheduler
 	grant, held := s.held(s.processes["rank"], "u")
 	require.True(t, held)
+
 	mine := &turn{engine: &testEngine{w.at(0)}, s: s, job: &job{p: s.processes["rank"], key: "u", grant: grant}}
 	_, _, err := mine.Outputs(ctx, result)
 	require.NoError(t, err)
@@ -125,6 +141,7 @@ func TestARunLeavesOthersOnRecord(t *testing.T) {
 	_, doubtful, err := mine.Outputs(ctx, result)
 	require.NoError(t, err)
 	require.Contains(t, doubtful, "x")
+
 	late(t, w, 200, kept, record.Doubtful+"another run #001"+record.Output(result, "x"))
 	require.NoError(t, mine.RecordOutputs(ctx, result, wire.OutputChange{Written: []string{"x"}}))
 	written, doubtful, err := mine.Outputs(ctx, result)
@@ -132,6 +149,7 @@ func TestARunLeavesOthersOnRecord(t *testing.T) {
 	require.Contains(t, written, "x")
 	require.Contains(t, doubtful, "x", "the other run's entry")
 	require.NoError(t, mine.RecordOutputs(ctx, result, wire.OutputChange{Doubted: []string{"x"}}))
+
 	written, doubtful, err = mine.Outputs(ctx, result)
 	require.NoError(t, err)
 	require.Empty(t, written)

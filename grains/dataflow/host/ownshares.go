@@ -28,6 +28,7 @@ type ownShares struct {
 func (s *scheduler) followOwn(p *process, families ...string) error {
 	p.own.mu.Lock()
 	defer p.own.mu.Unlock()
+
 	for _, family := range families {
 		if family == "" || slices.Contains(p.own.families, family) {
 			continue
@@ -35,8 +36,10 @@ func (s *scheduler) followOwn(p *process, families ...string) error {
 		if err := s.followShare(p, family); err != nil {
 			return err
 		}
+
 		p.own.families = append(p.own.families, family)
 	}
+
 	return nil
 }
 

@@ -77,6 +77,7 @@ func (p *peers) isSilo(addr string) bool {
 	if v == nil {
 		return false
 	}
+
 	_, is := v.At(addr)
 	return is
 }
@@ -91,13 +92,16 @@ func (p *peers) ask(ctx context.Context, to location, request message) (*message
 	} else {
 		b, err = p.transport.Request(ctx, to.ID, m.append(nil))
 	}
+
 	if err != nil {
 		return nil, err
 	}
+
 	answer, err := decodeMessage(b)
 	if err != nil {
 		return nil, fmt.Errorf("the answer of silo %s: %w", to.Addr, err)
 	}
+
 	return answer, p.buildRefusals.learn(to, answer)
 }
 
@@ -110,5 +114,6 @@ func (p *peers) notify(addr string, payload []byte) {
 		}
 		return
 	}
+
 	_ = p.transport.NotifyAt(addr, payload)
 }

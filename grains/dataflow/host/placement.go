@@ -91,11 +91,14 @@ func (vs *buildRefusals) learn(at location, answer *message) error {
 	if answer.Type != answerRefused || answer.Failure != nil || answer.Denied || !answer.Lacks {
 		return nil
 	}
+
 	vs.mu.Lock()
 	defer vs.mu.Unlock()
+
 	if vs.all == nil || len(vs.all) >= maxBuildRefusals {
 		vs.all = map[refusalKey]bool{}
 	}
+
 	vs.all[at.on(at.Run)] = true
 	return errElsewhere
 }
@@ -104,6 +107,7 @@ func (vs *buildRefusals) learn(at location, answer *message) error {
 func (vs *buildRefusals) keep(t *view.Table) {
 	vs.mu.Lock()
 	defer vs.mu.Unlock()
+
 	maps.DeleteFunc(vs.all, func(k refusalKey, _ bool) bool {
 		_, alive := t.Has(k.run)
 		return !alive
@@ -119,6 +123,7 @@ func (p *peers) owner(name string) (view.Member, error) {
 			return silo, nil
 		}
 	}
+
 	return view.Member{}, errNoOwner
 }
 
@@ -131,11 +136,13 @@ func (p *peers) locate(t target) (location, error) {
 	if !p.buildRefusals.lacks(&owner, t) {
 		return location{owner, t, asOwner}, nil
 	}
+
 	for _, m := range ranked(p.views.Current(), xxh3.HashString(t.name)) {
 		if !p.buildRefusals.lacks(m, t) {
 			return location{*m, t, asStandIn}, nil
 		}
 	}
+
 	return location{}, &wire.BuildError{View: siteOf(t.name).node}
 }
 
@@ -147,11 +154,13 @@ func (p *peers) nearby(t target, choice uint64) (location, error) {
 			return location{*m, t, asStandIn}, nil
 		}
 	}
+
 	if v := p.views.Current(); v != nil {
 		if m, ok := v.Member(p.self); ok { // the membership has this silo as dead
 			return location{m, t, asStandIn}, nil
 		}
 	}
+
 	return location{}, errNoOwner
 }
 
@@ -162,6 +171,7 @@ func ranked(v *view.Table, seed uint64) (all []*view.Member) {
 			all = append(all, &v.Members[i])
 		}
 	}
+
 	rank := func(m *view.Member) uint64 {
 		r := xxh3.HashStringSeed(string(m.ID), seed) >> 1
 		if m.State != view.Active {
@@ -169,6 +179,7 @@ func ranked(v *view.Table, seed uint64) (all []*view.Member) {
 		}
 		return r
 	}
+
 	slices.SortFunc(all, func(a, b *view.Member) int { return cmp.Compare(rank(a), rank(b)) })
 	return all
 }
@@ -183,6 +194,7 @@ func (f *Follower) target(name string) target {
 		// for noCode, which only a source without a Code serves.
 		b = wire.Build{Fingerprint: cmp.Or(b.Code, b.Fingerprint), Code: cmp.Or(b.Code, noCode)}
 	}
+
 	return target{name, b}
 }
 
@@ -221,9 +233,11 @@ func (h *Host) findOrdered() {
 			if err != nil || at.ID == h.config.Self || found[node] == at.Run || h.onDemand(node) {
 				continue
 			}
+
 			ctx, cancel := context.WithTimeout(h.life, h.timing.silence)
 			answer, err := h.peers.ask(ctx, at, message{Type: askQuery, Part: 1})
 			cancel()
+
 			if err == nil && (answer.Type == answerQuery || answer.Failure != nil) {
 				found[node] = at.Run
 			}

@@ -105,12 +105,14 @@ func (h *Host) Progress() Progress {
 	s := h.scheduler
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	p := Progress{Queued: len(s.queue), Running: s.running, Runs: s.runs, Rounds: s.rounds}
 	for _, of := range s.processes {
 		p.Keys += len(of.jobs)
 		p.Dirty += len(of.dirty)
 		p.Failing += len(of.failing)
 	}
+
 	return p
 }
 
@@ -120,14 +122,17 @@ func (h *Host) Idle() bool {
 	s := h.scheduler
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if !s.started || len(s.queue) > 0 || s.running > 0 {
 		return false
 	}
+
 	for _, p := range s.processes {
 		if len(p.dirty)+len(p.failing) > 0 || p.round != nil {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -139,6 +144,7 @@ func (s *scheduler) run(ctx context.Context, j *job) (err error) {
 			err = fmt.Errorf("it panicked: %v\n%s", p, debug.Stack())
 		}
 	}()
+
 	t := &turn{engine: s.host.config.Engine, s: s, job: j}
 	if s.host.isDeleted(wire.NewID(j.p.kind.Of, j.key)) {
 		return t.retire(ctx)
@@ -146,6 +152,7 @@ func (s *scheduler) run(ctx context.Context, j *job) (err error) {
 	if err := j.p.kind.Run(ctx, t, j.key); err != nil {
 		return err
 	}
+
 	return t.forgetDeleted(ctx)
 }
 
@@ -153,23 +160,30 @@ func (s *scheduler) run(ctx context.Context, j *job) (err error) {
 // again after each failure, until the silo loses the key.
 func (s *scheduler) runContinuously(j *job) {
 	ctx, cancel := context.WithCancel(s.host.life)
-	j.running, j.cancel = true, cancel
+	j.running = true
+	j.cancel = cancel
+
 	s.host.work.TryGo(func() {
 		defer cancel()
+
 		for logged := ""; ; {
 			began := time.Now()
 			err := s.run(ctx, j)
 			j.failure.NoteRun(err, time.Since(began), s.host.timing.backoff)
+
 			if !backoff.Sleep(ctx, s.host.timing.backoff) {
 				break
 			}
+
 			if text := fmt.Sprint(err); text != logged {
 				logged = text
 				s.host.log.Error("a process failed and is tried again", "process", j.p.name, "error", err)
 			}
 		}
+
 		s.mu.Lock()
 		defer s.mu.Unlock()
+
 		s.end(j)
 	})
 }
@@ -192,6 +206,7 @@ func (s *scheduler) startRound(p *process) {
 	if s.stopped || p.round != nil || len(p.dirty) == 0 {
 		return
 	}
+
 	if wait := time.Until(p.lastRound.Add(p.kind.Round)); wait > 0 {
 		if !p.timer {
 			p.timer = true
@@ -202,16 +217,21 @@ func (s *scheduler) startRound(p *process) {
 				s.startRound(p)
 			})
 		}
+
 		return
 	}
+
 	s.rounds++
-	p.round, p.dirty = p.dirty, map[*job]struct{}{}
+	p.round = p.dirty
+	p.dirty = map[*job]struct{}{}
+
 	// A shared value whose views have changed is computed again, by the first run of the round that asks for it.
 	for name, v := range p.shared {
 		if v.changed {
 			delete(p.shared, name)
 		}
 	}
+
 	for j := range p.round {
 		s.enqueue(j)
 	}
@@ -223,9 +243,11 @@ func (s *scheduler) ranInRound(j *job) {
 	if _, in := p.round[j]; !in {
 		return
 	}
+
 	delete(p.round, j)
 	if len(p.round) == 0 {
-		p.round, p.lastRound = nil, time.Now()
+		p.round = nil
+		p.lastRound = time.Now()
 		s.startRound(p)
 	}
 }

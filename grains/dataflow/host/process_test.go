@@ -23,10 +23,12 @@ func counts(ctx context.Context, t *dataflow.Turn) (map[string]int64, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	of := map[string]int64{}
 	for e := range all {
 		of[e.Key] = e.Value
 	}
+
 	return of, nil
 }
 
@@ -38,14 +40,17 @@ func rank(runs *atomic.Int64, round time.Duration) dataflow.Rule {
 		if err != nil {
 			return err
 		}
+
 		mine, err := favorites.At(t, user).All(ctx)
 		if err != nil {
 			return err
 		}
+
 		var out []string
 		for wine := range mine {
 			out = append(out, fmt.Sprint(wine, "=", of[wine]))
 		}
+
 		return results.At(t, user).Assign(ctx, slices.Values(out))
 	}, dataflow.Round(round))
 }
@@ -60,30 +65,36 @@ func (m model) ranked(w *world, n *node) error {
 		}
 	}
 	w.mu.Unlock()
+
 	for _, n := range all {
 		if !n.host.Idle() {
 			return fmt.Errorf("silo %s: %+v", n.id, n.host.Progress())
 		}
 	}
+
 	of := map[string]int64{}
 	for e := range m.likes() {
 		of[e.Key] = e.Value
 	}
+
 	for user, wines := range m {
 		got, err := results.At(n.place(), user).All(context.Background())
 		if err != nil {
 			return err
 		}
+
 		have := slices.Sorted(got)
 		var want []string
 		for wine := range wines {
 			want = append(want, fmt.Sprint(wine, "=", of[wine]))
 		}
+
 		slices.Sort(want)
 		if !slices.Equal(have, want) {
 			return fmt.Errorf("results of %s are %v, not %v", user, have, want)
 		}
 	}
+
 	return nil
 }
 
@@ -91,10 +102,12 @@ func TestProcessesConvergeToRecomputation(t *testing.T) {
 	for seed := range uint64(3) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
+
 			var runs atomic.Int64
 			w := newWorld(t, 3, seed, rank(&runs, 20*time.Millisecond).Kind())
 			w.loss = 0.1 * float64(seed)
-			m, rng := model{}, rand.New(rand.NewPCG(seed, 3))
+			m := model{}
+			rng := rand.New(rand.NewPCG(seed, 3))
 			for range 4 {
 				for range 30 {
 					m.step(t, w, rng, w.at(rng.IntN(3)))
@@ -107,32 +120,41 @@ func TestProcessesConvergeToRecomputation(t *testing.T) {
 
 func TestKeysMoveWithTheView(t *testing.T) {
 	t.Parallel()
+
 	var runs atomic.Int64
 	w := newWorld(t, 3, 9, rank(&runs, 10*time.Millisecond).Kind())
-	m, rng := model{}, rand.New(rand.NewPCG(9, 3))
+	m := model{}
+	rng := rand.New(rand.NewPCG(9, 3))
 	for range 30 {
 		m.step(t, w, rng, w.at(rng.IntN(3)))
 	}
+
 	eventually(t, func() error { return m.ranked(w, w.at(0)) })
 	w.kill(1)
+
 	for range 30 {
 		m.step(t, w, rng, w.at(0))
 	}
+
 	eventually(t, func() error { return m.ranked(w, w.at(0)) })
 	w.restart(1)
+
 	for range 30 {
 		m.step(t, w, rng, w.at(rng.IntN(3)))
 	}
+
 	eventually(t, func() error { return m.ranked(w, w.at(1)) })
 	keys := 0
 	for i := range 3 {
 		keys += w.at(i).host.Progress().Keys
 	}
+
 	require.Equal(t, len(m), keys, "each key has one owner")
 }
 
 func TestWhatOthersRemovedStaysRemoved(t *testing.T) {
 	t.Parallel()
+
 	var runs atomic.Int64
 	w := newWorld(t, 1, 1, rank(&runs, 0).Kind())
 	n := w.at(0)
@@ -142,6 +164,7 @@ func TestWhatOthersRemovedStaysRemoved(t *testing.T) {
 	eventually(t, func() error { return m.ranked(w, n) })
 	require.NoError(t, results.At(n.place(), "u").Remove(ctx, "a=1"))
 	require.NoError(t, favorites.At(n.place(), "u").Add(ctx, "c"))
+
 	eventually(t, func() error {
 		got, err := results.At(n.place(), "u").All(ctx)
 		if err != nil || !n.host.Idle() {
@@ -150,6 +173,7 @@ func TestWhatOthersRemovedStaysRemoved(t *testing.T) {
 		if have := slices.Sorted(got); !slices.Equal(have, []string{"b=1", "c=1"}) {
 			return fmt.Errorf("results are %v", have)
 		}
+
 		return nil
 	})
 }
@@ -157,6 +181,7 @@ func TestWhatOthersRemovedStaysRemoved(t *testing.T) {
 // A process that reads what it writes comes to rest, and is run again for what others write there.
 func TestOwnOutputsThatAreRead(t *testing.T) {
 	t.Parallel()
+
 	var runs atomic.Int64
 	rule := dataflow.Process("copy", func(ctx context.Context, t *dataflow.Turn) error {
 		runs.Add(1)
@@ -164,9 +189,11 @@ func TestOwnOutputsThatAreRead(t *testing.T) {
 		if err != nil {
 			return err
 		}
+
 		n := len(slices.Collect(all))
 		return results.At(t, "copy").Assign(ctx, slices.Values([]string{fmt.Sprint(n)}))
 	})
+
 	w := newWorld(t, 1, 1, rule.Kind())
 	n := w.at(0)
 	holds := func(want string) func() error {
@@ -178,6 +205,7 @@ func TestOwnOutputsThatAreRead(t *testing.T) {
 			return nil
 		}
 	}
+
 	eventually(t, holds("0"))
 	require.NoError(t, extra.On(n.place()).Add(t.Context(), "x"))
 	eventually(t, holds("1"))
@@ -186,6 +214,7 @@ func TestOwnOutputsThatAreRead(t *testing.T) {
 
 func TestTurnsRefuseWhatIsNotTheirs(t *testing.T) {
 	t.Parallel()
+
 	seen := make(chan error, 3) // one for each thing that is refused
 	rule := dataflow.Process("bold", func(ctx context.Context, t *dataflow.Turn) error {
 		e := wire.Of(t)
@@ -195,8 +224,10 @@ func TestTurnsRefuseWhatIsNotTheirs(t *testing.T) {
 			return extra.On(t).Len(ctx)
 		})
 		seen <- err
+
 		return nil
 	})
+
 	newWorld(t, 1, 1, rule.Kind())
 	for range 3 {
 		require.ErrorIs(t, <-seen, wire.ErrUnsupported)
@@ -206,6 +237,7 @@ func TestTurnsRefuseWhatIsNotTheirs(t *testing.T) {
 // Changes of views are gathered: a round for many of them, and one shared value for all of its runs.
 func TestRounds(t *testing.T) {
 	t.Parallel()
+
 	var runs, made atomic.Int64
 	rule := dataflow.ForEach("rounds", favorites, func(ctx context.Context, t *dataflow.Turn, user string) error {
 		runs.Add(1)
@@ -213,21 +245,26 @@ func TestRounds(t *testing.T) {
 			made.Add(1)
 			return counts(ctx, t)
 		})
+
 		return err
 	}, dataflow.Round(300*time.Millisecond))
+
 	w := newWorld(t, 1, 1, rule.Kind())
 	n := w.at(0)
 	ctx := t.Context()
+
 	idle := func() error {
 		if !n.host.Idle() {
 			return fmt.Errorf("%+v", n.host.Progress())
 		}
 		return nil
 	}
+
 	const users = 20
 	for u := range users {
 		require.NoError(t, favorites.At(n.place(), fmt.Sprint("u", u)).Add(ctx, "a"))
 	}
+
 	eventually(t, func() error {
 		return sameView(dataflow.On(n.place(), likes), map[liked]bool{{Key: "a", Value: users}: true})
 	})
@@ -235,6 +272,7 @@ func TestRounds(t *testing.T) {
 	before := n.host.Progress()
 	runs.Store(0)
 	made.Store(0)
+
 	const changes = 50
 	for i := range changes {
 		require.NoError(t, favorites.At(n.place(), "u0").Add(ctx, fmt.Sprint("w", i)))
@@ -242,8 +280,10 @@ func TestRounds(t *testing.T) {
 		for j := range i + 1 {
 			want[liked{Key: fmt.Sprint("w", j), Value: 1}] = true
 		}
+
 		eventually(t, func() error { return sameView(dataflow.On(n.place(), likes), want) })
 	}
+
 	eventually(t, idle)
 	rounds := n.host.Progress().Rounds - before.Rounds
 	require.Positive(t, rounds)
@@ -256,26 +296,33 @@ func TestRounds(t *testing.T) {
 // A variable that is read, of any family, has the key run again at once; so do the keys of a family.
 func TestReadsOfVariables(t *testing.T) {
 	t.Parallel()
+
 	rule := dataflow.Process("sizes", func(ctx context.Context, t *dataflow.Turn) error {
 		var out []string
 		for user, err := range favorites.Keys(ctx, t) {
 			if err != nil {
 				return err
 			}
+
 			n, err := favorites.At(t, user).Len(ctx)
 			if err != nil {
 				return err
 			}
+
 			out = append(out, fmt.Sprint(user, n))
 		}
+
 		return results.At(t, "sizes").Assign(ctx, slices.Values(out))
 	})
+
 	w := newWorld(t, 2, 1, rule.Kind())
-	m, rng := model{}, rand.New(rand.NewPCG(2, 3))
+	m := model{}
+	rng := rand.New(rand.NewPCG(2, 3))
 	for range 5 {
 		for range 20 {
 			m.step(t, w, rng, w.at(rng.IntN(2)))
 		}
+
 		eventually(t, func() error {
 			var want []string
 			for user, of := range m {
@@ -283,11 +330,13 @@ func TestReadsOfVariables(t *testing.T) {
 					want = append(want, fmt.Sprint(user, len(of)))
 				}
 			}
+
 			slices.Sort(want)
 			got, err := results.At(w.at(0).place(), "sizes").All(t.Context())
 			if have := slices.Sorted(got); err != nil || !slices.Equal(have, want) {
 				return fmt.Errorf("results are %v, not %v: %w", have, want, err)
 			}
+
 			return nil
 		})
 	}
@@ -296,25 +345,31 @@ func TestReadsOfVariables(t *testing.T) {
 // What fails or panics is tried again; what changes while a key runs has it run once more, not beside.
 func TestFailuresAndOverlaps(t *testing.T) {
 	t.Parallel()
+
 	var running, most, runs atomic.Int64
 	gate := make(chan struct{}, 1) // one: lets a run go on
 	rule := dataflow.ForEach("slow", favorites, func(ctx context.Context, t *dataflow.Turn, user string) error {
 		most.Store(max(most.Load(), running.Add(1)))
 		defer running.Add(-1)
+
 		switch runs.Add(1) {
 		case 1:
 			return errors.New("as asked")
 		case 2:
 			panic("as asked")
 		}
+
 		select {
 		case <-gate:
 		case <-ctx.Done():
 		}
+
 		return nil
 	})
+
 	w := newWorld(t, 1, 1, rule.Kind())
 	n := w.at(0)
+
 	reached := func(want int64) func() error {
 		return func() error {
 			if runs.Load() < want {
@@ -323,22 +378,27 @@ func TestFailuresAndOverlaps(t *testing.T) {
 			return nil
 		}
 	}
+
 	require.NoError(t, favorites.At(n.place(), "u").Add(t.Context(), "a"))
 	eventually(t, reached(3))
 	require.False(t, n.host.Idle())
 	require.Equal(t, 1, n.host.Progress().Failing)
+
 	for i := range 10 {
 		require.NoError(t, favorites.At(n.place(), "u").Add(t.Context(), fmt.Sprint(i)))
 	}
+
 	gate <- struct{}{}
 	eventually(t, reached(4))
 	gate <- struct{}{}
+
 	eventually(t, func() error {
 		if !n.host.Idle() {
 			return fmt.Errorf("%+v", n.host.Progress())
 		}
 		return nil
 	})
+
 	require.EqualValues(t, 4, runs.Load(), "ten changes in one run make one more")
 	require.EqualValues(t, 1, most.Load())
 }
@@ -346,6 +406,7 @@ func TestFailuresAndOverlaps(t *testing.T) {
 // A process that moves goes on by difference to what it wrote elsewhere.
 func TestOutputsMove(t *testing.T) {
 	t.Parallel()
+
 	var runs atomic.Int64
 	w := newWorld(t, 3, 1, rank(&runs, 0).Kind()) // Two silos would have no majority after the death of one.
 	ctx := t.Context()
@@ -355,13 +416,16 @@ func TestOutputsMove(t *testing.T) {
 		m[user] = map[string]bool{"a": true, user: true}
 		require.NoError(t, favorites.At(w.at(0).place(), user).Add(ctx, "a", user))
 	}
+
 	eventually(t, func() error { return m.ranked(w, w.at(1)) })
 	w.kill(0)
+
 	for u := range 6 {
 		user := fmt.Sprint("u", u)
 		delete(m[user], user)
 		require.NoError(t, favorites.At(w.at(1).place(), user).Remove(ctx, user))
 	}
+
 	eventually(t, func() error { return m.ranked(w, w.at(1)) })
 }
 
@@ -377,12 +441,15 @@ func TestAChangeOfItsRecordLeavesAFailedJobItsRetry(t *testing.T) {
 				}
 				return nil
 			}).Kind()
+
 			kind.Process().Acts = acts
 			n := newWorld(t, 1, 1, kind).at(0)
 			require.NoError(t, favorites.At(n.place(), "u").Add(t.Context(), "a"))
+
 			for n.host.Progress().Failing == 0 {
 				time.Sleep(time.Millisecond) // the first retry comes after ten
 			}
+
 			n.host.scheduler.outputsChanged(wire.NewID(record.Name, record.Key("flaky", "u")))
 			time.Sleep(time.Second)
 			require.EqualValues(t, 2, runs.Load(), "acts: %v", acts)

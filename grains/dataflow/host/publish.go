@@ -68,22 +68,30 @@ func (p *publisher) emit(batch []byte, f frontiers, reset bool, now time.Time) {
 		p.untold = true
 		return
 	}
+
 	m := message{Type: tellChange, Node: p.node, Incarnation: p.incarnation, From: p.seq, To: p.seq + 1, Frontier: f, Reset: reset, Failure: p.failure}
 	p.seq++
 	p.remember(change{p.incarnation, m.From, m.To, batch, nil, reset})
+
 	if len(p.subscribers) == 0 {
 		return
 	}
+
 	pieces := slices.Collect(flow.SplitBatch(batch, room(p.limit, p.node, f)))
 	if len(pieces) > maxParts {
 		p.beat(now) // shows the gap at once
 		return
 	}
+
 	for i, part := range pieces {
-		m.Batch, m.Part, m.Last = part, uint64(i), i == len(pieces)-1
+		m.Batch = part
+		m.Part = uint64(i)
+		m.Last = i == len(pieces)-1
 		p.tell(&m)
 	}
-	p.untold, p.told = false, now
+
+	p.untold = false
+	p.told = now
 }
 
 func (p *publisher) remember(c change) {
@@ -101,23 +109,28 @@ func (p *publisher) since(seq uint64) *message {
 	if len(p.recent) == 0 || seq < p.recent[0].from || seq >= p.seq {
 		return nil
 	}
+
 	m := &message{Type: answerChange, Incarnation: p.incarnation, From: seq, To: p.seq, Frontier: p.frontier}
 	var batches [][]byte
 	for _, c := range p.recent[seq-p.recent[0].from:] {
 		batches = append(batches, c.batch)
 		m.Reset = m.Reset || c.reset
 	}
+
 	var err error
-	if m.Batch, err = follow.Sum(batches); err != nil || len(m.Batch) > room(p.limit, p.node, p.frontier) {
+	m.Batch, err = follow.Sum(batches)
+	if err != nil || len(m.Batch) > room(p.limit, p.node, p.frontier) {
 		return nil
 	}
+
 	return m
 }
 
 // beat tells subscribers where the output is.
 func (p *publisher) beat(now time.Time) {
 	p.tell(&message{Type: tellChange, Node: p.node, Incarnation: p.incarnation, From: p.seq, To: p.seq, Frontier: p.frontier, Last: true, Failure: p.failure})
-	p.untold, p.told = false, now
+	p.untold = false
+	p.told = now
 }
 
 // tell sends m to all subscribers. It encodes m once, and appends each subscriber's id as field 3, message.Subscription.
@@ -152,9 +165,11 @@ func (p *publisher) subscribe(s subscriber, incarnation, seq uint64, take func(l
 	if _, known := p.subscribers[s]; !known && len(p.subscribers) >= maxSubscribers {
 		return refusal("the operator has too many subscribers")
 	}
+
 	p.subscribers[s] = now
 	m := p.current(s, incarnation, seq, take, now)
 	m.Failure = p.failure
+
 	return m
 }
 
@@ -164,11 +179,13 @@ func (p *publisher) current(s subscriber, incarnation, seq uint64, take func(lim
 	if incarnation == p.incarnation && seq == p.seq {
 		return &message{Type: answerCurrent, Incarnation: incarnation, To: seq, Frontier: p.frontier}
 	}
+
 	if incarnation == p.incarnation {
 		if m := p.since(seq); m != nil {
 			return m
 		}
 	}
+
 	if p.snapshots[p.seq] == nil {
 		for len(p.snapshots) >= maxSnapshots {
 			delete(p.snapshots, slices.Min(slices.Collect(maps.Keys(p.snapshots))))
@@ -176,6 +193,7 @@ func (p *publisher) current(s subscriber, incarnation, seq uint64, take func(lim
 		limit := room(p.limit, p.node, p.frontier)
 		p.snapshots[p.seq] = &snapshot{slices.Collect(take(limit)), p.frontier, now}
 	}
+
 	return p.page(p.incarnation, p.seq, 0, now)
 }
 
@@ -185,10 +203,12 @@ func (p *publisher) page(incarnation, seq, n uint64, now time.Time) *message {
 	if incarnation != p.incarnation || s == nil || n > 0 && n >= uint64(len(s.pages)) {
 		return &message{Type: answerRefused, Text: "the snapshot is no longer kept: begin again"}
 	}
+
 	s.used = now
 	m := &message{Type: answerPage, Incarnation: incarnation, To: seq, Frontier: s.frontier, Part: n, Last: n+1 >= uint64(len(s.pages))}
 	if len(s.pages) > 0 {
 		m.Batch = s.pages[n]
 	}
+
 	return m
 }

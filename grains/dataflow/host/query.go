@@ -23,14 +23,18 @@ import (
 func (f *Follower) query(ctx context.Context, t target, q *wire.Query) error {
 	ctx, cancel := context.WithTimeout(ctx, f.timing.run)
 	defer cancel()
-	node, ask := t.name, message{Type: askQuery, Batch: q.From, Last: q.After, Part: uint64(q.Size)}
+
+	node := t.name
+	ask := message{Type: askQuery, Batch: q.From, Last: q.After, Part: uint64(q.Size)}
 	for wait := 5 * time.Millisecond; f.life.Err() == nil; wait = backoff.Next(wait, f.timing.beat) {
 		answer, err := f.askPlaced(ctx, t, ask)
 		switch {
 		case err == nil && answer.Text != "":
 			return fmt.Errorf("view %s: %s", node, answer.Text)
 		case err == nil:
-			q.Entries, q.Total, q.More = answer.Entries, int(answer.To), !answer.Last
+			q.Entries = answer.Entries
+			q.Total = int(answer.To)
+			q.More = !answer.Last
 			return nil
 		case errors.As(err, new(*wire.BuildError)):
 			return err
@@ -40,6 +44,7 @@ func (f *Follower) query(ctx context.Context, t target, q *wire.Query) error {
 			return fmt.Errorf("view %s: waiting for a page: %w; at last: %w", node, context.Cause(ctx), err)
 		}
 	}
+
 	return ErrStopped
 }
 
@@ -55,15 +60,18 @@ func AskedGroup(payload []byte) []byte {
 func (f *Follower) askPlaced(ctx context.Context, t target, ask message) (*message, error) {
 	ctx, cancel := context.WithTimeout(ctx, f.timing.request)
 	defer cancel()
+
 	for {
 		at, err := f.peers.locate(t)
 		if err != nil {
 			return nil, err
 		}
+
 		answer, err := f.peers.ask(ctx, at, ask)
 		if err == nil && answer.Type != answerQuery {
 			err = answer.refusalBy(at.Member)
 		}
+
 		if !errors.Is(err, errElsewhere) {
 			return answer, err
 		}
@@ -75,11 +83,13 @@ func (s *operatorInstance) query(m *message) *message {
 	if s.out.failure != nil {
 		return refused(s.out.failure)
 	}
+
 	answer := &message{Type: answerQuery, Last: true}
 	if s.op == nil {
 		answer.Text = "a source has no pages"
 		return answer
 	}
+
 	left := room(s.out.limit, "", nil)
 	total, err := s.op.Page(m.Batch, m.Last, func(entry []byte) bool {
 		left -= 2 + protowire.SizeBytes(len(entry))
@@ -87,11 +97,15 @@ func (s *operatorInstance) query(m *message) *message {
 			answer.Last = false
 			return false
 		}
+
 		answer.Entries = append(answer.Entries, entry)
 		return true
 	})
-	if answer.To = uint64(total); err != nil {
+
+	answer.To = uint64(total)
+	if err != nil {
 		answer.Text = follow.Short(err)
 	}
+
 	return answer
 }

@@ -48,9 +48,11 @@ func newRandomGraph(rng *rand.Rand, converged func(spring) numbers) *randomGraph
 		g.springs, g.kinds = append(g.springs, s), append(g.kinds, variable.SetKindBy(s.family, number))
 		g.add(flow.Map(g.name(), flow.Each(s.family), func(e liked) int64 { return e.Value }), s.grows, func() numbers { return converged(s) })
 	}
+
 	for range 3 + rng.IntN(4) {
 		g.extend(oneOf(rng, g.vertices...), oneOf(rng, g.vertices...), 2+rng.Int64N(4))
 	}
+
 	return g
 }
 
@@ -65,7 +67,9 @@ func (g *randomGraph) add(n flow.Node[int64], grows bool, batch func() numbers) 
 
 // extend adds a random operator over a, or over a and b.
 func (g *randomGraph) extend(a, b vertex, k int64) {
-	class, self := func(n int64) int64 { return n % k }, func(n int64) int64 { return n }
+	class := func(n int64) int64 { return n % k }
+	self := func(n int64) int64 { return n }
+
 	// over computes from scratch: f puts in what an element of a yields.
 	over := func(f func(out numbers, x int64, b numbers)) func() numbers {
 		return func() numbers {
@@ -73,10 +77,12 @@ func (g *randomGraph) extend(a, b vertex, k int64) {
 			for x := range a.batch() {
 				f(out, x, other)
 			}
+
 			maps.DeleteFunc(out, func(_ int64, in bool) bool { return !in })
 			return out
 		}
 	}
+
 	pairs := func(n flow.Node[flow.Pair[int64, int64]], k int64) {
 		g.kinds = append(g.kinds, wire.NewNode(n, flow.PairCodec(number, number), 1))
 		sums := flow.Map(g.name(), n, func(p flow.Pair[int64, int64]) int64 { return (p.A + 3*p.B) % domain })
@@ -88,21 +94,26 @@ func (g *randomGraph) extend(a, b vertex, k int64) {
 			}
 		}))
 	}
+
 	groups := func(n flow.Node[flow.Entry[int64, int64]], fold func(sorted []int64) []int64) {
 		g.kinds = append(g.kinds, wire.NewNode(n, flow.EntryCodec(number, number), 1))
 		g.add(flow.Map(g.name(), n, func(e flow.Entry[int64, int64]) int64 { return e.Key + k*e.Value }), false, func() numbers {
-			out, by := numbers{}, map[int64][]int64{}
+			out := numbers{}
+			by := map[int64][]int64{}
 			for _, x := range slices.Sorted(maps.Keys(a.batch())) {
 				by[class(x)] = append(by[class(x)], x)
 			}
+
 			for key, group := range by {
 				for _, v := range fold(group) {
 					out[key+k*v] = true
 				}
 			}
+
 			return out
 		})
 	}
+
 	switch name := g.name(); g.rng.IntN(16) {
 	case 0:
 		g.add(flow.Map(name, a.Node, func(x int64) int64 { return x / k }), a.grows, over(func(out numbers, x int64, _ numbers) { out[x/k] = true }))

@@ -39,6 +39,7 @@ func TestRandomGraphsOverRandomHistories(t *testing.T) {
 						synctest.Wait()
 						h.read()
 					}
+
 					h.heal()
 					h.check()
 				}
@@ -72,6 +73,7 @@ func newHistory(t *testing.T, seed uint64) *history {
 	h := &history{rng: rand.New(rand.NewPCG(seed, 3)), own: map[string][]byte{}, seen: map[string][]int64{}}
 	h.graph = newRandomGraph(h.rng, h.converged)
 	h.world = newWorld(t, randomSilos, seed, h.graph.kinds...)
+
 	h.tune = func(c *Config) {
 		c.Views = &view.Holder{}
 		c.Views.Set(h.views.Current())
@@ -79,10 +81,12 @@ func newHistory(t *testing.T, seed uint64) *history {
 			c.Mailbox = slowMailbox
 		}
 	}
+
 	for i := range randomSilos {
 		h.kill(i)
 		h.restart(i)
 	}
+
 	h.client = h.addClient("client")
 	h.heal()
 	return h
@@ -100,6 +104,7 @@ func slowMailbox(ctx context.Context) func(func()) {
 			}
 		}
 	}()
+
 	return func(f func()) {
 		select {
 		case queue <- f:
@@ -114,6 +119,7 @@ func (h *history) alive() (all []*node) {
 			all = append(all, n)
 		}
 	}
+
 	return all
 }
 
@@ -136,20 +142,25 @@ type writer struct {
 }
 
 func (w writer) Mutate(_ context.Context, id wire.ID, op []byte) (err error) {
-	h, key := w.h, w.n.addr+id.String()
+	h := w.h
+	key := w.n.addr + id.String()
 	require.NoError(h.t, w.n.vars.ReadCopy(id, func(o wire.Object) { op, err = o.Prepare(0, op) }))
 	require.NoError(h.t, err)
 	actor := crdt.Actor(1 + slices.IndexFunc(h.view, func(m view.Member) bool { return m.ID == w.n.id }))
 	delta, own, err := h.kinds[id.Kind()].Variable().Lattice.Effect(actor, h.own[key], op)
-	if h.own[key] = own; len(delta) == 0 {
+	h.own[key] = own
+
+	if len(delta) == 0 {
 		return err
 	}
+
 	h.writes = append(h.writes, written{id, delta})
 	for _, n := range h.alive() {
 		if n == w.n || h.apart[n.addr] == h.apart[w.n.addr] && h.rng.IntN(3) > 0 {
 			n.vars.join(id, delta)
 		}
 	}
+
 	return err
 }
 
@@ -158,6 +169,7 @@ func (h *history) write() {
 	set := s.family.At(wire.NewPlace(writer{&testEngine{oneOf(h.rng, h.alive()...)}, h}), oneOf(h.rng, randomKeys...))
 	all, err := set.All(h.t.Context())
 	require.NoError(h.t, err)
+
 	switch held := slices.Sorted(all); {
 	case s.grows:
 		// An add replaces the dots that it has seen. Out of order, that would look like a removal.
@@ -169,6 +181,7 @@ func (h *history) write() {
 	default:
 		err = set.Add(h.t.Context(), h.rng.Int64N(domain/4))
 	}
+
 	require.NoError(h.t, err)
 }
 
@@ -200,6 +213,7 @@ func (h *history) fault() {
 	default:
 		h.partition(nil)
 	}
+
 	h.learn()
 }
 
@@ -216,6 +230,7 @@ func (h *history) revive(i int) {
 func (h *history) read() {
 	ctx, cancel := context.WithCancel(variable.WithSession(h.t.Context(), &h.session))
 	cancel() // a read does not wait, so it meets the copies as they are
+
 	for _, v := range slices.Repeat(h.graph.vertices, 4) {
 		name := v.Spec().Name
 		switch all, err := dataflow.On(oneOf(h.rng, append(h.alive(), h.client)...).place(), v.Node).All(ctx); {
@@ -237,9 +252,11 @@ func (h *history) read() {
 func (h *history) heal() {
 	h.disturb(0)
 	h.partition(nil)
+
 	for i := range randomSilos {
 		h.revive(i)
 	}
+
 	for _, n := range h.alive() {
 		n.host.config.Views.Set(h.views.Current())
 		for _, w := range h.writes {
@@ -257,6 +274,7 @@ func (h *history) converged(s spring) numbers {
 			out[n] = true
 		}
 	}
+
 	return out
 }
 
@@ -272,6 +290,7 @@ func (h *history) check() {
 				if isLocal(h.t, n.place(), v.Spec().Name) {
 					return fmt.Errorf("%s at %s is still computed locally", v.Spec().Name, n.addr)
 				}
+
 				return nil
 			})
 		}

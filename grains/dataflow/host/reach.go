@@ -47,6 +47,7 @@ func (l *link) probe(ctx context.Context) {
 		if l.reach.silence(l.peers.now()) < l.timing.silence {
 			continue
 		}
+
 		at, err := l.upstream()
 		var answer *message
 		if err == nil {
@@ -54,7 +55,9 @@ func (l *link) probe(ctx context.Context) {
 			answer, err = l.peers.ask(bounded, at, message{Type: askReach})
 			cancel()
 		}
-		if l.reach.cutOff.Store(err != nil || answer.Cut); err != nil {
+
+		l.reach.cutOff.Store(err != nil || answer.Cut)
+		if err != nil {
 			l.reach.choice.Add(1)
 			l.moved()
 		}
@@ -68,5 +71,6 @@ func (s *operatorInstance) cutOff() bool {
 			return true
 		}
 	}
+
 	return false
 }

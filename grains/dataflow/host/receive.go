@@ -39,17 +39,21 @@ func (r *receiver) take(m *message) (apply *change, gap bool) {
 	if !whole {
 		return nil, false
 	}
+
 	if !r.synced {
 		r.keep(c)
 		return nil, false
 	}
+
 	return r.next(c)
 }
 
 func (r *receiver) keep(c change) {
 	if len(r.ahead) >= maxAhead || r.aheadBytes+len(c.batch) > maxAheadBytes {
-		r.ahead, r.aheadBytes = nil, 0
+		r.ahead = nil
+		r.aheadBytes = 0
 	}
+
 	r.ahead = append(r.ahead, c)
 	r.aheadBytes += len(c.batch)
 }
@@ -71,21 +75,25 @@ func (r *receiver) next(c change) (apply *change, gap bool) {
 		// The sink has it already.
 		return nil, false
 	case c.from == r.seq:
-		r.seq, r.frontier = c.to, c.frontier
+		r.seq = c.to
+		r.frontier = c.frontier
 		return &c, false
 	}
+
 	// Something between r.seq and c.from is missing. A change is kept, because it may follow what the link will fetch.
 	r.unsync()
 	if c.from != c.to {
 		r.keep(c)
 	}
+
 	return nil, true
 }
 
 // unsync says that a snapshot is asked for.
 func (r *receiver) unsync() {
 	r.synced = false
-	r.ahead, r.aheadBytes = nil, 0
+	r.ahead = nil
+	r.aheadBytes = 0
 }
 
 // forget says that only a whole snapshot will do.
@@ -93,7 +101,11 @@ func (r *receiver) forget() { r.spoiled = true }
 
 // snapshot notes that the sink now has the output of that incarnation at that sequence number.
 func (r *receiver) snapshot(incarnation, seq uint64, f frontiers) {
-	r.incarnation, r.seq, r.frontier, r.synced, r.spoiled = incarnation, seq, f, true, false
+	r.incarnation = incarnation
+	r.seq = seq
+	r.frontier = f
+	r.synced = true
+	r.spoiled = false
 }
 
 // kept returns the next of the changes that came before the snapshot and are to be applied after it. gap is as in take.
@@ -102,10 +114,12 @@ func (r *receiver) kept() (apply *change, gap bool) {
 		c := r.ahead[0]
 		r.ahead = r.ahead[1:]
 		r.aheadBytes -= len(c.batch)
-		if apply, gap = r.next(c); apply != nil || gap {
+		apply, gap = r.next(c)
+		if apply != nil || gap {
 			return apply, gap
 		}
 	}
+
 	r.ahead = nil
 	return nil, false
 }
@@ -126,12 +140,15 @@ func (p *parts) add(m *message) (c change, whole bool) {
 			*p = parts{} // the change after it shows the gap, or a heartbeat
 			return change{}, false
 		}
+
 		p.of.batch = append(p.of.batch[:len(p.of.batch):len(p.of.batch)], m.Batch...)
 	}
+
 	if !m.Last {
 		p.next = m.Part + 1
 		return change{}, false
 	}
+
 	c = p.of
 	*p = parts{}
 	return c, true

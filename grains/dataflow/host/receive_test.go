@@ -17,6 +17,7 @@ import (
 
 func TestReceiver(t *testing.T) {
 	t.Parallel()
+
 	change := func(from, to uint64) *message {
 		return &message{Type: tellChange, Incarnation: 1, From: from, To: to, Batch: []byte{byte(to)}, Last: true}
 	}
@@ -24,6 +25,7 @@ func TestReceiver(t *testing.T) {
 		return &message{Type: tellChange, Incarnation: 1, From: at, To: at, Last: true,
 			Frontier: frontiers{"s": {Ingress: 1, Number: number}}}
 	}
+
 	old := change(5, 6)
 	old.Incarnation = 9
 	part := func(from, to, n uint64, last bool, b string) *message {
@@ -49,6 +51,7 @@ func TestReceiver(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
+
 			var r receiver
 			r.snapshot(1, 5, nil)
 			var got []string
@@ -61,6 +64,7 @@ func TestReceiver(t *testing.T) {
 					got = append(got, "gap")
 				}
 			}
+
 			require.Equal(t, c.applied, strings.Join(got, " "))
 		})
 	}
@@ -69,18 +73,21 @@ func TestReceiver(t *testing.T) {
 // What arrives while a snapshot is fetched is applied on it.
 func TestReceiverKeepsWhatIsAhead(t *testing.T) {
 	t.Parallel()
+
 	var r receiver
 	for to := uint64(3); to <= 8; to++ {
 		apply, gap := r.take(&message{Incarnation: 1, From: to - 1, To: to, Batch: []byte{1}, Last: true})
 		require.Nil(t, apply)
 		require.False(t, gap)
 	}
+
 	r.snapshot(1, 5, nil)
 	for to := uint64(6); to <= 8; to++ {
 		apply, gap := r.kept()
 		require.False(t, gap)
 		require.Equal(t, to, apply.to)
 	}
+
 	apply, gap := r.kept()
 	require.Nil(t, apply)
 	require.False(t, gap)
@@ -88,16 +95,19 @@ func TestReceiverKeepsWhatIsAhead(t *testing.T) {
 
 func TestReceiverIsBounded(t *testing.T) {
 	t.Parallel()
+
 	var r receiver
 	big := make([]byte, maxAheadBytes/8)
 	for to := range uint64(100) {
 		r.take(&message{Incarnation: 1, From: to, To: to + 1, Batch: big, Last: true})
 		require.LessOrEqual(t, r.aheadBytes, maxAheadBytes)
 	}
+
 	for to := range uint64(3 * maxAhead) {
 		r.take(&message{Incarnation: 1, From: to, To: to + 1, Last: true})
 		require.LessOrEqual(t, len(r.ahead), maxAhead)
 	}
+
 	var p parts
 	for n := range uint64(100) {
 		p.add(&message{Incarnation: 1, To: 1, Part: n, Batch: big})
@@ -112,11 +122,13 @@ func TestPublisherAndReceiver(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var wire [][]byte // between them
 		now := time.Unix(0, 0)
+
 		p := publisher{
 			node: "n", incarnation: 3, limit: overhead + 40, timing: quick,
 			send:        func(_ string, b []byte) { wire = append(wire, b) },
 			subscribers: map[subscriber]time.Time{}, snapshots: map[uint64]*snapshot{},
 		}
+
 		// The output is one element, the number; weights show what was applied twice or not at all.
 		batch := func(from, to int) []byte {
 			items := []flow.Weighted[string]{{Elem: strings.Repeat("x", to%70) + string(rune('A'+to)), Weight: 1}}
@@ -125,10 +137,12 @@ func TestPublisherAndReceiver(t *testing.T) {
 			}
 			return flow.AppendBatch(nil, items, follow.Opaque)
 		}
+
 		n := 0
 		var r receiver
 		held := flow.NewMaterialized(follow.Opaque)
 		at := map[uint64]int{0: 0} // what the output is at each number
+
 		subscribe := func() {
 			r.unsync()
 			a := p.subscribe(subscriber{"a", 1, 1}, r.incarnation, r.seq, func(limit int) iter.Seq[[]byte] {
@@ -141,26 +155,32 @@ func TestPublisherAndReceiver(t *testing.T) {
 					if len(page.Batch) > 0 {
 						pages = append(pages, page.Batch)
 					}
+
 					if page.Last {
 						break
 					}
 				}
+
 				_, _, err := held.Reset(pages)
 				require.NoError(t, err)
 			}
+
 			if a.Type == answerChange {
 				require.Equal(t, r.seq, a.From)
 				_, _, err := held.Apply(a.Batch)
 				require.NoError(t, err)
 			}
+
 			r.snapshot(a.Incarnation, a.To, a.Frontier)
 		}
+
 		apply := func(c *change) {
 			if c != nil {
 				_, _, err := held.Apply(c.batch)
 				require.NoError(t, err)
 			}
 		}
+
 		check := func() {
 			require.Equal(t, min(1, at[r.seq]), held.Len())
 			if at[r.seq] > 0 {
@@ -168,6 +188,7 @@ func TestPublisherAndReceiver(t *testing.T) {
 				require.True(t, held.Contains(strings.Repeat("x", k%70)+string(rune('A'+k))))
 			}
 		}
+
 		subscribe()
 		drain := func() {
 			for len(wire) > 0 {
@@ -177,12 +198,15 @@ func TestPublisherAndReceiver(t *testing.T) {
 				require.NoError(t, err)
 				c, gap := r.take(m)
 				apply(c)
+
 				if gap {
 					subscribe()
 				}
+
 				check()
 			}
 		}
+
 		for range rapid.IntRange(1, 60).Draw(t, "steps") {
 			switch rapid.IntRange(0, 5).Draw(t, "do") {
 			case 0, 1:
@@ -207,12 +231,14 @@ func TestPublisherAndReceiver(t *testing.T) {
 				drain()
 			}
 		}
+
 		p.beat(now)
 		last := wire[len(wire)-1]
 		drain()
 		wire = [][]byte{last}
 		drain()
 		require.Equal(t, p.seq, r.seq)
+
 		check()
 	})
 }
@@ -226,49 +252,59 @@ func batchOrNil(batch func(from, to int) []byte, n int) []byte {
 
 func TestRecentChangesAreBounded(t *testing.T) {
 	t.Parallel()
+
 	p := publisher{
 		node: "n", incarnation: 3, limit: 1 << 20, timing: quick, send: func(string, []byte) {},
 		subscribers: map[subscriber]time.Time{}, snapshots: map[uint64]*snapshot{},
 	}
+
 	for i := range 50 {
 		elem := string(rune('a'+i)) + strings.Repeat("x", maxRecentBytes/10)
 		p.emit(flow.AppendBatch(nil, []flow.Weighted[string]{{Elem: elem, Weight: 1}}, follow.Opaque), nil, i == 47, time.Time{})
 		require.LessOrEqual(t, p.recentBytes, maxRecentBytes)
 		require.Equal(t, p.seq, p.recent[len(p.recent)-1].to)
 	}
+
 	require.Nil(t, p.since(3), "not kept")
 	require.Nil(t, p.since(50), "nothing is missing")
 	require.Nil(t, p.since(51), "from a future that never was")
+
 	m := p.since(46)
 	items, err := flow.DecodeBatch(m.Batch, follow.Opaque)
 	require.NoError(t, err)
 	require.Len(t, items, 4)
 	require.True(t, m.Reset)
 	require.False(t, p.since(48).Reset)
+
 	p.limit = maxRecentBytes / 5
 	require.Nil(t, p.since(46), "more than fits in a message")
 }
 
 func TestPublisherForgets(t *testing.T) {
 	t.Parallel()
+
 	start := time.Unix(0, 0)
 	sent := 0
 	p := publisher{
 		node: "n", incarnation: 3, limit: 1 << 10, timing: quick, send: func(string, []byte) { sent++ },
 		subscribers: map[subscriber]time.Time{}, snapshots: map[uint64]*snapshot{},
 	}
+
 	none := func(int) iter.Seq[[]byte] { return func(func([]byte) bool) {} }
 	p.subscribe(subscriber{"a", 1, 1}, 0, 0, none, start)
 	p.tick(start.Add(quick.beat))
 	require.Equal(t, 1, sent, "a heartbeat")
+
 	p.tick(start.Add(quick.expire + 1))
 	require.Empty(t, p.subscribers)
 	require.Empty(t, p.snapshots)
+
 	for i := range uint64(100) {
 		p.seq = i
 		p.subscribe(subscriber{"a", 1, i}, 0, 0, none, start)
 		require.LessOrEqual(t, len(p.snapshots), maxSnapshots)
 	}
+
 	require.Equal(t, uint64(answerRefused), p.page(3, 1, 0, start).Type, "a snapshot that is kept no more")
 	require.Equal(t, uint64(answerRefused), p.page(3, 99, 7, start).Type, "a page that is not there")
 	require.Equal(t, uint64(answerRefused), p.page(4, 99, 0, start).Type, "another run")
@@ -276,6 +312,7 @@ func TestPublisherForgets(t *testing.T) {
 
 func TestFrontiers(t *testing.T) {
 	t.Parallel()
+
 	a := frontiers{"x": {Ingress: 1, Number: 5}, "y": {Ingress: 2, Number: 9}}
 	b := frontiers{"x": {Ingress: 1, Number: 3}}
 	require.Equal(t, frontiers{"x": {Ingress: 1, Number: 3}, "y": {Ingress: 2, Number: 9}}, merge([]frontiers{a, b}))
@@ -289,20 +326,25 @@ func TestFrontiers(t *testing.T) {
 func FuzzDecodeMessage(f *testing.F) {
 	m := message{
 		Type: tellChange, Node: "likes", Subscription: 7, Incarnation: 1 << 63, From: 4, To: 5, Batch: []byte("batch"), Part: 1,
-		Last: true, Reset: true, Build: wire.Build{Fingerprint: 9, Code: 19}, Role: asStandIn, Lacks: true, Text: "why", Sender: 3, Frontier: frontiers{"s": {Ingress: 1, Number: 2}},
+		Last: true, Reset: true, Build: wire.Build{Fingerprint: 9, Code: 19}, Role: asStandIn,
+		Lacks: true, Text: "why", Sender: 3, Frontier: frontiers{"s": {Ingress: 1, Number: 2}},
 	}
+
 	f.Add(m.append(nil))
 	f.Add([]byte{0x3a, 0x02, 0x0a, 0xff})
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		m, err := decodeMessage(b)
 		if err != nil {
 			return
 		}
+
 		again, err := decodeMessage(m.append(nil))
 		require.NoError(t, err)
 		if len(m.Batch) == 0 {
 			m.Batch = again.Batch
 		}
+
 		require.Equal(t, m, again)
 	})
 }

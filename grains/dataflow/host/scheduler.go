@@ -58,24 +58,29 @@ type scheduler struct {
 func newScheduler(h *Host, workers int) *scheduler {
 	s := &scheduler{
 		host: h, workers: workers, processes: map[string]*process{}, of: map[string][]*process{}, keys: map[string]map[string]struct{}{},
-		byVariable: map[wire.ID]map[*job]struct{}{}, byConcern: map[wire.ID]map[*job]struct{}{}, byFamily: map[string]map[*job]struct{}{}, byView: map[string]map[*job]struct{}{},
+		byVariable: map[wire.ID]map[*job]struct{}{}, byConcern: map[wire.ID]map[*job]struct{}{},
+		byFamily: map[string]map[*job]struct{}{}, byView: map[string]map[*job]struct{}{},
 		sharedBy: map[string]map[*shared]struct{}{}, logged: map[string]bool{}, began: map[*job]time.Time{}, byOutput: map[wire.ID]map[*job]struct{}{},
 	}
+
 	s.work = sync.NewCond(&s.mu)
 	for name, k := range h.config.Kinds {
 		if k.Process() == nil {
 			continue
 		}
+
 		p := &process{
 			name: name, kind: k.Process(), jobs: map[string]*job{}, dirty: map[*job]struct{}{},
 			shared: map[string]*shared{}, failing: map[*job]struct{}{}, bulk: map[string]*bulkCatchUp{},
 		}
+
 		s.processes[name] = p
 		if of := p.kind.Of; of != "" {
 			s.of[of] = append(s.of[of], p)
 			s.keys[of] = map[string]struct{}{}
 		}
 	}
+
 	return s
 }
 
@@ -85,6 +90,7 @@ func (s *scheduler) start() error {
 		for range s.workers {
 			s.host.Follower.work.Go(s.serve)
 		}
+
 		s.stops = append(s.stops, s.host.variables.Watch(
 			func(wire.ID) bool { return true },
 			func(id wire.ID, novelty []byte) {
@@ -96,21 +102,26 @@ func (s *scheduler) start() error {
 				}
 			},
 		))
+
 		for _, p := range s.processes {
 			if err := s.followOwn(p, record.Name, p.kind.Of); err != nil {
 				return fmt.Errorf("following the variables of process %s: %w", p.name, err)
 			}
 		}
+
 		for family := range s.keys {
 			s.host.variables.Names(family, func(id wire.ID) { s.variableChanged(id, nil) })
 		}
+
 		s.host.variables.Names(record.Name, s.noteRecord)
 		s.stops = append(s.stops, s.host.config.Views.Subscribe(func(*view.Table) { s.moved() }))
 		s.moved()
 	}
+
 	s.mu.Lock()
 	s.started = true
 	s.mu.Unlock()
+
 	return nil
 }
 
@@ -118,8 +129,10 @@ func (s *scheduler) stop() {
 	for _, stop := range s.stops {
 		stop()
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.stopped = true
 	for _, p := range s.processes {
 		for _, j := range p.jobs {
@@ -128,6 +141,7 @@ func (s *scheduler) stop() {
 			}
 		}
 	}
+
 	s.work.Broadcast()
 }
 
@@ -137,10 +151,13 @@ func (s *scheduler) moved() {
 	for _, p := range s.processes {
 		s.refollow(p)
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	standing := s.host.config.Standing()
 	s.takeovers.add(standing.Table().Number, standing.Left(s.host.config.Now()))
+
 	for _, p := range s.processes {
 		for _, j := range p.jobs {
 			if !s.owns(j) {
@@ -149,9 +166,11 @@ func (s *scheduler) moved() {
 				s.enqueue(j)
 			}
 		}
+
 		if p.kind.Of == "" {
 			s.take(p, "", false)
 		}
+
 		for key := range s.keys[p.kind.Of] {
 			s.take(p, key, false)
 		}
@@ -167,13 +186,17 @@ func (s *scheduler) take(p *process, key string, changed bool) {
 		if !held {
 			return
 		}
+
 		j = &job{p: p, key: key, grant: g, read: newReads()}
-		if p.jobs[key] = j; p.kind.Stays {
+		p.jobs[key] = j
+		if p.kind.Stays {
 			s.runContinuously(j)
 			return
 		}
+
 		changed = true
 	}
+
 	if changed {
 		s.enqueue(j)
 	}
@@ -186,12 +209,14 @@ func (s *scheduler) remove(j *job) {
 	delete(p.jobs, j.key)
 	delete(p.dirty, j)
 	delete(p.failing, j)
+
 	if j.retry != nil {
 		j.retry.Stop()
 	}
 	if j.cancel != nil {
 		j.cancel()
 	}
+
 	s.forget(j, j.read, newReads())
 	s.ranInRound(j)
 }
@@ -211,10 +236,12 @@ func (s *scheduler) enqueue(j *job) {
 		j.again = true
 		return
 	}
+
 	if j.retry != nil {
 		j.retry.Stop()
 		j.retry = nil
 	}
+
 	j.queued = true
 	s.queue = append(s.queue, j)
 	s.work.Signal()
@@ -227,10 +254,12 @@ func (s *scheduler) outputsChanged(id wire.ID) {
 	name, key, _ := record.Split(id.Key())
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	p := s.processes[name]
 	if p == nil {
 		return
 	}
+
 	switch j := p.jobs[key]; {
 	case j == nil || j.gone || j.queued || s.stopped:
 	case j.running:
@@ -253,33 +282,44 @@ func (s *scheduler) check(ctx context.Context, j *job) (same bool) {
 func (s *scheduler) serve() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	for {
 		for len(s.queue) == 0 && !s.stopped {
 			s.work.Wait()
 		}
+
 		if s.stopped {
 			return
 		}
+
 		j := s.queue[0]
 		s.queue[0] = nil
 		s.queue = s.queue[1:]
 		j.queued = false
+
 		if j.gone {
 			continue
 		}
+
 		if s.holdsBack(j) {
 			s.ranInRound(j) // the other keys must not wait for it
 			continue
 		}
+
 		ctx, cancel := context.WithTimeout(s.host.life, s.host.timing.run)
 		checkOnly := j.checkOnly
-		j.running, j.cancel, j.checkOnly, j.suspect = true, cancel, false, false
+		j.running = true
+		j.cancel = cancel
+		j.checkOnly = false
+		j.suspect = false
 		s.running++
 		s.began[j] = time.Now()
+
 		if checkOnly {
 			s.mu.Unlock()
 			same := s.check(ctx, j)
 			cancel()
+
 			s.mu.Lock()
 			s.end(j)
 			if j.again || !same {
@@ -289,17 +329,21 @@ func (s *scheduler) serve() {
 				s.enqueue(j)
 				j.checkOnly = j.queued
 			}
+
 			continue
 		}
+
 		j.fresh = newReads()
 		_, inRound := j.p.round[j]
 		s.mu.Unlock()
+
 		err := s.run(ctx, j)
 		cancel()
 		s.mu.Lock()
 		s.end(j)
 		s.runs++
 		s.ended(j, err, inRound)
+
 		if j.replaced {
 			j.replaced = false
 			s.replaced--
@@ -316,6 +360,7 @@ const maxReplaced = 256
 func (s *scheduler) replaceWorker(j *job) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if !j.replaced && s.replaced < maxReplaced {
 		j.replaced = true
 		s.replaced++
@@ -325,11 +370,13 @@ func (s *scheduler) replaceWorker(j *job) {
 
 // end notes that j does not run any more.
 func (s *scheduler) end(j *job) {
-	j.running, j.cancel = false, nil
+	j.running = false
+	j.cancel = nil
 	if !j.p.kind.Stays {
 		s.running--
 		delete(s.began, j)
 	}
+
 	if j.over != nil {
 		j.over()
 		j.over = nil
@@ -344,20 +391,27 @@ func (s *scheduler) ended(j *job, err error, inRound bool) {
 		s.forget(j, j.read, newReads())
 		return
 	}
+
 	p := j.p
-	if j.failure.Note(err); err == nil {
+	j.failure.Note(err)
+	if err == nil {
 		s.forget(j, j.read, j.fresh)
-		j.read, j.failures = j.fresh, 0
+		j.read = j.fresh
+		j.failures = 0
 		j.caughtUp.endRun()
-		if delete(p.failing, j); len(p.failing) == 0 {
+		delete(p.failing, j)
+
+		if len(p.failing) == 0 {
 			delete(s.logged, p.name)
 		}
 	} else if !s.stopped {
 		s.failed(j, err)
 	}
+
 	if inRound {
 		s.ranInRound(j)
 	}
+
 	switch {
 	case j.again:
 		j.again = false
@@ -375,18 +429,23 @@ func (s *scheduler) failed(j *job, err error) {
 		s.host.log.Error("a process failed and is tried again, later each time; siloctl status counts the keys that fail",
 			"process", j.p.name, "key", j.key, "error", err)
 	}
+
 	if len(j.p.failing) == 0 {
 		j.p.failingSince = time.Now()
 	}
+
 	j.p.failing[j] = struct{}{}
 	pause := backoff.Doubled(10*time.Millisecond, j.failures, s.host.timing.backoff)
 	j.failures++
+
 	j.retry = time.AfterFunc(pause, func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
+
 		if j.p.kind.Acts {
 			j.retry = nil
 		}
+
 		s.enqueue(j)
 	})
 }
@@ -397,13 +456,16 @@ func (s *scheduler) learned(id wire.ID, novelty []byte) wire.Object {
 	s.mu.Lock()
 	concerned := len(s.byConcern[id]) > 0
 	s.mu.Unlock()
+
 	if !concerned || novelty == nil {
 		return nil
 	}
+
 	state := s.host.kinds[id.Kind()].Variable().Lattice.New()
 	if _, err := state.Join(novelty); err != nil {
 		return nil
 	}
+
 	return state
 }
 
@@ -413,27 +475,33 @@ func (s *scheduler) variableChanged(id wire.ID, novelty []byte) {
 	learned := s.learned(id, novelty)
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if of := s.of[id.Kind()]; len(of) > 0 {
 		s.keys[id.Kind()][id.Key()] = struct{}{}
 		for _, p := range of {
 			s.take(p, id.Key(), true)
 		}
+
 		if novelty == nil {
 			s.dropRetired(id)
 		}
 	}
+
 	for _, jobs := range []map[*job]struct{}{s.byVariable[id], s.byFamily[id.Kind()]} {
 		for j := range jobs {
 			s.enqueue(j)
 		}
 	}
+
 	if novelty == nil && s.host.isDeleted(id) {
 		for j := range s.byOutput[id] {
 			s.enqueue(j)
 		}
 	}
+
 	delete(s.byVariable, id)
 	delete(s.byFamily, id.Kind())
+
 	// A concern is a job's test of whether a change matters to it.
 	for j := range s.byConcern[id] {
 		if learned == nil || j.read.concerns[id](learned) {
@@ -447,12 +515,15 @@ func (s *scheduler) variableChanged(id wire.ID, novelty []byte) {
 func (s *scheduler) viewChanged(name string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	for v := range s.sharedBy[name] {
 		v.changed = true
 	}
+
 	delete(s.sharedBy, name)
 	jobs := s.byView[name]
 	delete(s.byView, name)
+
 	of := map[*process]struct{}{}
 	for j := range jobs {
 		if !j.gone {
@@ -460,6 +531,7 @@ func (s *scheduler) viewChanged(name string) {
 			of[j.p] = struct{}{}
 		}
 	}
+
 	for p := range of {
 		s.startRound(p)
 	}
@@ -500,7 +572,9 @@ func drop[K comparable, V any](j *job, old, now map[K]V, index map[K]map[*job]st
 		if _, stays := now[k]; stays {
 			continue
 		}
-		if delete(index[k], j); len(index[k]) == 0 {
+
+		delete(index[k], j)
+		if len(index[k]) == 0 {
 			delete(index, k)
 		}
 	}

@@ -39,6 +39,7 @@ func (h *Host) SealWithin(rows []view.Row, cutOff <-chan struct{}, drained func(
 				empty = append(empty, rows[i])
 			}
 		}
+
 		for runs := cap(ended); ; runs-- {
 			if len(empty) > 0 {
 				if hasJobs {
@@ -46,13 +47,16 @@ func (h *Host) SealWithin(rows []view.Row, cutOff <-chan struct{}, drained func(
 				}
 				drained(empty)
 			}
+
 			if runs == 0 {
 				return
 			}
+
 			empty = nil
 			select {
 			case i := <-ended:
-				if left[i]--; left[i] == 0 {
+				left[i]--
+				if left[i] == 0 {
 					empty = append(empty, rows[i])
 				}
 			case <-h.life.Done():
@@ -87,26 +91,33 @@ func (s *scheduler) seal(rows []view.Row, table *view.Table, cutOff <-chan struc
 	left = make([]int, len(rows))
 	var running []*job
 	var in []int
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	for _, p := range s.processes {
 		for key, j := range p.jobs {
 			i, sealed := index.Find(p.name, view.Slot(wire.NewID(p.name, key)))
 			if !sealed {
 				continue
 			}
+
 			cancel := j.cancel
 			j.cancel = nil // it may end by itself
 			s.remove(j)
+
 			if j.running {
 				left[i]++
-				running, in = append(running, j), append(in, i)
+				running = append(running, j)
+				in = append(in, i)
+
 				switch {
 				case p.kind.Stays, j.waits > 0:
 					cancel()
 				case p.kind.HasAction():
 					s.host.work.TryGo(func() {
 						defer cancel()
+
 						select {
 						case <-time.After(actionTime):
 						case <-cutOff:
@@ -119,10 +130,12 @@ func (s *scheduler) seal(rows []view.Row, table *view.Table, cutOff <-chan struc
 			}
 		}
 	}
+
 	ended = make(chan int, len(running))
 	for n, j := range running {
 		j.over = func() { ended <- in[n] }
 	}
+
 	return left, ended
 }
 
@@ -134,15 +147,18 @@ func (s *scheduler) holdsBack(j *job) bool {
 
 // Acting returns the slots in which a trigger or an invariant is running.
 func (h *Host) Acting() map[view.Place]bool {
-	table, s := h.config.Standing().Table(), h.scheduler
+	table := h.config.Standing().Table()
+	s := h.scheduler
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	at := map[view.Place]bool{}
 	for j := range s.began {
 		if row, ok := table.Of(wire.NewID(j.p.name, j.key)); ok && j.p.kind.HasAction() {
 			at[row.Place] = true
 		}
 	}
+
 	return at
 }
 

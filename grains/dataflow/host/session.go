@@ -31,9 +31,11 @@ const maxEarlier = 8
 func (f *outputCopy) continueAt(at frontiers) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	if at.hash() == 0 || at.hash() != f.frontier.hash() {
 		return false
 	}
+
 	f.advance(at)
 	return true
 }
@@ -49,18 +51,22 @@ func (f *outputCopy) advance(to frontiers) {
 		f.earlier = nil
 		f.fresh.invalidate()
 	}
+
 	f.frontier = to
 }
 
 // UseIn implements wire.Stamped.
 func (f *outputCopy) UseIn(ctx context.Context, s *wire.Session, use func(materialized any)) error {
 	err := f.useIn(s, use)
-	for wait := time.Millisecond / 4; errors.Is(err, wire.ErrBehind) && wait < sessionPatience && backoff.Sleep(ctx, wait); wait = backoff.Next(wait, sessionPatience) {
+	for wait := time.Millisecond / 4; errors.Is(err, wire.ErrBehind) && wait < sessionPatience &&
+		backoff.Sleep(ctx, wait); wait = backoff.Next(wait, sessionPatience) {
 		err = f.useIn(s, use)
 	}
+
 	if err != nil {
 		return fmt.Errorf("view %s: %w", f.node, err)
 	}
+
 	return nil
 }
 
@@ -68,29 +74,34 @@ func (f *outputCopy) UseIn(ctx context.Context, s *wire.Session, use func(materi
 func (f *outputCopy) useIn(s *wire.Session, use func(any)) error {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
+
 	now := wire.ViewStamp{Frontier: f.frontier.position(), Hash: f.frontier.hash()}
 	contains := func(seen wire.ViewStamp) bool {
 		enough := func(at wire.Frontier) bool { return covers(at, seen.Frontier) }
 		return seen.Ingress == 0 || enough(now.Frontier) || slices.ContainsFunc(f.earlier, enough) || seen.Hash != 0 && seen.Hash == now.Hash
 	}
+
 	// During an upgrade each build of a view has its own history, and a change of builds is no reset. So each code has a
 	// stamp of its own. The stamp under the bare name is checked too, for builds that share a history.
 	own := f.node
 	if f.code != 0 {
 		own += "\x00" + strconv.FormatUint(f.code, 36)
 	}
+
 	seen := s.View(own)
 	for _, stamp := range [...]wire.ViewStamp{seen, s.View(f.node)} {
 		if !contains(stamp) && stamp.Ingress == now.Ingress {
 			return fmt.Errorf("%w: %w", wire.ErrNotExecuted, wire.ErrBehind)
 		}
 	}
+
 	// The session takes the present stamp even if the read fails with ErrReset. So that error comes once.
 	s.SawView(own, now)
 	s.SawView(f.node, now)
 	if !contains(seen) {
 		return wire.ErrReset
 	}
+
 	use(f.copy.Typed())
 	return nil
 }

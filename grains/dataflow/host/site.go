@@ -31,6 +31,7 @@ func (s site) name() string {
 	case s.part > 0:
 		return fmt.Sprintf("%s\x00%d/%d", s.node, s.part, s.parts)
 	}
+
 	return s.node
 }
 
@@ -42,6 +43,7 @@ func siteOf(name string) site {
 		s.part, _ = strconv.Atoi(part)
 		s.parts, _ = strconv.Atoi(parts)
 	}
+
 	return s
 }
 
@@ -63,6 +65,7 @@ func planOf(g *flow.Graph, kinds map[string]wire.Kind) plan {
 	if g == nil {
 		return p
 	}
+
 	for _, n := range g.Nodes() {
 		// Each node comes after its inputs. An operator is everywhere if all its inputs are, and the source of a variable if
 		// that is kept on all silos.
@@ -70,15 +73,18 @@ func planOf(g *flow.Graph, kinds map[string]wire.Kind) plan {
 		switch v := kinds[n.Source].Variable(); {
 		case v != nil:
 			p.keyed[n.Name] = v.Family
-			if p.everywhere[n.Name] = v.Replicas == wire.Everywhere; v.Parts > 1 {
+			p.everywhere[n.Name] = v.Replicas == wire.Everywhere
+			if v.Parts > 1 {
 				p.parts[n.Name] = v.Parts
 			}
 		case n.Op == "map" || n.Op == "flat-map" || n.Op == "filter":
-			p.keyed[n.Name], p.parts[n.Name] = p.keyed[n.Inputs[0]], p.parts[n.Inputs[0]]
+			p.keyed[n.Name] = p.keyed[n.Inputs[0]]
+			p.parts[n.Name] = p.parts[n.Inputs[0]]
 		case n.Op == flow.OpOrderBy:
 			p.ordered = append(p.ordered, n.Name)
 		}
 	}
+
 	return p
 }
 
@@ -98,12 +104,15 @@ func (p plan) mergesParts(s site) bool { return !s.local && s.part == 0 && p.par
 // feeding returns the instances from which the instance at s gets an input. A part reads the same part of its input, and a
 // local instance the local one. Any other instance reads all parts of an input that is split.
 func (p plan) feeding(s site, input string) (all []site) {
-	if s.node = input; !p.mergesParts(s) {
+	s.node = input
+	if !p.mergesParts(s) {
 		return []site{s}
 	}
+
 	for i := range p.parts[input] {
 		all = append(all, site{node: input, part: i + 1, parts: p.parts[input]})
 	}
+
 	return all
 }
 

@@ -29,5 +29,6 @@ func (h *Host) storedPage(ctx context.Context, node string, m *message) *message
 	case err != nil:
 		return refused(err)
 	}
+
 	return &message{Type: answerQuery, Entries: q.Entries, To: uint64(q.Total), Last: !q.More}
 }

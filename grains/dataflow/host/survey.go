@@ -55,14 +55,18 @@ func (h *Host) Survey() (all Survey) {
 			all.Declared++
 		}
 	}
+
 	h.instancesMu.Lock()
-	instances, broken := maps.Clone(h.instances), maps.Clone(h.broken)
+	instances := maps.Clone(h.instances)
+	broken := maps.Clone(h.broken)
 	h.instancesMu.Unlock()
+
 	for _, s := range instances {
 		if s.relay == nil {
 			all.Stations = append(all.Stations, s.surveyed())
 		}
 	}
+
 	for name, b := range broken {
 		if instances[name] == nil && h.concerns(name, b) {
 			at := siteOf(name)
@@ -70,10 +74,12 @@ func (h *Host) Survey() (all Survey) {
 			all.Links = append(all.Links, h.closedLinks(at)...)
 		}
 	}
+
 	for _, l := range h.linked() {
 		if l.foreign() {
 			continue
 		}
+
 		one := l.surveyed()
 		if port, ok := l.sink.(portSink); ok {
 			if instances[port.s.site.name()] != port.s {
@@ -81,8 +87,10 @@ func (h *Host) Survey() (all Survey) {
 			}
 			one.To = port.s.site.surveyed()
 		}
+
 		all.Links = append(all.Links, one)
 	}
+
 	return all
 }
 
@@ -105,9 +113,11 @@ func (l *link) surveyed() SurveyedLink {
 		Elements: l.counts.elements.Load(), Delay: time.Duration(l.counts.delay.Load()),
 		Queued: l.mailbox != nil && l.mailbox.bytes.Load() > 0,
 	}
+
 	if age := l.peers.now().Sub(time.Unix(0, l.current.Load())); age > 2*l.timing.beat {
 		one.Behind = age
 	}
+
 	return one
 }
 
@@ -117,6 +127,7 @@ func (h *Host) closedLinks(at site) (all []SurveyedLink) {
 	if h.plan.mergesParts(at) {
 		info.Inputs = []string{at.node}
 	}
+
 	for _, input := range info.Inputs {
 		for _, from := range h.plan.feeding(at, input) {
 			addr := h.peers.selfAddr()
@@ -124,9 +135,11 @@ func (h *Host) closedLinks(at site) (all []SurveyedLink) {
 				owner, _ := h.peers.locate(h.target(from.name())) // without an owner there is no address
 				addr = owner.Addr
 			}
+
 			all = append(all, SurveyedLink{From: from.surveyed(), To: at.surveyed(), Silo: addr})
 		}
 	}
+
 	return all
 }
 

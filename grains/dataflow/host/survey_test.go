@@ -20,15 +20,26 @@ func TestSurveyWaitsForNoOperator(t *testing.T) {
 		require.NoError(t, err)
 		time.Sleep(quick.beat / 2)
 		synctest.Wait()
+
 		for _, l := range n.host.linked() {
 			l.mu.Lock()
 			defer l.mu.Unlock()
 		}
+
 		s := n.host.running(&message{Node: "likes"})
 		s.mu.Lock()
 		defer s.mu.Unlock()
+
 		got := n.host.Survey()
-		require.Contains(t, got.Stations, SurveyedStation{Site: Site{Node: "likes"}, Kind: s.node.Op, Ready: true, Code: n.host.builds["likes"].Fingerprint, Counted: true, Elements: 1})
+		require.Contains(t, got.Stations, SurveyedStation{
+			Site:     Site{Node: "likes"},
+			Kind:     s.node.Op,
+			Ready:    true,
+			Code:     n.host.builds["likes"].Fingerprint,
+			Counted:  true,
+			Elements: 1,
+		})
+
 		require.Len(t, got.Links, 2)
 		require.Equal(t, map[string]int{"likes": 1}, n.host.Operators())
 	})

@@ -46,10 +46,12 @@ func (t *turn) Mutate(ctx context.Context, variable wire.ID, op []byte) error {
 	if err := t.may(); err != nil {
 		return fmt.Errorf("process %s writes variable %s: %w", t.job.p.name, variable, err)
 	}
+
 	err := t.write(ctx, variable, op)
 	if k := t.job.p.kind; errors.Is(err, wire.ErrDeleted) && (!k.Acts || k.Progress != "") {
 		return nil // a deleted variable needs no derived value. Only an action has to know
 	}
+
 	return err
 }
 
@@ -69,7 +71,9 @@ func (t *turn) Read(ctx context.Context, variable wire.ID, use func(wire.Object)
 	if how.Tail != nil {
 		return t.unsupported("waits for variable " + variable.String())
 	}
+
 	t.s.mu.Lock()
+
 	// With a concern, the job runs again only for the changes that this function accepts.
 	if c := wire.ConcernOf(ctx); c != nil {
 		note(t.s, t.job, variable, c, t.job.read.concerns, t.job.fresh.concerns, t.s.byConcern)
@@ -77,19 +81,23 @@ func (t *turn) Read(ctx context.Context, variable wire.ID, use func(wire.Object)
 		note(t.s, t.job, variable, struct{}{}, t.job.read.variables, t.job.fresh.variables, t.s.byVariable)
 	}
 	t.s.mu.Unlock()
+
 	// The scheduler hears only of the variables that this silo follows.
 	if variable.Key() == t.job.key {
 		err = t.s.followOwn(t.job.p, variable.Kind())
 	} else {
 		err = t.s.host.variables.Follow(variable.Kind())
 	}
+
 	if err != nil {
 		return fmt.Errorf("variable %s, for process %s: %w", variable, t.job.p.name, err)
 	}
+
 	// A process with an action reads the silo's own copy, unless it asks for a level.
 	if t.job.p.kind.Acts && how.Level == wire.One {
 		return t.s.host.variables.ReadCopy(variable, use)
 	}
+
 	return t.read(ctx, variable, use)
 }
 
@@ -98,9 +106,11 @@ func (t *turn) Keys(ctx context.Context, family string) ([]string, error) {
 	t.s.mu.Lock()
 	note(t.s, t.job, family, struct{}{}, t.job.read.families, t.job.fresh.families, t.s.byFamily)
 	t.s.mu.Unlock()
+
 	if err := t.s.host.variables.Follow(family); err != nil {
 		return nil, fmt.Errorf("keys of %s, for process %s: %w", family, t.job.p.name, err)
 	}
+
 	// The list could lack keys whose replicas are all down, and the process would take those for removed (whole.go).
 	reached := t.s.host.reachable(family, 0)
 	var keys []string
@@ -111,6 +121,7 @@ func (t *turn) Keys(ctx context.Context, family string) ([]string, error) {
 	if err == nil && !(reached && t.s.host.reachable(family, 0)) {
 		return nil, fmt.Errorf("keys of %s, for process %s: %w", family, t.job.p.name, outOfReach(family))
 	}
+
 	return keys, err
 }
 
@@ -119,6 +130,7 @@ func (t *turn) Follow(ctx context.Context, node string) (wire.Followed, error) {
 	if wire.QueryOf(ctx) != nil {
 		return nil, t.unsupported("reads a page of " + node)
 	}
+
 	var f wire.Followed
 	err := t.waiting(func() (err error) {
 		f, err = t.s.host.followFresh(ctx, node, t.job.grant.Token)
@@ -127,9 +139,11 @@ func (t *turn) Follow(ctx context.Context, node string) (wire.Followed, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	// A change before this is in what the run will read; one after it counts.
 	t.s.mu.Lock()
 	defer t.s.mu.Unlock()
+
 	note(t.s, t.job, node, struct{}{}, t.job.read.views, t.job.fresh.views, t.s.byView)
 	return f, nil
 }
@@ -139,6 +153,7 @@ func (t *turn) Shared(ctx context.Context, name string, value func(ctx context.C
 	p := t.job.p
 	t.s.mu.Lock()
 	v := p.shared[name]
+
 	// A value from before the job has moved here may be older than what its former silo had.
 	first := v == nil || v.token < t.job.grant.Token
 	if first {
@@ -146,6 +161,7 @@ func (t *turn) Shared(ctx context.Context, name string, value func(ctx context.C
 		p.shared[name] = v
 	}
 	t.s.mu.Unlock()
+
 	if first {
 		// Other runs wait for the value too, so it does not depend on this run.
 		t.s.host.work.Go(func() {
@@ -156,6 +172,7 @@ func (t *turn) Shared(ctx context.Context, name string, value func(ctx context.C
 			v.value, v.err = t.s.make(life, v, name, p, value)
 		})
 	}
+
 	err := t.waiting(func() error {
 		select {
 		case <-v.done:
@@ -167,23 +184,28 @@ func (t *turn) Shared(ctx context.Context, name string, value func(ctx context.C
 	if err != nil {
 		return nil, fmt.Errorf("waiting for the shared value %q of process %s: %w", name, p.name, err)
 	}
+
 	t.s.mu.Lock()
 	defer t.s.mu.Unlock()
+
 	if v.err != nil {
 		if p.shared[name] == v {
 			delete(p.shared, name)
 		}
 		return nil, fmt.Errorf("shared value %q of process %s: %w", name, p.name, v.err)
 	}
+
 	// A view has changed since the value was computed. The run uses it anyway, and the job runs again in the next round.
 	// Otherwise the job depends on the value's views as if it had read them.
 	if v.changed {
 		t.s.markDirty(t.job)
 		return v.value, nil
 	}
+
 	for view := range v.views {
 		note(t.s, t.job, view, struct{}{}, t.job.read.views, t.job.fresh.views, t.s.byView)
 	}
+
 	return v.value, nil
 }
 
@@ -194,6 +216,7 @@ func (s *scheduler) make(ctx context.Context, v *shared, name string, p *process
 			err = fmt.Errorf("it panicked: %v\n%s", r, debug.Stack())
 		}
 	}()
+
 	return value(ctx, &sharedTurn{s.host.config.Engine, s, v, fmt.Sprintf("shared value %q of process %s", name, p.name)})
 }
 
@@ -239,12 +262,15 @@ func (t *sharedTurn) Follow(ctx context.Context, node string) (wire.Followed, er
 	if wire.QueryOf(ctx) != nil {
 		return nil, t.unsupported("reads a page of " + node)
 	}
+
 	f, err := t.s.host.followFresh(ctx, node, t.of.token)
 	if err != nil {
 		return nil, err
 	}
+
 	t.s.mu.Lock()
 	defer t.s.mu.Unlock()
+
 	t.of.views[node] = struct{}{}
 	add(t.s.sharedBy, node, t.of)
 	return f, nil

@@ -34,14 +34,18 @@ type deadSilos struct {
 func (l *deadSilos) see(v *view.Table) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if v == nil || v.Number <= l.number {
 		return
 	}
+
 	served := map[view.SiloID]bool{}
 	for _, m := range v.Members {
 		served[m.ID] = m.State == view.Active || m.State != view.Leaving && l.served[m.ID]
 	}
-	l.number, l.served = v.Number, served
+
+	l.number = v.Number
+	l.served = served
 }
 
 // has says whether a silo that does not serve now has died without leaving.
@@ -64,24 +68,31 @@ func (h *Host) mayReturn(m view.Member) bool {
 // reachable says whether each variable of a kind surely has a replica that is up. unheard is a number of further silos to
 // count as down, because they have not answered.
 func (h *Host) reachable(kind string, unheard int) bool {
-	v, k := h.config.Views.Current(), h.kinds[kind].Variable()
+	v := h.config.Views.Current()
+	k := h.kinds[kind].Variable()
+
 	// Without a membership nothing is known. A kind that is no variable has no replicas to miss.
 	if v == nil || k == nil {
 		return v != nil
 	}
-	copies, replicas := cmp.Or(k.Replicas, view.DefaultReplicas), v.Keepers()
+
+	copies := cmp.Or(k.Replicas, view.DefaultReplicas)
+	replicas := v.Keepers()
 	if !k.Family {
 		replicas = v.Replicas(wire.NewID(kind, ""), k.Replicas)
 	}
+
 	var down []view.SiloID
 	for _, m := range replicas {
 		if !m.Alive() {
 			down = append(down, m.ID)
 		}
 	}
+
 	if len(down) == len(replicas) {
 		return false
 	}
+
 	for _, m := range v.Members {
 		// A silo that is down, or still joins, is no replica once it has lost its vote.
 		former := !m.Keeps() && (k.Family || v.WouldBeReplica(wire.NewID(kind, ""), k.Replicas, m.ID))
@@ -90,6 +101,7 @@ func (h *Host) reachable(kind string, unheard int) bool {
 			down = append(down, m.ID)
 		}
 	}
+
 	// A negative number of copies stands for all silos, of which one is up. MostReplicas is the most replicas of one
 	// variable that can be on the silos that are down.
 	return copies < 0 || v.MostReplicas(copies, down)+unheard < copies
@@ -103,8 +115,10 @@ func (r variableOrigin) gathered(ctx context.Context) bool {
 	if r.site.local { // it stands in for one that is cut off
 		return true
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, r.host.timing.request)
 	defer cancel()
+
 	return r.host.reachable(r.node.Source, r.host.variables.Gather(ctx, r.node.Source, r.has))
 }
 
@@ -113,17 +127,20 @@ func (r variableOrigin) awaitWhole(ctx context.Context) bool {
 		r.host.variables.Names(r.node.Source, func(id wire.ID) { delete(late, id.Key()) })
 		return len(late) == 0 && r.gathered(ctx)
 	}
+
 	for backoff.Sleep(ctx, r.host.timing.beat) {
 		r.host.config.Views.Lull.Await(ctx.Done())
 		if !r.host.reachable(r.node.Source, 0) {
 			continue
 		}
+
 		// A second look at the same list: in a family that grows, a new one always has keys that are on their way.
 		late, all := r.awaited(ctx)
 		if all && arrived(late) || backoff.Sleep(ctx, r.host.timing.silence) && all && arrived(late) {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -137,6 +154,7 @@ func (s *operatorInstance) completion(ctx context.Context, from origin) chan str
 			completed <- struct{}{}
 		}
 	})
+
 	return completed
 }
 
@@ -144,18 +162,21 @@ func (s *operatorInstance) completion(ctx context.Context, from origin) chan str
 func (f *outputCopy) UseWhole(use func(materialized any)) error {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
+
 	lacking := ""
 	for source, at := range f.frontier {
 		if at.Partial {
 			lacking = max(lacking, siteOf(source).node) // the same each time, for the log
 		}
 	}
+
 	if lacking != "" {
 		return fmt.Errorf("view %s: %w", f.node, outOfReach(lacking))
 	}
 	if !f.fresh.valid && !faults.Is(faults.ProcessViews) {
 		return fmt.Errorf("view %s: %w", f.node, errRestarted)
 	}
+
 	use(f.copy.Typed())
 	return nil
 }

@@ -17,7 +17,8 @@ import (
 // The silo has one write of a variable, and other silos have the rest.
 func TestASourceBeginsWithWhatOtherSilosHave(t *testing.T) {
 	t.Parallel()
-	elsewhere, id := newWorld(t, 1, 1).at(0), wire.NewID("extra", "")
+	elsewhere := newWorld(t, 1, 1).at(0)
+	id := wire.NewID("extra", "")
 	require.NoError(t, extra.On(elsewhere.place()).Add(t.Context(), "a", "b"))
 	one := elsewhere.vars.object(id).State()
 	require.NoError(t, extra.On(elsewhere.place()).Add(t.Context(), "c"))
@@ -34,11 +35,14 @@ func TestASourceBeginsWithWhatOtherSilosHave(t *testing.T) {
 
 func TestOnlyRunsThatDidNotLeaveAreLost(t *testing.T) {
 	t.Parallel()
+
 	var l deadSilos
-	killed, left := view.Run{ID: "a", Incarnation: 1}, view.Run{ID: "b", Incarnation: 1}
+	killed := view.Run{ID: "a", Incarnation: 1}
+	left := view.Run{ID: "b", Incarnation: 1}
 	for i, states := range [][2]view.State{{view.Active, view.Active}, {view.Active, view.Leaving}, {view.Dead, view.Dead}, {view.Joining, view.Joining}} {
 		l.see(view.Frozen(uint64(i+1), nil, view.Member{Run: killed, State: states[0]}, view.Member{Run: left, State: states[1]}))
 	}
+
 	require.True(t, l.has(killed.ID))
 	require.False(t, l.has(left.ID))
 }
@@ -52,10 +56,13 @@ func TestAFamilyIsInReachWithoutOneZone(t *testing.T) {
 		for i, zone := range strings.Split("aaabbbccc", "") {
 			m := view.Member{Run: view.Run{ID: view.SiloID(fmt.Sprint(i))}, Voter: true, Versions: []view.Pair{view.ZoneVersion(zone, "")}}
 			if rest, dies := strings.CutPrefix(left, zone); dies {
-				m.State, left = view.Dead, rest
+				m.State = view.Dead
+				left = rest
 			}
+
 			members = append(members, m)
 		}
+
 		h := &Host{Follower: &Follower{kinds: map[string]wire.Kind{kind.Name(): kind}}, config: Config{Views: &view.Holder{}}}
 		h.config.Views.Set(view.Frozen(1, nil, members...))
 		require.Equal(t, want, h.reachable(kind.Name(), 0), dead)
@@ -64,6 +71,7 @@ func TestAFamilyIsInReachWithoutOneZone(t *testing.T) {
 
 func TestSilosThatCrashedBeforeTheStartAreOutOfReach(t *testing.T) {
 	t.Parallel()
+
 	kind := variable.CounterKindBy(variable.By[string](variable.Counter("counts", variable.Replicas(2))))
 	member := func(id view.SiloID, state view.State) view.Member {
 		return view.Member{Run: view.Run{ID: id}, State: state}

@@ -78,16 +78,19 @@ func Read(ctx context.Context, e wire.Engine, process, of string) (map[string]st
 	if err != nil {
 		return nil, err
 	}
+
 	entries := map[string]struct{}{}
 	for entry := range all {
 		entries[entry] = struct{}{}
 	}
+
 	return entries, nil
 }
 
 // Outputs returns the elements of one variable that the entries name, as wire.Recorder does.
 func Outputs(entries map[string]struct{}, variable wire.ID) (written, doubtful map[string]struct{}) {
-	written, doubtful = map[string]struct{}{}, map[string]struct{}{}
+	written = map[string]struct{}{}
+	doubtful = map[string]struct{}{}
 	prefix := Output(variable, "")
 	for entry := range entries {
 		mark, output, ok := Parse(entry)
@@ -100,6 +103,7 @@ func Outputs(entries map[string]struct{}, variable wire.ID) (written, doubtful m
 			doubtful[elem] = struct{}{}
 		}
 	}
+
 	return written, doubtful
 }
 
@@ -110,6 +114,7 @@ func Variables(delta []byte) ([]wire.ID, error) {
 	if err != nil {
 		return nil, fmt.Errorf("the record of a process: %w", &wire.DecodeFailure{Err: err})
 	}
+
 	var all []wire.ID
 	seen := map[wire.ID]bool{}
 	for entry := range set.All() {
@@ -117,11 +122,13 @@ func Variables(delta []byte) ([]wire.ID, error) {
 		if !ok {
 			return nil, fmt.Errorf("the record of a process: %w: an entry names no variable", wire.ErrDecode)
 		}
+
 		if !seen[id] {
 			seen[id] = true
 			all = append(all, id)
 		}
 	}
+
 	return all, nil
 }
 

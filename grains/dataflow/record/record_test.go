@@ -19,9 +19,11 @@ func deltaOf(t testing.TB, entries ...string) []byte {
 
 func TestStoredBytes(t *testing.T) {
 	t.Parallel()
+
 	require.Equal(t, "dataflow.outputs", Kind().Name())
 	require.Equal(t, "rank\x00u", Key("rank", "u"))
 	require.Equal(t, "+~\x04recs\x01ux", Written+Doubtful+Output(wire.NewID("recs", "u"), "x"))
+
 	process, of, ok := Split("rank\x00u\x00v")
 	require.Equal(t, []any{"rank", "u\x00v", true}, []any{process, of, ok})
 	_, _, ok = Split("rank")
@@ -30,10 +32,13 @@ func TestStoredBytes(t *testing.T) {
 
 func TestVariablesOfADelta(t *testing.T) {
 	t.Parallel()
-	recs, chart := wire.NewID("recs", "u"), wire.NewID("chart", "")
+
+	recs := wire.NewID("recs", "u")
+	chart := wire.NewID("chart", "")
 	all, err := Variables(deltaOf(t, Written+run+Output(recs, "x"), Written+run+Output(recs, "y"), Doubtful+run+Output(chart, "")))
 	require.NoError(t, err)
 	require.ElementsMatch(t, []wire.ID{recs, chart}, all)
+
 	for _, bad := range [][]byte{{0xff}, deltaOf(t, "short"), deltaOf(t, Written+run+"\x04recs\x09u")} {
 		_, err = Variables(bad)
 		require.ErrorIs(t, err, wire.ErrDecode)

@@ -11,18 +11,24 @@ import (
 func TakeBack(ctx context.Context, e wire.Engine, entries map[string]struct{}) error {
 	ctx = variable.WithLevel(ctx, variable.Majority) // the nearest replica may lack an element, and no later run looks again
 	place := wire.NewPlace(encoded{e, Kind()})
-	writes, bytes := map[wire.ID][][]string{}, map[wire.ID]int{}
+	writes := map[wire.ID][][]string{}
+	bytes := map[wire.ID]int{}
 	for entry := range entries {
 		id, elem, ok := Element(entry)
 		if _, declared := e.Hosted(id.Kind()); !ok || !declared {
 			continue
 		}
-		if bytes[id] += len(entry); writes[id] == nil || bytes[id] > takeBackBytes {
-			writes[id], bytes[id] = append(writes[id], nil), len(entry)
+
+		bytes[id] += len(entry)
+		if writes[id] == nil || bytes[id] > takeBackBytes {
+			writes[id] = append(writes[id], nil)
+			bytes[id] = len(entry)
 		}
+
 		last := &writes[id][len(writes[id])-1]
 		*last = append(*last, elem)
 	}
+
 	for id, all := range writes {
 		for _, elems := range all {
 			if err := variable.By[string](variable.Set[string](id.Kind())).At(place, id.Key()).Remove(ctx, elems...); err != nil {
@@ -30,6 +36,7 @@ func TakeBack(ctx context.Context, e wire.Engine, entries map[string]struct{}) e
 			}
 		}
 	}
+
 	return nil
 }
 

@@ -17,5 +17,6 @@ func Example() {
 	if err != nil {
 		log.Fatal(err)
 	}
+
 	log.Fatal(silo.Run(context.Background(), silo.Config{Files: bucket /* and Grains, DataDir, Listen, Join */}))
 }

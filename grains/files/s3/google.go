@@ -40,7 +40,8 @@ func (b *Bucket) putParts(ctx context.Context, object string, content io.Reader,
 		}
 		stored = append(stored, minio.CompletePart{PartNumber: number, ETag: done.ETag})
 
-		if part, err = source.next(); err != nil {
+		part, err = source.next()
+		if err != nil {
 			return err
 		}
 	}
@@ -67,6 +68,7 @@ func (r *partReader) next() ([]byte, error) {
 	if r.left >= 0 {
 		want = min(want, r.left)
 	}
+
 	r.buffer.Reset()
 	r.buffer.Grow(partSize + bytes.MinRead)
 
@@ -82,5 +84,6 @@ func (r *partReader) next() ([]byte, error) {
 	case n < want:
 		r.left = 0
 	}
+
 	return r.buffer.Bytes(), nil
 }

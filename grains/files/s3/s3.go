@@ -76,11 +76,14 @@ func New(c Config) (*Bucket, error) {
 	if c.Credentials == nil && (c.AccessKey == "" || c.SecretKey == "") {
 		return nil, errors.New("s3: Config has no keys. Set AccessKey and SecretKey, or Credentials")
 	}
+
 	if c.Transport == nil {
-		if c.Transport, err = minio.DefaultTransport(at.Scheme == "https"); err != nil {
+		c.Transport, err = minio.DefaultTransport(at.Scheme == "https")
+		if err != nil {
 			return nil, fmt.Errorf("s3: %w", err)
 		}
 	}
+
 	client, err := minio.NewCore(at.Host, &minio.Options{
 		Creds: cmp.Or(c.Credentials, credentials.NewStaticV4(c.AccessKey, c.SecretKey, "")), Secure: at.Scheme == "https",
 		Region: c.Region, Transport: uploadTimeout{c.Transport}, MaxRetries: tries,
@@ -88,6 +91,7 @@ func New(c Config) (*Bucket, error) {
 	if err != nil {
 		return nil, fmt.Errorf("s3: %w", err)
 	}
+
 	return &Bucket{*client, c.Bucket, strings.Trim(c.Prefix, "/"), s3utils.IsGoogleEndpoint(*client.EndpointURL())}, nil
 }
 
@@ -97,9 +101,11 @@ func (b *Bucket) failed(what string, err error) error {
 	if err == nil {
 		return nil
 	}
+
 	if minio.ToErrorResponse(err).Code == minio.NoSuchKey {
 		err = fs.ErrNotExist
 	}
+
 	return fmt.Errorf("s3: %s in bucket %s: %w", what, b.name, err)
 }
 
@@ -126,16 +132,19 @@ func (b *Bucket) Get(ctx context.Context, name string, offset int64) (io.ReadClo
 	if offset > 0 {
 		options.Set("Range", fmt.Sprintf("bytes=%d-", offset))
 	}
+
 	content, _, header, err := b.client.GetObject(ctx, b.name, b.objectOf(name), options)
 	switch {
 	case offset > 0 && minio.ToErrorResponse(err).Code == minio.InvalidRange: // A read has resumed after the last byte.
 		return http.NoBody, nil
 	case offset > 0 && err == nil && header.Get("Content-Range") == "": // HTTP allows a server or a proxy to ignore the range.
-		if _, err = io.CopyN(io.Discard, content, offset); err != nil && err != io.EOF {
+		_, err = io.CopyN(io.Discard, content, offset)
+		if err != nil && err != io.EOF {
 			return nil, b.failed("reading "+name, errors.Join(err, content.Close()))
 		}
 		return content, nil
 	}
+
 	return content, b.failed("reading "+name, err)
 }
 
@@ -145,10 +154,12 @@ func (b *Bucket) Delete(ctx context.Context, name string) error {
 	if err := b.client.RemoveIncompleteUpload(ctx, b.name, b.objectOf(name)); err != nil {
 		return b.failed("aborting the upload of "+name, err)
 	}
+
 	err := b.failed("deleting "+name, b.client.RemoveObject(ctx, b.name, b.objectOf(name), minio.RemoveObjectOptions{}))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
+
 	return err
 }
 

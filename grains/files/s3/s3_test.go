@@ -61,16 +61,20 @@ func TestAStalledUploadIsRepeatedAndASlowOneIsNot(t *testing.T) {
 		var requests []string
 		b := behind(t, func(r *http.Request) (*http.Response, error) {
 			defer r.Body.Close()
+
 			var got bytes.Buffer
 			defer func() { requests = append(requests, got.String()) }()
+
 			for {
 				if _, err := io.CopyN(&got, r.Body, 2); err != nil {
 					return answer(http.StatusOK, "")
 				}
+
 				pause := time.After(uploadIdleTime - time.Second)
 				if len(requests) == 0 {
 					pause = nil
 				}
+
 				select {
 				case <-pause:
 				case <-r.Context().Done():
@@ -105,35 +109,51 @@ func seaweed(t *testing.T) Config {
 	if os.Getenv("MARTINELLI_S3") == "" {
 		t.Skip("set MARTINELLI_S3=1, with the program weed of SeaweedFS in the PATH")
 	}
+
 	first, release, err := porttest.Reserve(8)
 	require.NoError(t, err)
 	t.Cleanup(release)
 	dir := t.TempDir()
 	const keys = `{"identities": [{"name": "test", "credentials": [{"accessKey": "access", "secretKey": "secret"}], "actions": ["Admin"]}]}`
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "keys.json"), []byte(keys), 0o600))
+
 	args := []string{
 		"server", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.telemetry=false", "-dir=" + dir, "-volume.max=100", "-master.volumeSizeLimitMB=100",
 		"-s3", "-s3.config=keys.json", "-s3.port.iceberg=0", "-s3.localSocket=s3.sock", "-filer.localSocket=filer.sock",
 	}
+
 	for i, part := range []string{"s3", "master", "volume", "filer"} {
 		args = append(args, fmt.Sprintf("-%s.port=%d", part, first+2*i), fmt.Sprintf("-%s.port.grpc=%d", part, first+2*i+1))
 	}
+
 	var log bytes.Buffer
 	weed := exec.Command("weed", args...)
 	weed.Dir, weed.Env, weed.Stderr = dir, []string{"HOME=" + dir, "TMPDIR=" + dir}, &log
 	require.NoError(t, weed.Start())
+
 	t.Cleanup(func() {
 		require.NoError(t, weed.Process.Kill())
-		if _ = weed.Wait(); t.Failed() {
+		_ = weed.Wait()
+		if t.Failed() {
 			t.Logf("%s", log.Bytes()[max(0, log.Len()-2000):])
 		}
 	})
-	c := Config{Endpoint: fmt.Sprint("http://127.0.0.1:", first), Bucket: "files", Prefix: "/shop/", Region: "us-east-1", AccessKey: "access", SecretKey: "secret"}
+
+	c := Config{
+		Endpoint:  fmt.Sprint("http://127.0.0.1:", first),
+		Bucket:    "files",
+		Prefix:    "/shop/",
+		Region:    "us-east-1",
+		AccessKey: "access",
+		SecretKey: "secret",
+	}
+
 	b := open(t, c)
 	require.Eventually(t, func() bool {
 		_ = b.client.MakeBucket(t.Context(), c.Bucket, minio.MakeBucketOptions{}) // It may be there.
 		return b.Put(t.Context(), "up", strings.NewReader("up"), 2) == nil
 	}, 2*time.Minute, 200*time.Millisecond)
+
 	require.NoError(t, b.Delete(t.Context(), "up"))
 	return c
 }
@@ -150,16 +170,20 @@ func contents(t *testing.T, b *Bucket) (names []string) {
 		require.NoError(t, o.Err)
 		names = append(names, o.Key)
 	}
+
 	for u := range b.client.ListIncompleteUploads(t.Context(), b.name, "", true) {
 		require.NoError(t, u.Err)
 		names = append(names, u.Key)
 	}
+
 	return names
 }
 
 func TestSeaweedFS(t *testing.T) {
-	config, ctx := seaweed(t), t.Context()
-	b, large := open(t, config), make([]byte, 2*partSize+5)
+	config := seaweed(t)
+	ctx := t.Context()
+	b := open(t, config)
+	large := make([]byte, 2*partSize+5)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(large)
 
 	t.Run("bytes come back, and go", func(t *testing.T) {
@@ -193,7 +217,8 @@ func TestSeaweedFS(t *testing.T) {
 
 	t.Run("a wrong key or bucket is no absent file", func(t *testing.T) {
 		wrongKey, wrongBucket := config, config
-		wrongKey.SecretKey, wrongBucket.Bucket = "other", "other"
+		wrongKey.SecretKey = "other"
+		wrongBucket.Bucket = "other"
 		for _, c := range []Config{wrongKey, wrongBucket} {
 			_, err := open(t, c).Get(ctx, "c/n", 0)
 			require.Error(t, err)

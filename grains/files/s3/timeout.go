@@ -22,21 +22,25 @@ func (t uploadTimeout) RoundTrip(r *http.Request) (*http.Response, error) {
 	if r.Method != http.MethodPut {
 		return t.RoundTripper.RoundTrip(r)
 	}
+
 	ctx, cancel := context.WithCancelCause(r.Context())
 	idle := time.AfterFunc(uploadIdleTime, func() { cancel(errStalled) })
 	release := func() {
 		idle.Stop()
 		cancel(nil)
 	}
+
 	r = r.WithContext(ctx)
 	if r.Body != nil && r.Body != http.NoBody {
 		r.Body = watchedBody{r.Body, idle, func() {}}
 	}
+
 	response, err := t.RoundTripper.RoundTrip(r)
 	if err != nil {
 		release()
 		return nil, err
 	}
+
 	response.Body = watchedBody{response.Body, idle, release}
 	return response, nil
 }

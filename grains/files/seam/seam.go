@@ -141,5 +141,6 @@ func HostOf(e wire.Engine) (h Host, err error) {
 		err = fmt.Errorf("only a silo with the store in Config.Grains reaches files, and its grains and actions. Other programs use Silo.API, "+
 			"and tests Silo(0) of their cluster: %w", wire.ErrUnsupported)
 	}
+
 	return h, err
 }

@@ -34,7 +34,8 @@ type purse struct {
 func (p *purse) Change(ctx context.Context, amount int64) error {
 	return txn.Atomic(ctx, p, func(ctx context.Context) error {
 		return p.money.Update(ctx, func(m *int64) error {
-			if *m += amount; *m < 0 {
+			*m += amount
+			if *m < 0 {
 				return ErrEmpty
 			}
 			return nil

@@ -24,7 +24,8 @@ const punctuationWeight, symbolWeight, currencyWeight = 1, 2, 3
 // appendAlphabetical appends the sort key of a text. No key begins with another.
 func appendAlphabetical(key, text []byte) []byte {
 	for _, r := range string(text) {
-		if r = unicode.ToLower(r); r < utf8.RuneSelf || r == 'й' || r == 'ї' { // A search takes these two for и and і.
+		r = unicode.ToLower(r)
+		if r < utf8.RuneSelf || r == 'й' || r == 'ї' { // A search takes these two for и and і.
 			key = appendWeight(key, r)
 		} else if folded, listed := folds()[r]; listed {
 			for _, r := range folded {
@@ -34,6 +35,7 @@ func appendAlphabetical(key, text []byte) []byte {
 			key = appendWeight(key, r)
 		}
 	}
+
 	key = append(key, 0)
 	key = appendEscaped(key, bytes.Map(withoutCase, text))
 	return appendEscaped(key, bytes.Map(lowerFirst, text))
@@ -62,7 +64,8 @@ func isInvisible(r rune) bool {
 // appendWeight appends what a folded character counts for at the first level.
 func appendWeight(key []byte, r rune) []byte {
 	const voiced, semiVoiced = 0x3099, 0x309A // the accents of kana
-	switch r = plainLetter(r); {
+	r = plainLetter(r)
+	switch {
 	case 'a' <= r && r <= 'z' || '0' <= r && r <= '9':
 		return append(key, byte(r))
 	case isInvisible(r), unicode.IsMark(r) && isAccent(r), r == voiced, r == semiVoiced:
@@ -79,6 +82,7 @@ func appendWeight(key []byte, r rune) []byte {
 		}
 		return utf8.AppendRune(append(key, symbolWeight), r)
 	}
+
 	// The letters of an alphabet stand at the first code point of their block, which no folded text has.
 	if at := strings.IndexRune(cyrillic, r); at >= 0 {
 		return append(utf8.AppendRune(key, 0x0400), byte(at))
@@ -86,5 +90,6 @@ func appendWeight(key []byte, r rune) []byte {
 	if at := strings.IndexRune(arabic, r); at >= 0 {
 		return append(utf8.AppendRune(key, 0x0600), byte(at))
 	}
+
 	return utf8.AppendRune(key, r)
 }

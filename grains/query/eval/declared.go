@@ -24,10 +24,12 @@ func (q *Query) setDeclared(hosted wire.Kind, grouped bool, json []byte) error {
 	if keeps, err := boolean(at, json); !keeps {
 		return err
 	}
+
 	d := &declaredOrder{grouped: grouped}
 	if node := hosted.Node(); node != nil {
 		d.rows = node.Bound.Order()
 	}
+
 	switch row := q.filter.row; {
 	case d.rows == nil:
 		return wrong(at, `only a view that flow.OrderBy or flow.StoreBy has declared has an order. Name fields in "order" instead`)
@@ -37,6 +39,7 @@ func (q *Query) setDeclared(hosted wire.Kind, grouped bool, json []byte) error {
 		key := &row.Fields[0]
 		q.order = append(q.order, sorting{path: &path{steps: []*transcode.Field{key}, typ: key.Type}})
 	}
+
 	q.declared = d
 	return nil
 }
@@ -60,10 +63,12 @@ func splitKey(key string) (fields, row string, ok bool) {
 	if end < 0 {
 		return "", "", false
 	}
+
 	length := binary.BigEndian.Uint32([]byte(key[end:]))
 	if uint64(length) > uint64(end) {
 		return "", "", false
 	}
+
 	return key[:end-int(length)], key[end-int(length) : end], true
 }
 
@@ -77,6 +82,7 @@ func (d *declaredOrder) compare(a, b string) (int, error) {
 	if order := strings.Compare(fieldsOfA, fieldsOfB); order != 0 {
 		return order, nil
 	}
+
 	return d.rows(x, y)
 }
 
@@ -85,10 +91,12 @@ func (d *declaredOrder) accepts(key string) bool {
 	if d == nil {
 		return true
 	}
+
 	_, row, ok := splitKey(key)
 	if !ok {
 		return false
 	}
+
 	_, err := d.rows(row, row)
 	return err == nil
 }

@@ -127,6 +127,7 @@ func TestLimitsOfASource(t *testing.T) {
 		require.ErrorIs(t, err, wire.ErrTooLarge)
 		require.ErrorContains(t, err, "Declare a view")
 	}
+
 	_, err := Feed{}.Join(make([]byte, MaxSourceBytes+1))
 	require.ErrorIs(t, err, wire.ErrTooLarge, "a state is refused before it is decoded")
 }
@@ -148,6 +149,7 @@ func TestHiddenFieldsShowNowhere(t *testing.T) {
 		require.NoError(t, err)
 		require.NotContains(t, string(cursor), "secret")
 	}
+
 	require.Empty(t, next)
 
 	inJSON := func(rows ...Row) []byte {
@@ -158,8 +160,10 @@ func TestHiddenFieldsShowNowhere(t *testing.T) {
 		require.NoError(t, err)
 		answer, err := r.JSON()
 		require.NoError(t, err)
+
 		return answer
 	}
+
 	answer := inJSON(rows...)
 	require.Equal(t, string(inJSON(row("a", ""), row("a\x00", "x"), row("b", "y"))), string(answer))
 	var page struct{ Total int }
@@ -186,26 +190,33 @@ func TestOtherBuilds(t *testing.T) {
 func TestAResultFollowsItsSource(t *testing.T) {
 	q, err := Compile(usual, false, []byte(`{"size":10000}`))
 	require.NoError(t, err)
-	result, r, weights := q.NewResult(), rand.New(rand.NewPCG(1, 2)), map[string]int64{}
+	result := q.NewResult()
+	r := rand.New(rand.NewPCG(1, 2))
+	weights := map[string]int64{}
 	apply := func(change Row) {
 		_, err := result.Apply([]Row{change}, nil)
 		require.NoError(t, err)
-		if weights[change.Elem] += change.Weight; weights[change.Elem] == 0 {
+		weights[change.Elem] += change.Weight
+
+		if weights[change.Elem] == 0 {
 			delete(weights, change.Elem)
 		}
 		if r.IntN(200) == 0 {
 			require.Equal(t, slices.Sorted(maps.Keys(weights)), result.Page().Rows)
 		}
 	}
+
 	var added []Row
 	for range 5000 {
 		added = append(added, row(fmt.Sprintf("%04d", r.IntN(3000)), ""))
 		apply(added[len(added)-1])
 	}
+
 	require.Greater(t, len(result.matches.blocks), 8)
 	for _, i := range r.Perm(len(added)) {
 		apply(Row{Elem: added[i].Elem, Weight: -1})
 	}
+
 	require.Zero(t, result.Page())
 	require.Zero(t, result.Bytes()+result.SourceBytes()+len(result.matches.blocks))
 }

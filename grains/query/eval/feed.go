@@ -25,14 +25,17 @@ func (f Feed) take(delta []byte, replace bool) ([]Row, error) {
 	if err := CheckSource(0, int64(len(delta))); err != nil {
 		return nil, err
 	}
+
 	join := f.feed.Join
 	if replace {
 		join = f.feed.(flow.ReplacingFeed).Replace
 	}
+
 	batch, err := join(f.key, delta)
 	if err != nil {
 		return nil, err
 	}
+
 	return flow.DecodeBatch(batch, crdt.Codec[string]{Decode: func(element []byte) (string, error) {
 		if f.family {
 			return ValueOfEntry(element), nil

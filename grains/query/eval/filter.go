@@ -29,7 +29,8 @@ type filter struct {
 var conditionMembers = []string{"field", "and", "or", "not", "eq", "ne", "lt", "le", "gt", "ge", "in", "contains", "words"}
 
 func (f *filter) count(at string) error {
-	if f.conditions++; f.conditions > MaxConditions {
+	f.conditions++
+	if f.conditions > MaxConditions {
 		return tooLarge(at, "a query", MaxConditions, "conditions")
 	}
 	return nil
@@ -39,19 +40,26 @@ func (f *filter) condition(at string, json []byte) (condition, error) {
 	if err := f.count(at); err != nil {
 		return nil, err
 	}
+
 	given, err := members(at, json, conditionMembers)
 	if err != nil {
 		return nil, err
 	}
+
 	field := given["field"]
-	if delete(given, "field"); len(given) != 1 {
+	delete(given, "field")
+	if len(given) != 1 {
 		return nil, wrong(at, `a condition has one operator, such as "eq". Join several with "and"`)
 	}
+
 	var operator string
+
 	// This takes the name of the only member that is left.
 	for operator = range given {
 	}
-	operandAt, operand := at+"."+operator, given[operator]
+
+	operandAt := at + "." + operator
+	operand := given[operator]
 	switch operator {
 	case "and", "or", "not":
 		if field != nil {
@@ -61,6 +69,7 @@ func (f *filter) condition(at string, json []byte) (condition, error) {
 	case "words":
 		return f.words(at, field, operand)
 	}
+
 	p, err := parsePath(at+".field", field, f.row)
 	switch {
 	case err != nil:
@@ -70,6 +79,7 @@ func (f *filter) condition(at string, json []byte) (condition, error) {
 	case operator == "in":
 		return f.in(operandAt, p, operand)
 	}
+
 	return f.comparison(operandAt, p, operator, operand)
 }
 
@@ -78,12 +88,14 @@ func (f *filter) logic(at, operator string, json []byte) (condition, error) {
 		inner, err := f.condition(at, json)
 		return func(row value) bool { return !inner(row) }, err
 	}
+
 	var all []condition
 	err := elements(at, json, func(at string, json []byte) error {
 		c, err := f.condition(at, json)
 		all = append(all, c)
 		return err
 	})
+
 	// One true condition decides an "or", and one false condition an "and".
 	decisive := operator == "or"
 	return func(row value) bool {
@@ -92,13 +104,15 @@ func (f *filter) logic(at, operator string, json []byte) (condition, error) {
 				return decisive
 			}
 		}
+
 		return !decisive
 	}, err
 }
 
 // literal returns the sort key of a value in the query.
 func (f *filter) literal(at string, p *path, json []byte) ([]byte, error) {
-	if f.values++; f.values > MaxValues {
+	f.values++
+	if f.values > MaxValues {
 		return nil, tooLarge(at, "a query", MaxValues, "values")
 	}
 	if err := checkOrdered(at, p.typ); err != nil {
@@ -107,10 +121,12 @@ func (f *filter) literal(at string, p *path, json []byte) ([]byte, error) {
 	if p.nullable && string(json) == null {
 		return value{}.appendNullable(nil), nil
 	}
+
 	encoded, err := p.typ.FromJSON(nil, json, transcode.Options{Path: at, MaxSize: MaxBytes})
 	if misfit, ok := errors.AsType[*transcode.Error](err); ok && p.text != "" { // a stored query may be older than the field's type
 		misfit.Reason += fmt.Sprintf(", for the field %.100q", p.text)
 	}
+
 	key := alone(p.typ, encoded).appendNullable(nil)
 	f.bytes += len(key)
 	return key, err
@@ -133,10 +149,13 @@ func (f *filter) comparison(at string, p *path, operator string, json []byte) (c
 	case key[0] == absent: // the query's value is null
 		return nil, wrong(at, `nothing is less or greater than null. Use "eq" or "ne"`)
 	}
-	side, orEqual := +1, operator == "le" || operator == "ge"
+
+	side := +1
+	orEqual := operator == "le" || operator == "ge"
 	if operator == "lt" || operator == "le" {
 		side = -1
 	}
+
 	return func(row value) bool {
 		v := p.in(row)
 		order := bytes.Compare(f.keyOf(v), key)
@@ -152,6 +171,7 @@ func (f *filter) in(at string, p *path, json []byte) (condition, error) {
 		keys[string(key)] = true
 		return err
 	})
+
 	return func(row value) bool { return keys[string(f.keyOf(p.in(row)))] }, err
 }
 
@@ -159,6 +179,7 @@ func (f *filter) contains(at string, p *path, json []byte) (condition, error) {
 	if !isList(p.typ) {
 		return nil, wrong(at, `%s is no slice, array or map. Use "eq", or "words" for a text`, p.typ.Name)
 	}
+
 	elem := new(path)
 	elem.setType(p.typ.Of[0])
 	key, err := f.literal(at, elem, json)
@@ -177,14 +198,18 @@ func (f *filter) words(at string, fields, json []byte) (condition, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	search, err := transcode.Text(json)
 	if err != nil {
 		return nil, wrong(at+".words", "%v", err)
 	}
+
 	terms := searchTerms(search)
-	if f.terms += terms.len(); f.terms > MaxWords {
+	f.terms += terms.len()
+	if f.terms > MaxWords {
 		return nil, tooLarge(at+".words", "a query", MaxWords, "words")
 	}
+
 	add := func(text value) { f.buffer = append(appendWords(f.buffer, text.bytes), endOfWord) }
 	return func(row value) bool {
 		f.buffer = f.buffer[:0]
@@ -195,6 +220,7 @@ func (f *filter) words(at string, fields, json []byte) (condition, error) {
 				add(v)
 			}
 		}
+
 		return terms.match(f.buffer)
 	}, nil
 }
@@ -206,23 +232,30 @@ func (f *filter) texts(at string, json []byte) (paths []*path, err error) {
 		if err != nil {
 			return err
 		}
+
 		t := p.typ
 		if t.Class == transcode.Slice || t.Class == transcode.Array {
 			t = t.Of[0]
 		}
+
 		if t.Class != transcode.String {
 			return wrong(at, "%s has no words. Name a string, or a slice of strings", p.typ.Name)
 		}
-		if paths = append(paths, p); len(paths) > 1 {
+
+		paths = append(paths, p)
+		if len(paths) > 1 {
 			return f.count(at)
 		}
+
 		return nil
 	}
+
 	if bytes.HasPrefix(json, []byte("[")) {
 		err = elements(at, json, add)
 	} else {
 		err = add(at, json)
 	}
+
 	return paths, err
 }
 
@@ -238,12 +271,14 @@ func members(at string, json []byte, known []string) (map[string][]byte, error) 
 		} else if all[name] != nil {
 			refusal = wrong(at, "the member %q comes twice. Give it once", name)
 		}
+
 		all[name] = value
 		return refusal
 	})
 	if err != nil && refusal == nil {
 		refusal = wrong(at, "%v", err)
 	}
+
 	return all, refusal
 }
 
@@ -259,5 +294,6 @@ func elements(at string, json []byte, visit func(at string, json []byte) error) 
 	if err != nil && refusal == nil {
 		refusal = wrong(at, "%v", err)
 	}
+
 	return refusal
 }

@@ -44,28 +44,37 @@ func (l *Live) Update(ctx context.Context, r *copies.Reader) (concerns bool, err
 		var changes []any
 		scans := false
 		if err := r.Next(func(f copies.Form, since []any, complete bool) {
-			if changes, scans = since, again || !complete; scans {
+			changes = since
+			scans = again || !complete
+			if scans {
 				all = slices.Clone(f.(*rows).all)
 			}
 		}); err != nil {
 			return false, err
 		}
+
 		if scans {
 			return true, l.scan(ctx, all)
 		}
+
 		var change []Row
 		for _, c := range changes {
 			change = append(change, c.([]Row)...)
 		}
+
 		if change == nil {
 			return false, nil
 		}
+
 		if l.Pace != nil {
 			l.Pace(ctx, l.query.Work(change))
 		}
-		if concerns, err = l.apply(ctx, change); err != nil || l.hasPage() {
+
+		concerns, err = l.apply(ctx, change)
+		if err != nil || l.hasPage() {
 			return concerns, err
 		}
+
 		l.window *= 2
 	}
 }
@@ -83,19 +92,23 @@ func (l *Live) scan(ctx context.Context, all []string) error {
 			}
 			l.Pace(ctx, l.query.work(len(all), bytes))
 		}
+
 		l.Result = &Result{query: l.query, merges: l.asJSON && !l.query.byKey, window: l.window}
 		for part := range slices.Chunk(all, scanRows) {
 			change = change[:0]
 			for _, row := range part {
 				change = append(change, Row{Elem: row, Weight: 1})
 			}
+
 			if _, err := l.apply(ctx, change); err != nil {
 				return err
 			}
 		}
+
 		if l.hasPage() { // It fails only if many rows have the key of the cursor.
 			return nil
 		}
+
 		l.window *= 2
 	}
 }
@@ -108,8 +121,11 @@ func (l *Live) apply(ctx context.Context, change []Row) (concerns bool, err erro
 	if l.Reserve == nil {
 		return l.match(change, nil)
 	}
-	if concerns, err = l.match(change, func(int) error { return l.Reserve() }); err == nil && l.matchBytes >= reserveEvery {
+
+	concerns, err = l.match(change, func(int) error { return l.Reserve() })
+	if err == nil && l.matchBytes >= reserveEvery {
 		err = l.Reserve()
 	}
+
 	return concerns, err
 }

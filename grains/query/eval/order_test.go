@@ -24,9 +24,11 @@ func oneByOne(t *testing.T, compile func(json []byte) (*Query, error), members s
 		_, err = r.Apply(rows, nil)
 		require.NoError(t, err)
 		page := r.Page()
-		all, next = append(all, Row{Elem: page.Rows[0], Weight: 1}), page.Next
+		all = append(all, Row{Elem: page.Rows[0], Weight: 1})
+		next = page.Next
 		require.LessOrEqual(t, len(all), len(rows))
 	}
+
 	return all
 }
 
@@ -54,6 +56,7 @@ func TestAlphabeticalOrder(t *testing.T) {
 		for name := range strings.SplitSeq(names, "|") {
 			want = append(want, row(name, ""))
 		}
+
 		require.Equal(t, want, oneByOne(t, compileUsual, `"order":[{"field":"title","alphabetical":true}]`, reversed(want)))
 		require.Equal(t, reversed(want), oneByOne(t, compileUsual, `"order":[{"field":"title","alphabetical":true,"descending":true}]`, want))
 	}
@@ -61,10 +64,12 @@ func TestAlphabeticalOrder(t *testing.T) {
 
 func TestPagesCrossTheNulls(t *testing.T) {
 	t.Parallel()
+
 	before := func(title, next string) Row {
 		return Row{Elem: row(title, "").Elem + string(wire.AppendString(nil, 5, row(next, "").Elem)), Weight: 1}
 	}
-	nulls, values := []Row{row("a", ""), row("b", "")}, []Row{before("d", "X"), before("c", "y")}
+	nulls := []Row{row("a", ""), row("b", "")}
+	values := []Row{before("d", "X"), before("c", "y")}
 	for options, want := range map[string][]Row{
 		`"nulls":null`:                       slices.Concat(nulls, values),
 		`"nulls":"first"`:                    slices.Concat(nulls, values),
@@ -80,8 +85,10 @@ func TestPagesCrossTheNulls(t *testing.T) {
 
 func TestACursorKnowsItsOptions(t *testing.T) {
 	t.Parallel()
+
 	next := pageOf(t, kindOf(titleField), `{"order":[{"field":"title"}],"size":1}`, row("a", ""), row("b", "")).Next
 	require.Equal(t, "qS-y3cQAAAAEBYQAAAWEAAA", next, "release 2c29b50 makes and accepts this one")
+
 	for _, option := range []string{`"alphabetical":true`, `"nulls":"last"`} {
 		_, err := Compile(kindOf(titleField), false, []byte(`{"order":[{"field":"title",`+option+`}],"after":"`+next+`"}`))
 		require.ErrorContains(t, err, "Start again", option)
@@ -98,6 +105,7 @@ func longestFirst(fields ...wire.FieldSchema) (*transcode.Kind, wire.Kind) {
 		}
 		return cmp.Compare(len(b), len(a))
 	})
+
 	return transcode.New(&wire.Schema{
 		Package: "test",
 		Kinds:   []wire.KindSchema{{Name: "rows", Is: wire.IsView, Paged: true, Parts: []wire.PartSchema{{Is: wire.IsValue, Types: []string{"Entry"}}}}},
@@ -110,7 +118,10 @@ func TestDeclaredOrder(t *testing.T) {
 	const declared = `"declaredOrder":true`
 	k, hosted := longestFirst(titleField, wire.FieldSchema{Number: 2, Name: "Note", Type: "string"})
 	group := func(json []byte) (*Query, error) { return CompileHosted(k, hosted, true, json) }
-	long, b, a, short := row("long", "y"), row("bb", "x"), row("aa", "y"), row("c", "x")
+	long := row("long", "y")
+	b := row("bb", "x")
+	a := row("aa", "y")
+	short := row("c", "x")
 	rows := []Row{a, short, long, b}
 	require.Equal(t, []Row{long, b, a, short}, oneByOne(t, group, declared, rows))
 	require.Equal(t, []Row{b, short, long, a}, oneByOne(t, group, declared+`,"order":[{"field":"note"}]`, rows))

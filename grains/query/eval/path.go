@@ -23,29 +23,36 @@ func parsePath(at string, json []byte, row *transcode.Type) (*path, error) {
 	if json == nil {
 		return nil, wrong(at, `it is missing. Name a field, or give "" for the whole row`)
 	}
+
 	text, err := transcode.Text(json)
 	if err != nil {
 		return nil, wrong(at, "%v", err)
 	}
+
 	p := &path{text: text}
-	if p.setType(row); text == "" {
+	p.setType(row)
+	if text == "" {
 		return p, nil
 	}
+
 	for name := range strings.SplitSeq(text, ".") {
 		f := fieldNamed(p.typ, name)
 		if f == nil {
 			return nil, wrong(at, "%s has no field %.100q in this build, or JSON leaves it out. %s", p.typ.Name, name, fieldNames(p.typ))
 		}
+
 		p.steps = append(p.steps, f)
 		p.setType(f.Type)
 	}
+
 	return p, nil
 }
 
 // setType makes t, without its pointers, the type at the end of the path.
 func (p *path) setType(t *transcode.Type) {
 	for p.typ = t; p.typ.Class == transcode.Pointer; {
-		p.typ, p.nullable = p.typ.Of[0], true
+		p.typ = p.typ.Of[0]
+		p.nullable = true
 	}
 }
 
@@ -64,9 +71,11 @@ func fieldNamed(t *transcode.Type, name string) *transcode.Field {
 			}
 		}
 	}
+
 	if at < 0 || !hasFields(t) || t.Fields[at].Name == transcode.Hidden {
 		return nil
 	}
+
 	return &t.Fields[at]
 }
 
@@ -77,9 +86,11 @@ func fieldNames(t *transcode.Type) string {
 			names = append(names, f.Name)
 		}
 	}
+
 	if names == nil {
 		return "End the path before it"
 	}
+
 	return "Use one of: " + strings.Join(names, ", ")
 }
 
@@ -92,6 +103,7 @@ func (p *path) in(row value) value {
 		}
 		v = v.field(f).target()
 	}
+
 	return v
 }
 
@@ -113,11 +125,13 @@ func isOrdered(t *transcode.Type, depth int) bool {
 	case transcode.Pointer, transcode.Array:
 		return depth > 0 && isOrdered(t.Of[0], depth-1)
 	}
+
 	for _, f := range t.Fields {
 		if f.Name != transcode.Hidden && (depth == 0 || !isOrdered(f.Type, depth-1)) {
 			return false
 		}
 	}
+
 	return true
 }
 

@@ -75,17 +75,21 @@ func CompileHosted(k *transcode.Kind, hosted wire.Kind, grouped bool, json []byt
 	if err := q.setRows(k, grouped); err != nil {
 		return nil, err
 	}
+
 	if len(json) == 0 || string(json) == null {
 		json = []byte("{}")
 	}
+
 	given, err := members("query", json, []string{"where", "order", "declaredOrder", "size", "after"})
 	if err != nil {
 		return nil, err
 	}
+
 	parts := []struct {
 		name string
 		set  func(json []byte) error
 	}{{"where", q.setWhere}, {"order", q.setOrder}, {"size", q.setSize}}
+
 	for _, part := range parts {
 		switch json := given[part.name]; {
 		case len(json) > MaxBytes:
@@ -96,9 +100,11 @@ func CompileHosted(k *transcode.Kind, hosted wire.Kind, grouped bool, json []byt
 			}
 		}
 	}
+
 	if err := q.setDeclared(hosted, grouped, given["declaredOrder"]); err != nil {
 		return nil, err
 	}
+
 	q.finishOrder()
 	return q, q.setAfter(given["after"])
 }
@@ -120,6 +126,7 @@ func (q *Query) setRows(k *transcode.Kind, grouped bool) error {
 	default:
 		return wrong("name", "a query reads a set, a map or a view. Declare a view of %s, and query that", k.Name)
 	}
+
 	return nil
 }
 
@@ -133,24 +140,31 @@ func (q *Query) setOrder(json []byte) error {
 		if len(q.order) == MaxOrder {
 			return tooLarge(at, "an order", MaxOrder, "fields")
 		}
+
 		given, err := members(at, json, []string{"field", "descending", "alphabetical", "nulls"})
 		if err != nil {
 			return err
 		}
+
 		p, err := parsePath(at+".field", given["field"], q.filter.row)
 		if err != nil {
 			return err
 		}
+
 		s := sorting{path: p}
-		if s.descending, err = boolean(at+".descending", given["descending"]); err != nil {
+		s.descending, err = boolean(at+".descending", given["descending"])
+		if err != nil {
 			return err
 		}
-		if s.alphabetical, err = boolean(at+".alphabetical", given["alphabetical"]); err != nil {
+
+		s.alphabetical, err = boolean(at+".alphabetical", given["alphabetical"])
+		if err != nil {
 			return err
 		}
 		if s.alphabetical && p.typ.Class != transcode.String {
 			return wrong(at+".alphabetical", "%s has no alphabetical order. Name a string", p.typ.Name)
 		}
+
 		if nulls := given["nulls"]; nulls != nil && string(nulls) != null {
 			place, _ := transcode.Text(nulls) // Anything else is neither of the two.
 			if place != "first" && place != "last" {
@@ -158,6 +172,7 @@ func (q *Query) setOrder(json []byte) error {
 			}
 			s.greatestNull = (place == "last") != s.descending
 		}
+
 		q.order = append(q.order, s)
 		return checkOrdered(at+".field", p.typ)
 	})
@@ -176,6 +191,7 @@ func (q *Query) setSize(json []byte) error {
 	if err != nil || size < 1 || size > MaxSize {
 		return wrong("size", "ask for 1 to %d rows", MaxSize)
 	}
+
 	q.size = int(size)
 	return nil
 }
@@ -189,20 +205,25 @@ func (q *Query) finishOrder() {
 		key := &q.filter.row.Fields[0]
 		ties = &path{steps: []*transcode.Field{key}, typ: key.Type}
 	}
+
 	q.order = append(q.order, sorting{path: ties})
 	var text []byte
 	for _, s := range q.order {
 		for _, f := range s.steps {
 			text = fmt.Appendf(text, "%d.", f.Number)
 		}
+
 		text, _ = s.typ.ToJSON(fmt.Appendf(text, "%t %d ", s.descending, s.typ.Class), nil) // The zero value shows the fields.
 		if s.alphabetical || s.greatestNull {
 			text = fmt.Appendf(text, "%t %t ", s.alphabetical, s.greatestNull)
 		}
 	}
+
 	if q.declared != nil {
-		text, q.order = append(text, "declared"...), q.order[:len(q.order)-1]
+		text = append(text, "declared"...)
+		q.order = q.order[:len(q.order)-1]
 	}
+
 	hash := fnv.New32a()
 	_, _ = hash.Write(text) // It cannot fail.
 	q.signature = hash.Sum32()
@@ -220,13 +241,16 @@ func (q *Query) appendKey(key []byte, row value, encoded []byte) []byte {
 		default:
 			key = v.appendNullable(key)
 		}
+
 		for i := begin; s.descending && i < len(key); i++ {
 			key[i] = ^key[i] // no key begins with another, so this reverses their order
 		}
 	}
+
 	if q.declared != nil {
 		key = q.declared.appendRow(key, encoded)
 	}
+
 	return key
 }
 
@@ -242,12 +266,14 @@ func (q *Query) setAfter(json []byte) error {
 	if json == nil || string(json) == null || string(json) == `""` {
 		return nil
 	}
+
 	text, _ := transcode.Text(json) // Anything else has no prefix either.
 	text, hasPrefix := strings.CutPrefix(text, nextPrefix)
 	b, err := base64.RawURLEncoding.DecodeString(text)
 	if !hasPrefix || err != nil || len(b) < nextHeader || binary.BigEndian.Uint32(b) != q.signature || !q.declared.accepts(string(b[nextHeader:])) {
 		return wrong("after", "this is not the next of a page with this order and these fields. Start again with the first page")
 	}
+
 	q.after = cursor{string(b[nextHeader:]), binary.BigEndian.Uint32(b[4:])}
 	return nil
 }

@@ -62,9 +62,11 @@ func (r *Result) Apply(change []Row, reserve func(grown int) error) (concerns bo
 		r.sourceRows += row.Weight
 		r.sourceBytes += row.Weight * int64(len(row.Elem))
 	}
+
 	if err := CheckSource(r.sourceRows, r.sourceBytes); err != nil {
 		return false, err
 	}
+
 	return r.match(change, reserve)
 }
 
@@ -75,13 +77,15 @@ func (r *Result) match(change []Row, reserve func(grown int) error) (concerns bo
 	for _, row := range change {
 		encoded = append(encoded[:0], row.Elem...)
 		if v := alone(r.query.filter.row, encoded); r.query.where(v) {
-			key, concerns = r.query.appendKey(key[:0], v, encoded), true
+			key = r.query.appendKey(key[:0], v, encoded)
+			concerns = true
 			if r.window == 0 {
 				r.addWeight(string(key), row)
 			} else {
 				r.addToWindow(key, row)
 			}
 		}
+
 		if grown := r.matchBytes - before; reserve != nil && grown >= reserved+reserveEvery {
 			if err := reserve(grown); err != nil {
 				return false, err
@@ -89,9 +93,11 @@ func (r *Result) match(change []Row, reserve func(grown int) error) (concerns bo
 			reserved = grown
 		}
 	}
+
 	if concerns && r.query.declared != nil {
 		r.matches.search(&match{key: r.query.after.key}) // Page repeats this search, and could not report a panic of the order.
 	}
+
 	return concerns, r.matches.failure
 }
 
@@ -103,6 +109,7 @@ func CheckSource(rows, bytes int64) error {
 	case bytes > MaxSourceBytes:
 		return tooLarge("", "the source of a query", MaxSourceBytes, "bytes")
 	}
+
 	return nil
 }
 
@@ -117,7 +124,8 @@ func (r *Result) addToWindow(key []byte, row Row) {
 	case r.after > 0 && (string(key) > r.bound.key || string(key) == r.bound.key && (r.merges || row.Elem >= r.bound.tie)):
 		r.after += int(row.Weight)
 	default:
-		if r.addWeight(string(key), row); r.matches.len > r.window {
+		r.addWeight(string(key), row)
+		if r.matches.len > r.window {
 			block := len(r.matches.blocks) - 1
 			last := position{block, len(r.matches.blocks[block]) - 1}
 			r.bound = r.matches.blocks[block][last.index]
@@ -138,6 +146,7 @@ func (r *Result) addWeight(key string, row Row) {
 	if r.merges {
 		m.tie = ""
 	}
+
 	at, found := r.matches.search(m)
 	switch {
 	case found == nil && m.weight > 0:
@@ -199,7 +208,8 @@ func (p Page) Equal(other Page) bool {
 // fields. So Page begins at the first of them, and skips as many as the cursor has counted. A page ends at the query's size
 // or at maxPageBytes, but has at least one row.
 func (r *Result) Page() Page {
-	page, after := Page{Total: r.before + r.matches.len + r.after}, r.query.after
+	page := Page{Total: r.before + r.matches.len + r.after}
+	after := r.query.after
 	start, _ := r.matches.search(&match{key: after.key})
 	var last cursor
 	bytes := 0
@@ -208,13 +218,18 @@ func (r *Result) Page() Page {
 			page.Next = r.query.next(last)
 			break
 		}
+
 		if m.key != last.key {
 			last = cursor{key: m.key}
 		}
-		if last.rows++; m.key != after.key || last.rows > after.rows {
-			page.Rows, bytes = append(page.Rows, m.row), bytes+len(m.row)
+
+		last.rows++
+		if m.key != after.key || last.rows > after.rows {
+			page.Rows = append(page.Rows, m.row)
+			bytes = bytes + len(m.row)
 		}
 	}
+
 	return page
 }
 
@@ -226,10 +241,13 @@ func (r *Result) JSON() (json []byte, err error) {
 		if i > 0 {
 			json = append(json, ',')
 		}
-		if json, err = r.query.appendJSON(json, []byte(row)); err != nil {
+
+		json, err = r.query.appendJSON(json, []byte(row))
+		if err != nil {
 			return nil, fmt.Errorf("a row of the query: %v", err) // The request is not at fault.
 		}
 	}
+
 	json = transcode.AppendInteger(append(json, `],"total":`...), int64(page.Total))
 	return append(transcode.AppendText(append(json, `,"next":`...), page.Next), '}'), nil
 }
@@ -241,11 +259,13 @@ func (q *Query) appendJSON(json, row []byte) ([]byte, error) {
 	if !q.isMap {
 		return t.ToJSON(json, row)
 	}
+
 	_, key := lastField(row, 1)
 	json, err := t.Of[0].ToJSON(append(json, `{"key":`...), key)
 	if err != nil {
 		return nil, err
 	}
+
 	_, value := lastField(row, 2)
 	json, err = t.Of[1].ToJSON(append(json, `,"value":`...), value)
 	return append(json, '}'), err

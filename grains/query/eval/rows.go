@@ -35,10 +35,14 @@ const indexOverhead = 64
 
 // Copy returns the request for the copy of a variable that a query of it runs over. AsJSON is as in NewJSONResult.
 func (q *Query) Copy(k *wire.VariableKind, id wire.ID, asJSON bool) copies.Request {
-	name, lattice, merged := "rows", q.lattice, (*path)(nil)
+	name := "rows"
+	lattice := q.lattice
+	var merged *path
 	if asJSON && !q.byKey {
-		name, merged = "rows as JSON", &path{typ: q.filter.row}
+		name = "rows as JSON"
+		merged = &path{typ: q.filter.row}
 	}
+
 	return copies.Request{Key: copies.Key{Variable: id, Form: name}, New: func() copies.Form {
 		return &rows{feed: NewFeed(k, id.Key()), lattice: lattice, merged: merged}
 	}}
@@ -59,13 +63,17 @@ func (r *rows) Join(delta []byte, replace bool) error {
 	if err != nil {
 		return err
 	}
+
 	if replace {
 		r.removed = copies.Tombstones{}
 	}
+
 	r.removed.Note(r.lattice, delta)
 	if r.index == nil {
-		r.index, r.all = make(map[string]indexed, len(change)), make([]string, 0, len(change))
+		r.index = make(map[string]indexed, len(change))
+		r.all = make([]string, 0, len(change))
 	}
+
 	var encoded, key []byte
 	for _, row := range change {
 		id := row.Elem
@@ -74,8 +82,10 @@ func (r *rows) Join(delta []byte, replace bool) error {
 			key = r.merged.in(alone(r.merged.typ, encoded)).appendNullable(key[:0])
 			id = string(key)
 		}
+
 		r.add(id, row)
 	}
+
 	return CheckSource(r.count, r.bytes+int64(r.removed.KeyBytes()))
 }
 
@@ -85,28 +95,38 @@ func (r *rows) add(id string, row Row) {
 	if !had && row.Weight < 0 {
 		return
 	}
-	r.count, r.bytes = r.count+row.Weight, r.bytes+row.Weight*int64(len(row.Elem))
+
+	r.count = r.count + row.Weight
+	r.bytes = r.bytes + row.Weight*int64(len(row.Elem))
 	if !had {
 		e.at, r.all = int32(len(r.all)), append(r.all, row.Elem)
 		if r.merged != nil {
-			r.ids, r.idBytes = append(r.ids, id), r.idBytes+len(id)
+			r.ids = append(r.ids, id)
+			r.idBytes = r.idBytes + len(id)
 		}
+
 		r.note(row.Elem, +1)
 	}
-	if e.weight += int32(row.Weight); e.weight > 0 {
+
+	e.weight += int32(row.Weight)
+	if e.weight > 0 {
 		r.index[id] = e
 		return
 	}
+
 	r.note(r.all[e.at], -1)
 	last := len(r.all) - 1
 	moved := r.all[last]
 	r.all[e.at] = moved
 	r.all = slices.Delete(r.all, last, last+1)
+
 	if r.merged != nil {
 		moved = r.ids[last]
 		r.ids[e.at] = moved
-		r.ids, r.idBytes = slices.Delete(r.ids, last, last+1), r.idBytes-len(id)
+		r.ids = slices.Delete(r.ids, last, last+1)
+		r.idBytes = r.idBytes - len(id)
 	}
+
 	r.index[moved] = indexed{e.at, r.index[moved].weight}
 	delete(r.index, id)
 }
@@ -120,12 +140,17 @@ func (r *rows) note(row string, weight int64) {
 // Flush implements copies.Form.
 func (r *rows) Flush() (_ any, bytes int) {
 	change := r.change
-	if r.change, r.flushed = nil, true; change == nil {
+	r.change = nil
+	r.flushed = true
+
+	if change == nil {
 		return nil, 0
 	}
+
 	for _, row := range change {
 		bytes += indexOverhead + len(row.Elem)
 	}
+
 	return change, bytes
 }
 

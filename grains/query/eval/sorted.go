@@ -24,9 +24,11 @@ func (s *sorted) compare(m, other *match) int {
 		s.failure = cmp.Or(s.failure, err)
 		return order
 	}
+
 	if order := strings.Compare(m.key, other.key); order != 0 {
 		return order
 	}
+
 	return strings.Compare(m.tie, other.tie)
 }
 
@@ -50,21 +52,26 @@ func (s *sorted) search(m *match) (at position, found *match) {
 	if s.len == 0 {
 		return at, nil
 	}
+
 	at.block = sort.Search(len(s.blocks)-1, func(i int) bool { return s.compare(s.blocks[i][len(s.blocks[i])-1], m) >= 0 })
 	block := s.blocks[at.block]
 	at.index = sort.Search(len(block), func(i int) bool { return s.compare(block[i], m) >= 0 })
 	if at.index < len(block) && block[at.index].key == m.key && block[at.index].tie == m.tie {
 		found = block[at.index]
 	}
+
 	return at, found
 }
 
 func (s *sorted) insert(at position, m *match) {
-	if s.len++; s.len == 1 {
+	s.len++
+	if s.len == 1 {
 		s.blocks = [][]*match{nil}
 	}
+
 	block := slices.Insert(s.blocks[at.block], at.index, m)
-	if s.blocks[at.block] = block; len(block) > blockSize {
+	s.blocks[at.block] = block
+	if len(block) > blockSize {
 		s.blocks[at.block] = slices.Clone(block[:blockSize/2])
 		s.blocks = slices.Insert(s.blocks, at.block+1, slices.Clone(block[blockSize/2:]))
 	}
@@ -73,7 +80,9 @@ func (s *sorted) insert(at position, m *match) {
 func (s *sorted) remove(at position) {
 	s.len--
 	block := slices.Delete(s.blocks[at.block], at.index, at.index+1)
-	switch s.blocks[at.block] = block; {
+	s.blocks[at.block] = block
+
+	switch {
 	case len(block) == 0:
 		s.blocks = slices.Delete(s.blocks, at.block, at.block+1)
 	case len(block) < cap(block)/4:

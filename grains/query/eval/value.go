@@ -32,9 +32,11 @@ func eachField(message []byte, number uint32, visit func(typ protowire.Type, bit
 	var f wire.Field
 	for at := 0; at < len(message); {
 		var err error
-		if at, err = f.Read(message, at); err != nil {
+		at, err = f.Read(message, at)
+		if err != nil {
 			return
 		}
+
 		if uint32(f.Number) == number {
 			bits, content := f.Raw()
 			visit(f.Type, bits, content)
@@ -44,7 +46,10 @@ func eachField(message []byte, number uint32, visit func(typ protowire.Type, bit
 
 // lastField returns the last field of a message that has the given number: bits for a number, and else content.
 func lastField(message []byte, number uint32) (bits uint64, content []byte) {
-	eachField(message, number, func(_ protowire.Type, n uint64, b []byte) { bits, content = n, b })
+	eachField(message, number, func(_ protowire.Type, n uint64, b []byte) {
+		bits = n
+		content = b
+	})
 	return bits, content
 }
 
@@ -88,6 +93,7 @@ func (v value) target() value {
 		}
 		v = alone(v.typ.Of[0], v.bytes)
 	}
+
 	return v
 }
 
@@ -114,13 +120,16 @@ func eachPacked(t *transcode.Type, packed []byte, visit func(value)) {
 		bits, size := protowire.ConsumeVarint(packed)
 		if t.Class == transcode.Float && t.Len == 32 {
 			short, n := protowire.ConsumeFixed32(packed)
-			bits, size = uint64(short), n
+			bits = uint64(short)
+			size = n
 		} else if t.Class == transcode.Float {
 			bits, size = protowire.ConsumeFixed64(packed)
 		}
+
 		if size < 0 {
 			return
 		}
+
 		visit(value{typ: t, bits: bits})
 		packed = packed[size:]
 	}
@@ -154,6 +163,7 @@ func (v value) appendKey(key []byte) []byte {
 				key = v.field(f).appendKey(key)
 			}
 		}
+
 		return key
 	case transcode.Pointer:
 		if v.bytes == nil {
@@ -174,6 +184,7 @@ func (v value) appendKey(key []byte) []byte {
 	case transcode.Observer: // It is a secret.
 		return key
 	}
+
 	return appendEscaped(key, v.bytes)
 }
 
@@ -189,6 +200,7 @@ func (v value) appendFloat(key []byte) []byte {
 	if v.typ.Len == 32 {
 		f = float64(math.Float32frombits(uint32(v.bits)))
 	}
+
 	bits := math.Float64bits(f)
 	switch {
 	case math.IsNaN(f):
@@ -198,6 +210,7 @@ func (v value) appendFloat(key []byte) []byte {
 	default:
 		bits |= signBit
 	}
+
 	return binary.BigEndian.AppendUint64(key, bits)
 }
 
@@ -205,6 +218,7 @@ func (v value) appendTime(key []byte) []byte {
 	if v.bytes == nil {
 		return appendSigned(appendSigned(key, time.Time{}.Unix()), 0)
 	}
+
 	seconds, _ := lastField(v.bytes, 1)
 	nanoseconds, _ := lastField(v.bytes, 2)
 	return appendSigned(appendSigned(key, protowire.DecodeZigZag(seconds)), protowire.DecodeZigZag(nanoseconds))
@@ -213,9 +227,11 @@ func (v value) appendTime(key []byte) []byte {
 // appendEscaped ends a text with two zeros. A zero inside it is followed by a one.
 func appendEscaped(key, text []byte) []byte {
 	for _, b := range text {
-		if key = append(key, b); b == 0 {
+		key = append(key, b)
+		if b == 0 {
 			key = append(key, 1)
 		}
 	}
+
 	return append(key, 0, 0)
 }

@@ -23,6 +23,7 @@ var folds = sync.OnceValue(func() map[rune]string {
 		r, size := utf8.DecodeRuneInString(line)
 		all[r] = line[size:]
 	}
+
 	return all
 })
 
@@ -38,11 +39,14 @@ type terms struct{ joined, split [][]byte }
 func searchTerms(search string) (t terms) {
 	joined := wordWriter{}
 	joined.writeText([]byte(search))
-	if t.joined = termsOf(joined.form); joined.hasOptional {
+	t.joined = termsOf(joined.form)
+
+	if joined.hasOptional {
 		split := wordWriter{splits: true}
 		split.writeText([]byte(search))
 		t.split = termsOf(split.form)
 	}
+
 	return t
 }
 
@@ -53,15 +57,18 @@ func termsOf(form []byte) [][]byte {
 		if len(word) == 0 {
 			continue
 		}
+
 		if first, _ := utf8.DecodeRune(word[1:]); classOf(first) == symbol {
 			symbols = append(symbols, word)
 		} else {
 			words = append(words, word)
 		}
 	}
+
 	if words == nil {
 		return symbols
 	}
+
 	return words
 }
 
@@ -78,6 +85,7 @@ func containsAll(form []byte, words [][]byte) bool {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -92,10 +100,12 @@ const (
 // appendWords appends the form of a text. A text with an optional boundary is there twice: joined, and split.
 func appendWords(form, text []byte) []byte {
 	w := wordWriter{form: form}
-	if w.writeText(text); w.hasOptional {
+	w.writeText(text)
+	if w.hasOptional {
 		w = wordWriter{form: append(w.form, endOfWord), splits: true}
 		w.writeText(text)
 	}
+
 	return w.form
 }
 
@@ -123,6 +133,7 @@ func (w *wordWriter) writeText(text []byte) {
 		if 'A' <= r && r <= 'Z' {
 			r += 'a' - 'A'
 		}
+
 		if w.last == letter && 'a' <= r && r <= 'z' { // the usual case
 			w.form = append(w.form, byte(r))
 		} else if r < utf8.RuneSelf {
@@ -152,7 +163,8 @@ func (w *wordWriter) write(r rune) {
 	switch {
 	case r < utf8.RuneSelf:
 	case isOptionalBoundary(r):
-		if w.hasOptional = true; w.splits {
+		w.hasOptional = true
+		if w.splits {
 			w.write(' ')
 		}
 		return
@@ -166,16 +178,20 @@ func (w *wordWriter) write(r rune) {
 	default:
 		r = plainLetter(r)
 	}
-	c, endsFlag := classOf(r), w.halfFlag && isFlagLetter(r)
+
+	c := classOf(r)
+	endsFlag := w.halfFlag && isFlagLetter(r)
 	if w.last != separator && c != w.last && (c == separator || c >= emoji || w.last >= emoji) {
 		w.form = append(w.form, endOfWord)
 	}
+
 	if c != separator {
 		if !endsFlag && (c != letter || w.last != letter) {
 			w.form = append(w.form, ' ')
 		}
 		w.form = utf8.AppendRune(w.form, r)
 	}
+
 	w.last, w.halfFlag = c, isFlagLetter(r) && !endsFlag
 }
 
@@ -192,6 +208,7 @@ func classOf(r rune) class {
 	case r != utf8.RuneError && unicode.IsSymbol(r), unicode.IsNumber(r):
 		return symbol
 	}
+
 	return separator
 }
 
@@ -211,6 +228,7 @@ func plainLetter(r rune) rune {
 		}
 		return '0' + (r-first)%10
 	}
+
 	return r
 }
 

@@ -39,6 +39,7 @@ func TestFolds(t *testing.T) {
 		if covered := r < 0x3190 || 0xFB00 <= r && r <= 0xFBFF || r == 0xFDF2 || r >= 0xFE70; !covered || separates(r) {
 			continue
 		}
+
 		folded := strings.Map(func(r rune) rune {
 			if separates(r) || unicode.IsMark(r) && isAccent(r) {
 				return -1
@@ -49,10 +50,12 @@ func TestFolds(t *testing.T) {
 			lines.WriteString(string(r) + folded + "\n")
 		}
 	}
+
 	if *rewrite {
 		require.NoError(t, os.WriteFile("folds.txt", []byte(lines.String()), 0o644))
 		return
 	}
+
 	require.True(t, lines.String() == foldLines, "run go test -run TestFolds -rewrite")
 }
 
@@ -76,6 +79,7 @@ func TestWords(t *testing.T) {
 		for _, search := range searches.found {
 			require.True(t, finds(search, text), "%q in %q", search, text)
 		}
+
 		for _, search := range searches.missed {
 			require.False(t, finds(search, text), "%q in %q", search, text)
 		}
@@ -91,10 +95,18 @@ func TestSpellings(t *testing.T) {
 		found  []string // in all of same
 		missed []string
 	}{
-		"German with soft hyphens":             {[]string{"Kran\u00adken\u00adhaus", "Krankenhaus", "\ufeffKranken\u2060haus"}, []string{"krank"}, []string{"ken", "kranz"}},
-		"Hebrew with direction marks":          {[]string{"\u200fתל\u200f אביב", "תל אביב", "\u2067תל אב\u200eיב\u2069"}, []string{"אבי"}, []string{"יב"}},
-		"Tabriz in Persian and Arabic":         {[]string{"تبر\u06ccز", "تبر\u064aز"}, nil, []string{"تبرز"}},
-		"Kuwait, also from a PDF":              {[]string{"ال\u0643و\u064aت", "ال\u06a9و\u06ccت", "\ufe8d\ufedf\ufedc\ufeee\ufef3\ufe96"}, nil, []string{"القويت"}},
+		"German with soft hyphens": {
+			[]string{"Kran\u00adken\u00adhaus", "Krankenhaus", "\ufeffKranken\u2060haus"},
+			[]string{"krank"},
+			[]string{"ken", "kranz"},
+		},
+		"Hebrew with direction marks":  {[]string{"\u200fתל\u200f אביב", "תל אביב", "\u2067תל אב\u200eיב\u2069"}, []string{"אבי"}, []string{"יב"}},
+		"Tabriz in Persian and Arabic": {[]string{"تبر\u06ccز", "تبر\u064aز"}, nil, []string{"تبرز"}},
+		"Kuwait, also from a PDF": {
+			[]string{"ال\u0643و\u064aت", "ال\u06a9و\u06ccت", "\ufe8d\ufedf\ufedc\ufeee\ufef3\ufe96"},
+			nil,
+			[]string{"القويت"},
+		},
 		"mercy in Arabic and Urdu":             {[]string{"رحم\u0629", "رحم\u06c3", "رحم\u0647", "رح\u0640\u0640\u0640مة"}, nil, []string{"مة"}},
 		"coffee in Persian and Kurdish":        {[]string{"قهوه", "ق\u06d5و\u06d5"}, nil, []string{"قوه"}},
 		"Mustafa":                              {[]string{"مصطف\u0649", "مصطف\u064a", "مصطف\u06cc"}, nil, nil},
@@ -110,21 +122,27 @@ func TestSpellings(t *testing.T) {
 		"ramen in both kana":                   {[]string{"ラーメン", "らーめん", "ﾗｰﾒﾝ"}, []string{"めん"}, []string{"らん"}},
 		"Korean while it is typed":             {[]string{"서울"}, []string{"ㅅ", "서ㅇ"}, []string{"ㅂ"}},
 		"styled letters":                       {[]string{"𝐒𝐚𝐥𝐞", "𝘚𝘢𝘭𝘦", "Sale"}, nil, []string{"ale"}},
-		"emoji":                                {[]string{"Lunch 🌮🍺", "lunch🌮🍺"}, []string{"🌮", "🍺", "🍺 lun"}, []string{"🍣", "lunch 🍣", "☕", "\U0001faea", "🏽", "‼️"}},
-		"emoji as text or picture":             {[]string{"⚓", "⚓\ufe0f", "⚓\ufe0e"}, nil, []string{"⛄"}},
-		"skin tones":                           {[]string{"👍", "👍🏽", "👍🏿"}, nil, []string{"👎🏽"}},
-		"joined emoji":                         {[]string{"👩\u200d🚀", "👩🏾\u200d🚀"}, []string{"🚀"}, []string{"👩\u200d🍳"}},
-		"Sweden and Spain":                     {[]string{"🇸🇪🇪🇸"}, []string{"🇸🇪", "🇪🇸"}, []string{"🇪🇪", "🇸🇸"}},
-		"Scotland":                             {[]string{scotland}, nil, []string{wales}},
-		"symbols beside words":                 {[]string{"Nike® 50 €", "Nike 50€", "nike™ € 50"}, []string{"€", "$50", "?"}, []string{"$", "©", "½", "+"}},
+		"emoji": {
+			[]string{"Lunch 🌮🍺", "lunch🌮🍺"},
+			[]string{"🌮", "🍺", "🍺 lun"},
+			[]string{"🍣", "lunch 🍣", "☕", "\U0001faea", "🏽", "‼️"},
+		},
+		"emoji as text or picture": {[]string{"⚓", "⚓\ufe0f", "⚓\ufe0e"}, nil, []string{"⛄"}},
+		"skin tones":               {[]string{"👍", "👍🏽", "👍🏿"}, nil, []string{"👎🏽"}},
+		"joined emoji":             {[]string{"👩\u200d🚀", "👩🏾\u200d🚀"}, []string{"🚀"}, []string{"👩\u200d🍳"}},
+		"Sweden and Spain":         {[]string{"🇸🇪🇪🇸"}, []string{"🇸🇪", "🇪🇸"}, []string{"🇪🇪", "🇸🇸"}},
+		"Scotland":                 {[]string{scotland}, nil, []string{wales}},
+		"symbols beside words":     {[]string{"Nike® 50 €", "Nike 50€", "nike™ € 50"}, []string{"€", "$50", "?"}, []string{"$", "©", "½", "+"}},
 	} {
 		for _, text := range c.same {
 			for _, search := range slices.Concat(c.same, c.found) {
 				require.True(t, finds(search, text), "%s: %+q in %+q", name, search, text)
 			}
+
 			for _, search := range c.missed {
 				require.False(t, finds(search, text), "%s: %+q in %+q", name, search, text)
 			}
+
 			require.False(t, finds(text, "Taxi"), name)
 		}
 	}
@@ -138,6 +156,7 @@ func TestWordsAgainstXText(t *testing.T) {
 		}
 		return all
 	}
+
 	unspaced := func(r rune) bool { return unicode.In(r, unicode.Han, unicode.Hiragana, unicode.Katakana, unicode.Thai) }
 	oracle := func(search, text string) bool {
 		return !slices.ContainsFunc(words(search), func(term []rune) bool {
@@ -147,12 +166,16 @@ func TestWordsAgainstXText(t *testing.T) {
 						return true
 					}
 				}
+
 				return false
 			})
 		})
 	}
+
 	alphabet := []rune("   -'aAáÅǺeÉẽsSßſfﬁiİıoØǿ1１σΣςάйИ한하ᄒ東京カｶกา\u0301")
-	r, found := rand.New(rand.NewPCG(1, 2)), 0
+	r := rand.New(rand.NewPCG(1, 2))
+	found := 0
+
 	draw := func(most int) string {
 		text := make([]rune, 1+r.IntN(most))
 		for i := range text {
@@ -160,14 +183,17 @@ func TestWordsAgainstXText(t *testing.T) {
 		}
 		return string(text)
 	}
+
 	const tries = 20_000
 	for range tries {
 		search, text := draw(3), draw(16)
 		want := oracle(search, text)
 		require.Equal(t, want, finds(search, text), "%q in %q", search, text)
+
 		if want {
 			found++
 		}
 	}
+
 	require.Greater(t, found, tries/20)
 }

@@ -31,9 +31,11 @@ func (g *saveBatch) add(key []byte, version string, value []byte) error {
 	if version == "" {
 		return batchOf(g).Delete(key, nil)
 	}
+
 	op := batchOf(g).SetDeferred(len(key), len(version)+len(value))
 	copy(op.Key, key)
 	copy(op.Value[copy(op.Value, version):], value)
+
 	return op.Finish()
 }
 
@@ -52,10 +54,12 @@ func (s *Store) openBatch() *saveBatch {
 	if n := len(s.waiting); n == 0 || batchOf(s.waiting[n-1]).Len() > batchBytes {
 		s.waiting = append(s.waiting, &saveBatch{batch: dbOf(s).NewBatch(), done: make(chan struct{})})
 	}
+
 	if !s.writing {
 		s.writing = true
 		go s.write()
 	}
+
 	return s.waiting[len(s.waiting)-1]
 }
 
@@ -75,11 +79,16 @@ func (s *Store) nextBatch(written *saveBatch) (next *saveBatch) {
 	runtime.Gosched() // grains that have been woken may save again
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if written != nil {
 		written.written = true
 	}
-	if s.writing = len(s.waiting) > 0; s.writing {
-		next, s.waiting = s.waiting[0], s.waiting[1:]
+
+	s.writing = len(s.waiting) > 0
+	if s.writing {
+		next = s.waiting[0]
+		s.waiting = s.waiting[1:]
 	}
+
 	return next
 }

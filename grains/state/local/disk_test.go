@@ -37,6 +37,7 @@ func requireSaved(t *testing.T, s *Store, saves int, without string) {
 		require.NoError(t, err)
 		require.True(t, bytes.Equal(value(n), found[0].Value), "save %d is lost, without %s", n, without)
 	}
+
 	require.NoError(t, s.Close())
 }
 
@@ -45,27 +46,33 @@ func filled(t *testing.T) (on *disk.Memory, saves int) {
 	on = disk.NewMemory()
 	s, err := open(on, "states")
 	require.NoError(t, err)
+
 	for ; saves < 4; saves++ {
 		require.NoError(t, dbOf(s).Flush())
 		require.NoError(t, save(t, s, saves))
 	}
+
 	require.NoError(t, s.Close())
 	return on, saves
 }
 
 func TestAnyFileIsMissing(t *testing.T) {
 	t.Parallel()
+
 	whole, saves := filled(t)
 	names, err := whole.List("states")
 	require.NoError(t, err)
+
 	logs := map[bool]int{} // by whether they are missed
 	for _, name := range names {
-		on, path := whole.Cut(100, 1), whole.PathJoin("states", name)
+		on := whole.Cut(100, 1)
+		path := whole.PathJoin("states", name)
 		require.NoError(t, on.Remove(path))
 		s, err := open(on, "states")
 		if strings.HasSuffix(name, ".log") {
 			logs[err != nil]++
 		}
+
 		if err != nil {
 			require.ErrorContains(t, err, "Keep the directory")
 			b, err := disk.Read(whole.MemFS, path, math.MaxInt32)
@@ -73,11 +80,14 @@ func TestAnyFileIsMissing(t *testing.T) {
 			require.NoError(t, disk.Replace(on, path, b))
 			s, err = open(on, "states")
 			require.NoError(t, err, "the refusal without %s has destroyed something", name)
+
 			requireSaved(t, s, saves, name)
 			continue
 		}
+
 		requireSaved(t, s, saves, name)
 	}
+
 	require.Equal(t, 1, logs[true])
 	require.Positive(t, logs[false], "a power cut may leave the mark of a log that pebble has removed")
 }
@@ -85,14 +95,17 @@ func TestAnyFileIsMissing(t *testing.T) {
 // Earlier releases wrote no marks.
 func TestADirectoryWithoutMarksMissesItsLogs(t *testing.T) {
 	t.Parallel()
+
 	on, _ := filled(t)
 	names, err := on.List("states")
 	require.NoError(t, err)
+
 	for _, name := range names {
 		if name == "synced" || strings.HasSuffix(name, ".log") {
 			require.NoError(t, on.Remove(on.PathJoin("states", name)))
 		}
 	}
+
 	_, err = open(on, "states")
 	require.ErrorContains(t, err, "the files *.log")
 }
@@ -113,6 +126,7 @@ func (c creating) Create(name string, category vfs.DiskWriteCategory) (disk.File
 // When pebble opens, it removes the old logs before it makes the new one.
 func TestACrashWhileThereIsNoLog(t *testing.T) {
 	t.Parallel()
+
 	on, saves := filled(t)
 	var crashed *disk.Memory
 	_, err := open(creating{on, func(name string) error {
@@ -123,11 +137,15 @@ func TestACrashWhileThereIsNoLog(t *testing.T) {
 			}, 30*time.Second, time.Millisecond)
 			crashed = on.Cut(100, 1)
 		}
+
 		return nil
 	}}, "states")
 	require.ErrorIs(t, err, disk.ErrNoPower)
-	withMarks, without := crashed.Cut(100, 1), crashed.Cut(100, 1)
+
+	withMarks := crashed.Cut(100, 1)
+	without := crashed.Cut(100, 1)
 	require.NoError(t, without.Remove("states/synced"))
+
 	for _, on := range []*disk.Memory{withMarks, without} {
 		s, err := open(on, "states")
 		require.NoError(t, err)
@@ -137,6 +155,7 @@ func TestACrashWhileThereIsNoLog(t *testing.T) {
 
 func TestTooManyOpenFilesForAMoment(t *testing.T) {
 	t.Parallel()
+
 	var refused atomic.Bool
 	s, err := open(creating{disk.NewMemory(), func(name string) error {
 		if strings.HasSuffix(name, ".sst") && !refused.Swap(true) {
@@ -149,22 +168,26 @@ func TestTooManyOpenFilesForAMoment(t *testing.T) {
 	require.NoError(t, dbOf(s).Flush())
 	require.True(t, refused.Load())
 	require.NoError(t, save(t, s, 1))
+
 	requireSaved(t, s, 2, "a free descriptor")
 }
 
 func TestNothingIsSavedOrLoadedAfterTheDiskHasFailed(t *testing.T) {
 	t.Parallel()
+
 	on, saves := filled(t)
 	s, err := open(on, "states")
 	require.NoError(t, err)
 	after := on.Cut(0, 1)
 	require.ErrorIs(t, save(t, s, saves), disk.ErrNoPower)
+
 	_, err = s.Load(t.Context(), owner(0), []state.Field{{Number: 1}})
 	require.ErrorIs(t, err, disk.ErrNoPower)
 	_, err = s.CheckDisk(time.Second, time.Minute)
 	require.ErrorIs(t, err, disk.ErrNoPower)
 	require.ErrorIs(t, s.Ping(t.Context()), disk.ErrNoPower)
 	require.Error(t, s.Close())
+
 	s, err = open(after, "states")
 	require.NoError(t, err)
 	requireSaved(t, s, saves, "power")
@@ -173,12 +196,14 @@ func TestNothingIsSavedOrLoadedAfterTheDiskHasFailed(t *testing.T) {
 
 func TestADamagedTableIsNamed(t *testing.T) {
 	t.Parallel()
+
 	on := disk.NewMemory()
 	s, err := open(on, "states")
 	require.NoError(t, err)
 	require.NoError(t, save(t, s, 0))
 	require.NoError(t, dbOf(s).Compact(t.Context(), []byte{0}, []byte{0xff}, false)) // so no merge reads it first
 	require.NoError(t, s.Close())
+
 	names, err := on.List("states")
 	require.NoError(t, err)
 	path := on.PathJoin("states", names[slices.IndexFunc(names, func(name string) bool { return strings.HasSuffix(name, ".sst") })])
@@ -191,6 +216,7 @@ func TestADamagedTableIsNamed(t *testing.T) {
 	require.NoError(t, err)
 	_, loading := s.Load(t.Context(), owner(0), []state.Field{{Number: 1}})
 	require.ErrorContains(t, loading, "restore a copy")
+
 	_, _, raw := dbOf(s).Get(key(nil, owner(0), state.Field{Number: 1}))
 	for _, text := range []string{loading.Error(), pebblefs.Line("%s", []any{raw}), fmt.Sprint(s.Ping(t.Context())), fmt.Sprint(s.Close())} {
 		require.Contains(t, text, path+" is damaged")

@@ -12,6 +12,7 @@ func ExampleOpen() {
 	if err != nil {
 		log.Fatal(err)
 	}
+
 	// Run the silo here, with silo.Config{States: store}.
 	if err := store.Close(); err != nil {
 		log.Fatal(err)

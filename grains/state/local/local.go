@@ -38,7 +38,8 @@ import (
 // saves of its fields. Fencing tokens are kept only in memory, since only one process can have the directory open.
 
 // ErrNotAlone is the error of a silo that is not the only one of its cluster.
-var ErrNotAlone = errors.New("package local keeps states for a cluster of one silo. Keep them in the ledger, in NATS or in PostgreSQL: leave Config.States empty, or use natskv.New or postgres.New")
+var ErrNotAlone = errors.New("package local keeps states for a cluster of one silo. Keep them in the ledger, in NATS or in PostgreSQL: " +
+	"leave Config.States empty, or use natskv.New or postgres.New")
 
 // format is the form in which pebble stores. It takes no directory back to an older form.
 const format = pebble.FormatValueSeparation
@@ -92,19 +93,25 @@ func open(on disk.FS, dir string) (_ *Store, err error) {
 	if err := disk.MakeDir(on, dir); err != nil {
 		return nil, fmt.Errorf("local: make %s: %w", dir, err)
 	}
+
 	s := &Store{dir: dir, disk: disk.Watch(on), owners: map[slot]uint64{}, recent: map[field]*saved{}}
-	if s.files, err = pebblefs.Open(s.disk, dir, func(error) {}); err == nil { // saves and CheckDisk tell of a failure
+	s.files, err = pebblefs.Open(s.disk, dir, func(error) {})
+	if err == nil { // saves and CheckDisk tell of a failure
 		s.db, err = pebble.Open(dir, &pebble.Options{
 			FS: s.files, FormatMajorVersion: format, Logger: quiet{pebble.DefaultLogger, s.files},
 			EventListener: &pebble.EventListener{DataCorruption: s.damaged},
 		})
 	}
+
 	if err == nil && s.files.Err() != nil {
 		err = s.close()
 	}
+
 	if err != nil {
-		return nil, fmt.Errorf("local: open %s: %w. Keep the directory. If no other process has it open and its disk works, restore a copy of it", dir, pebblefs.Explain(err))
+		return nil, fmt.Errorf("local: open %s: %w. Keep the directory. If no other process has it open and its disk works, restore a copy of it",
+			dir, pebblefs.Explain(err))
 	}
+
 	s.stalled, s.stall = context.WithCancelCause(context.Background())
 	_, _ = rand.Read(s.incarnation[:]) // it never fails
 	return s, nil
@@ -125,9 +132,11 @@ func (s *Store) Close() error {
 	if err := context.Cause(s.stalled); err != nil {
 		return fmt.Errorf("local: %w", err)
 	}
+
 	s.mu.Lock()
 	s.closed = true
 	s.mu.Unlock()
+
 	s.users.Wait()
 	return s.close()
 }
@@ -138,10 +147,12 @@ var errClosed = errors.New("local: the provider has been closed")
 func (s *Store) use() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	err := s.refusal()
 	if err == nil {
 		s.users.Add(1)
 	}
+
 	return err
 }
 
@@ -153,6 +164,7 @@ func (s *Store) refusal() error {
 	if s.closed {
 		return errClosed
 	}
+
 	return nil
 }
 
@@ -208,6 +220,7 @@ func (s *Store) List(ctx context.Context, kind string) iter.Seq2[state.Entry, er
 			return
 		}
 		defer s.users.Done()
+
 		if err := s.list(ctx, kind, func(e state.Entry) bool { return yield(e, nil) }); err != nil {
 			yield(state.Entry{}, fmt.Errorf("local: %w", cmp.Or(s.files.Err(), err)))
 		}
@@ -222,17 +235,20 @@ func (s *Store) list(ctx context.Context, kind string, each func(state.Entry) bo
 		return err
 	}
 	defer all.Close()
+
 	for all.First(); all.Valid() && bytes.HasPrefix(all.Key(), prefix) && ctx.Err() == nil; all.Next() {
 		rest := all.Key()[len(prefix):]
 		size, n := binary.Uvarint(rest)
 		if n <= 0 || uint64(len(rest)-n) != size+4 {
 			return errors.New("a key that this package has not written")
 		}
+
 		end := len(rest) - 4
 		if !each(state.Entry{Grain: wire.NewID(kind, string(rest[n:end])), Field: binary.BigEndian.Uint32(rest[end:])}) {
 			return nil
 		}
 	}
+
 	return errors.Join(all.Error(), ctx.Err())
 }
 
@@ -248,9 +264,11 @@ func (s *Store) get(key []byte) (r state.Record, err error) {
 		return r, fmt.Errorf("local: %w", cmp.Or(s.files.Err(), err))
 	}
 	defer closer.Close()
+
 	if len(b) < versionSize {
 		return r, errors.New("local: a record that this package has not written")
 	}
+
 	return state.Record{Version: string(b[:versionSize]), Value: append([]byte{}, b[versionSize:]...)}, nil
 }
 
@@ -263,24 +281,30 @@ func (s *Store) Load(_ context.Context, by state.Owner, fields []state.Field) ([
 		return nil, err
 	}
 	defer s.users.Done()
+
 	all := make([]state.Record, len(fields))
 	before, err := s.own(by, fields)
 	if err != nil {
 		return nil, err
 	}
+
 	for _, g := range before {
 		if err := s.wait(g); err != nil {
 			return nil, err
 		}
 	}
+
 	for i, f := range fields {
-		if all[i], err = s.get(key(nil, by, f)); err != nil {
+		all[i], err = s.get(key(nil, by, f))
+		if err != nil {
 			return nil, err
 		}
 	}
+
 	if err := s.files.Err(); err != nil { // memory may hold saves that have failed
 		return nil, fmt.Errorf("local: %w", err)
 	}
+
 	return all, nil
 }
 
@@ -288,16 +312,19 @@ func (s *Store) Load(_ context.Context, by state.Owner, fields []state.Field) ([
 func (s *Store) own(by state.Owner, fields []state.Field) (before []*saveBatch, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	at := slot{by.Grain.Kind(), by.Slot}
 	if by.Token < s.owners[at] {
 		return nil, state.ErrFenced
 	}
+
 	s.owners[at] = by.Token
 	for _, f := range fields {
 		if last := s.recent[field{by.Grain, f.Number}]; last != nil {
 			before = append(before, last.in)
 		}
 	}
+
 	return before, nil
 }
 
@@ -310,16 +337,20 @@ func (s *Store) Save(_ context.Context, by state.Owner, f state.Field, r state.R
 		return "", err
 	}
 	defer s.users.Done()
+
 	made, err := s.enqueue(by, f, r)
 	if err == nil {
 		err = s.wait(made.in)
 	}
+
 	if err != nil {
 		return "", err
 	}
+
 	if r.Value == nil {
 		s.forget(field{by.Grain, f.Number}, made)
 	}
+
 	return made.version, nil
 }
 
@@ -336,9 +367,11 @@ func (s *Store) forget(name field, written saved) {
 func (s *Store) enqueue(by state.Owner, f state.Field, r state.Record) (made saved, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if by.Token < s.owners[slot{by.Grain.Kind(), by.Slot}] {
 		return made, state.ErrFenced
 	}
+
 	name := field{by.Grain, f.Number}
 	last, known := s.recent[name]
 	if !known { // the load has brought it into pebble's cache
@@ -348,22 +381,30 @@ func (s *Store) enqueue(by state.Owner, f state.Field, r state.Record) (made sav
 		}
 		last = &saved{version: stored.Version}
 	}
+
 	if last.version != r.Version {
 		return made, state.ErrChanged
 	}
-	if made.in = s.openBatch(); r.Value != nil {
+
+	made.in = s.openBatch()
+	if r.Value != nil {
 		s.versions++
 		made.version = string(binary.BigEndian.AppendUint64(append(make([]byte, 0, versionSize), s.incarnation[:]...), s.versions))
 	}
+
 	if err := made.in.add(key(make([]byte, 0, 128), by, f), made.version, r.Value); err != nil {
 		return made, fmt.Errorf("local: %w", err)
 	}
+
 	// When recent is full, drop the saves that are on the disk. The others must stay: pebble may not show their versions
 	// yet.
-	if *last = made; !known {
-		if s.recent[name] = last; len(s.recent)%mostRecent == 0 {
+	*last = made
+	if !known {
+		s.recent[name] = last
+		if len(s.recent)%mostRecent == 0 {
 			maps.DeleteFunc(s.recent, func(_ field, last *saved) bool { return last.in.written })
 		}
 	}
+
 	return made, nil
 }

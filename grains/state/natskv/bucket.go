@@ -52,9 +52,12 @@ func (b *bucket) use(ctx context.Context, do func(*provider) error) error {
 	if err != nil {
 		return fmt.Errorf("natskv: open the bucket: %w", err)
 	}
-	if err = do(p); errors.Is(err, nats.ErrConnectionClosed) {
+
+	err = do(p)
+	if errors.Is(err, nats.ErrConnectionClosed) {
 		b.open.CompareAndSwap(p, nil)
 	}
+
 	return err
 }
 
@@ -62,19 +65,23 @@ func (b *bucket) provider(ctx context.Context) (*provider, error) {
 	if p := b.open.Load(); p != nil {
 		return p, nil
 	}
+
 	select {
 	case b.opening <- struct{}{}:
 		defer func() { <-b.opening }()
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
+
 	if p := b.open.Load(); p != nil {
 		return p, nil
 	}
+
 	kv, err := b.Bucket(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	p := &provider{kv, new(markers)}
 	b.open.Store(p)
 	return p, nil
@@ -92,11 +99,13 @@ func (b *bucket) useAgain(ctx context.Context, do func(*provider) error) error {
 // Load implements state.Provider.
 func (b *bucket) Load(ctx context.Context, by state.Owner, fields []state.Field) (all []state.Record, err error) {
 	err = b.useAgain(ctx, func(p *provider) (err error) {
-		if err = p.fits(ctx, by.Grain, b.MaxControlLine); err == nil {
+		err = p.fits(ctx, by.Grain, b.MaxControlLine)
+		if err == nil {
 			all, err = p.load(ctx, by, fields)
 		}
 		return err
 	})
+
 	return all, err
 }
 
@@ -110,8 +119,10 @@ func (b *bucket) Save(ctx context.Context, by state.Owner, f state.Field, r stat
 		if err == nil {
 			version, err = p.save(ctx, by, f, r)
 		}
+
 		return err
 	})
+
 	return version, err
 }
 
@@ -154,23 +165,28 @@ func (p provider) fits(ctx context.Context, grain wire.ID, line int) error {
 	if len(grain.Key()) <= room {
 		return nil
 	}
+
 	// Several filters travel in the body of the request.
 	w, err := p.kv.WatchFiltered(ctx, []string{part(grain.Kind()) + "." + part(grain.Key()) + ".*", noRecord}, jetstream.MetaOnly())
 	if err == nil {
 		defer stop(w)
+
 		select {
 		// A watcher sends nil after the entries that exist. So nil first means that the grain has no record.
 		case e, open := <-w.Updates():
 			if e != nil {
 				return nil
 			}
-			if err = errListEnded; open {
+
+			err = errListEnded
+			if open {
 				err = wire.ErrTooLarge
 			}
 		case <-ctx.Done():
 			err = ctx.Err()
 		}
 	}
+
 	return fmt.Errorf("natskv: a key of %s has %d bytes, and the bucket takes new ones of %d. Use a shorter key, or keep the kind at another provider: %w",
 		grain.Kind(), len(grain.Key()), room, err)
 }

@@ -17,16 +17,20 @@ func ExampleOpen() {
 		if err != nil {
 			return nil, err
 		}
+
 		defer func() {
 			if err != nil {
 				conn.Close() // the provider calls this function again
 			}
 		}()
+
 		js, err := jetstream.New(conn)
 		if err != nil {
 			return nil, err
 		}
+
 		return js.CreateOrUpdateKeyValue(ctx, jetstream.KeyValueConfig{Bucket: "grains", Replicas: 3, LimitMarkerTTL: time.Minute})
 	}})
+
 	_ = states // the silo.Config.States of each silo
 }

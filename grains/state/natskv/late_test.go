@@ -43,6 +43,7 @@ func (d *delayed) Purge(ctx context.Context, key string, o ...jetstream.KVDelete
 
 func TestSavesThatArriveLate(t *testing.T) {
 	t.Parallel()
+
 	kv := &delayed{KeyValue: bucket(t, connect(t))}
 	statetest.RunLate(t, natskv.New(kv), &kv.Delay)
 	t.Run("forgetting", func(t *testing.T) {
@@ -59,14 +60,17 @@ func TestTheLastReleaseStaysFenced(t *testing.T) {
 		kv := expiring(t, connect(t))
 		_, err := kv.Put(t.Context(), grain+"1", []byte{1, 1, 'v'})
 		require.NoError(t, err)
-		by, head := state.Owner{Grain: statetest.ID("a"), Token: 2, Forget: upgraded}, state.Field{Number: 1}
+		by := state.Owner{Grain: statetest.ID("a"), Token: 2, Forget: upgraded}
+		head := state.Field{Number: 1}
 		found, err := natskv.New(kv).Load(t.Context(), by, []state.Field{head})
 		require.NoError(t, err)
+
 		by.Forget = true
 		_, err = natskv.New(kv).Save(t.Context(), by, head, state.Record{Version: found[0].Version})
 		require.NoError(t, err)
 		_, err = natskv.New(kv).Load(t.Context(), by, []state.Field{{Number: 1 << 31}})
 		require.NoError(t, err)
+
 		for _, number := range []string{"1", "2147483648"} {
 			e, err := kv.Get(t.Context(), grain+number)
 			require.NoError(t, err)

@@ -31,10 +31,12 @@ func (p provider) list(ctx context.Context, kind string, each func(state.Entry) 
 		entry, ok := entryOf(kind, e.Key())
 		return !ok || e.Operation() == jetstream.KeyValuePurge || each(entry)
 	}
+
 	mark, err := p.mark(ctx, kind)
 	if err != nil {
 		return err
 	}
+
 	for e, err := range p.watch(ctx, part(kind)+".>", 1) {
 		if err != nil || !goOn(e) {
 			return err
@@ -43,25 +45,35 @@ func (p provider) list(ctx context.Context, kind string, each func(state.Entry) 
 			break
 		}
 	}
-	last, gap := mark, false
-	if mark, err = p.mark(ctx, kind); err != nil {
+
+	last := mark
+	gap := false
+	mark, err = p.mark(ctx, kind)
+	if err != nil {
 		return err
 	}
+
 	for e, err := range p.watch(ctx, ">", last+1) {
 		if err != nil || !goOn(e) {
 			return err
 		}
-		if last, gap = e.Revision(), gap || e.Revision() != last+1; last < mark {
+
+		last, gap = e.Revision(), gap || e.Revision() != last+1
+		if last < mark {
 			continue
 		}
 		if !gap {
 			break
 		}
-		if mark, err = p.mark(ctx, kind); err != nil {
+
+		mark, err = p.mark(ctx, kind)
+		if err != nil {
 			return err
 		}
+
 		gap = false
 	}
+
 	return nil
 }
 
@@ -69,10 +81,12 @@ func (p provider) list(ctx context.Context, kind string, each func(state.Entry) 
 func (p provider) mark(ctx context.Context, kind string) (revision uint64, err error) {
 	q, end := newRequests(ctx)
 	defer end()
+
 	err = q.send(func(ctx context.Context) (err error) {
 		revision, err = p.kv.Put(ctx, part(kind)+listMark, nil)
 		return err
 	})
+
 	return revision, err
 }
 
@@ -85,6 +99,7 @@ func (p provider) watch(ctx context.Context, keys string, from uint64) iter.Seq2
 			return
 		}
 		defer stop(w)
+
 		for {
 			select {
 			case <-ctx.Done():
@@ -95,6 +110,7 @@ func (p provider) watch(ctx context.Context, keys string, from uint64) iter.Seq2
 					yield(nil, errListEnded)
 					return
 				}
+
 				if e != nil && !yield(e, nil) {
 					return
 				}
@@ -117,6 +133,7 @@ func entryOf(kind, key string) (_ state.Entry, ok bool) {
 	if len(parts) != 3 || parts[0] != part(kind) {
 		return state.Entry{}, false
 	}
+
 	name, err := base64.RawURLEncoding.DecodeString(strings.TrimPrefix(parts[1], "k"))
 	number, wrong := strconv.ParseUint(parts[2], 10, 32)
 	return state.Entry{Grain: wire.NewID(kind, string(name)), Field: uint32(number)}, err == nil && wrong == nil

@@ -48,9 +48,11 @@ func (r record) encode() []byte {
 		b[len(b)-1] |= 0x80
 		b = append(b, 0)
 	}
+
 	if r.value == nil {
 		return append(b, 0)
 	}
+
 	return append(append(b, 1), r.value...)
 }
 
@@ -59,10 +61,13 @@ func decode(b []byte) (r record, err error) {
 	if n <= 0 || len(b) == n || b[n] > 1 {
 		return r, errors.New("natskv: a record that this package has not written")
 	}
+
 	r.early = n == 1 || b[n-1] != 0
-	if r.token = token; b[n] == 1 {
+	r.token = token
+	if b[n] == 1 {
 		r.value = append([]byte{}, b[n+1:]...)
 	}
+
 	return r, nil
 }
 
@@ -93,6 +98,7 @@ func (p provider) get(q *requests, key string) (r record, revision uint64, err e
 	if err != nil {
 		return r, 0, err
 	}
+
 	r, err = decode(e.Value())
 	return r, e.Revision(), err
 }
@@ -106,12 +112,14 @@ func (p provider) put(q *requests, key string, r record, revision uint64) (next 
 		} else {
 			next, err = p.kv.Update(ctx, key, r.encode(), revision)
 		}
+
 		q.unsure = q.unsure || isTransient(err) && !undelivered(err)
 		return err
 	})
 	if hasOtherRevision(err) {
 		return 0, false, nil
 	}
+
 	return next, err == nil, err
 }
 
@@ -126,6 +134,7 @@ func hasOtherRevision(err error) bool {
 func (p provider) load(ctx context.Context, by state.Owner, fields []state.Field) ([]state.Record, error) {
 	q, end := newRequests(ctx)
 	defer end()
+
 	all := make([]state.Record, len(fields))
 	for i, f := range fields {
 		at := key(by, f)
@@ -137,30 +146,36 @@ func (p provider) load(ctx context.Context, by state.Owner, fields []state.Field
 			if r.token > by.Token {
 				return nil, fenced(r, by)
 			}
+
 			// That release relies on empty records, so the slot must purge none from now on.
 			if r.early {
 				if err := p.keep(*q, by); err != nil {
 					return nil, err
 				}
 			}
+
 			r.token = by.Token
 			next, ok, err := p.put(q, at, r, revision)
 			if err != nil {
 				return nil, fmt.Errorf("natskv: %w", err)
 			}
+
 			if ok {
 				if r.value != nil {
 					all[i] = state.Record{Version: version(next, by), Value: r.value}
 				} else if err := p.forget(q, by, at, next); err != nil {
 					return nil, err
 				}
+
 				break
 			}
+
 			if err := pause(q.ctx, tries); err != nil {
 				return nil, err
 			}
 		}
 	}
+
 	return all, nil
 }
 
@@ -174,7 +189,8 @@ var errOverwritten = errors.New("natskv: a save got no answer, and somebody else
 // the record to find out what to do: the owner may be fenced, its own write may have succeeded without an answer, or
 // somebody else may have changed the record.
 func (p provider) save(ctx context.Context, by state.Owner, f state.Field, r state.Record) (string, error) {
-	at, known := key(by, f), uint64(0)
+	at := key(by, f)
+	known := uint64(0)
 	if r.Version != "" {
 		var token uint64
 		if _, err := fmt.Sscanf(r.Version, "%d.%d", &known, &token); err != nil {
@@ -184,14 +200,17 @@ func (p provider) save(ctx context.Context, by state.Owner, f state.Field, r sta
 			return "", fenced(record{token: token}, by)
 		}
 	}
+
 	q, end := newRequests(ctx)
 	defer end()
+
 	saved := func(revision uint64) (string, error) {
 		if r.Value == nil {
 			return "", unlessFenced(p.forget(q, by, at, revision)) // the field is cleared all the same
 		}
 		return version(revision, by), nil
 	}
+
 	for tries := 0; ; tries++ {
 		ok := true // known is a revision to write at
 		if known == 0 || tries > 0 {
@@ -201,6 +220,7 @@ func (p provider) save(ctx context.Context, by state.Owner, f state.Field, r sta
 					return "", err
 				}
 			}
+
 			switch {
 			case err != nil:
 				return "", fmt.Errorf("natskv: %w", err)
@@ -210,7 +230,8 @@ func (p provider) save(ctx context.Context, by state.Owner, f state.Field, r sta
 				return saved(revision) // only the answer was lost
 			// A first save, and still no value: find or make the empty record that it replaces.
 			case r.Version == "" && now.value == nil:
-				if known, ok, err = p.reserve(*q, by, at, revision); err != nil {
+				known, ok, err = p.reserve(*q, by, at, revision)
+				if err != nil {
 					return "", err
 				}
 			// The save may have had its effect before that other write, so ErrChanged, which promises none, would be wrong.
@@ -222,6 +243,7 @@ func (p provider) save(ctx context.Context, by state.Owner, f state.Field, r sta
 				return "", state.ErrChanged
 			}
 		}
+
 		if ok {
 			switch next, ok, err := p.put(q, at, record{token: by.Token, value: r.Value}, known); {
 			case err != nil:
@@ -230,6 +252,7 @@ func (p provider) save(ctx context.Context, by state.Owner, f state.Field, r sta
 				return saved(next)
 			}
 		}
+
 		if err := pause(q.ctx, tries); err != nil { // and look again: what was read may have been old
 			return "", err
 		}

@@ -25,6 +25,7 @@ func bucket(t *testing.T, js jetstream.JetStream) jetstream.KeyValue {
 		}
 		return '-'
 	}, t.Name())
+
 	kv, err := js.CreateKeyValue(t.Context(), jetstream.KeyValueConfig{Bucket: name})
 	require.NoError(t, err)
 	return kv
@@ -47,7 +48,11 @@ func broker(t *testing.T, line int32) *server.Server {
 	})
 	require.NoError(t, err)
 	go s.Start()
-	t.Cleanup(func() { s.Shutdown(); s.WaitForShutdown() })
+	t.Cleanup(func() {
+		s.Shutdown()
+		s.WaitForShutdown()
+	})
+
 	require.True(t, s.ReadyForConnections(10*time.Second))
 	return s
 }
@@ -83,6 +88,7 @@ func TestForgettingWhereMarkersStay(t *testing.T) {
 
 func TestAClearedKeyLeavesTheStream(t *testing.T) {
 	t.Parallel()
+
 	js := connect(t)
 	kv := expiring(t, js)
 	p := statetest.Forgetting(natskv.New(kv).(state.Fencer))
@@ -90,15 +96,18 @@ func TestAClearedKeyLeavesTheStream(t *testing.T) {
 		_, err := p.Load(t.Context(), ownerOf(size), []state.Field{field, {Number: 2}})
 		require.NoError(t, err)
 		version, err := p.Save(t.Context(), ownerOf(size), field, state.Record{Value: []byte("v")})
-		if require.NoError(t, err); clears {
+		require.NoError(t, err)
+		if clears {
 			_, err = p.Save(t.Context(), ownerOf(size), field, state.Record{Version: version})
 			require.NoError(t, err)
 		}
 	}
+
 	require.Eventually(t, func() bool {
 		s, err := js.Stream(t.Context(), "KV_"+kv.Bucket())
 		return err == nil && s.CachedInfo().State.Msgs == 2 // a value and its slot
 	}, time.Minute, 50*time.Millisecond)
+
 	all, err := p.Load(t.Context(), ownerOf(0), []state.Field{field})
 	require.NoError(t, err)
 	require.Equal(t, "v", string(all[0].Value))
@@ -106,6 +115,7 @@ func TestAClearedKeyLeavesTheStream(t *testing.T) {
 
 func TestPing(t *testing.T) {
 	t.Parallel()
+
 	js := connect(t)
 	kv := bucket(t, js)
 	p := natskv.New(kv).(state.Pinger)
@@ -117,7 +127,9 @@ func TestPing(t *testing.T) {
 // A new cluster counts its owners from 1. The bucket of an older one refuses them, and says what to do.
 func TestABucketOfAnotherCluster(t *testing.T) {
 	t.Parallel()
-	p, f := natskv.New(bucket(t, connect(t))), []state.Field{{Number: 1, Name: "n"}}
+
+	p := natskv.New(bucket(t, connect(t)))
+	f := []state.Field{{Number: 1, Name: "n"}}
 	_, err := p.Load(t.Context(), state.Owner{Grain: statetest.ID("a"), Token: 70}, f)
 	require.NoError(t, err)
 	_, err = p.Load(t.Context(), state.Owner{Grain: statetest.ID("a"), Token: 3}, f)
@@ -128,13 +140,17 @@ func TestABucketOfAnotherCluster(t *testing.T) {
 // What this package has not written is refused, and stays.
 func TestRecordsOfOthers(t *testing.T) {
 	t.Parallel()
+
 	kv := bucket(t, connect(t))
 	p := natskv.New(kv)
-	by, f := state.Owner{Grain: statetest.ID("a"), Token: 1}, state.Field{Number: 1, Name: "n"}
+	by := state.Owner{Grain: statetest.ID("a"), Token: 1}
+	f := state.Field{Number: 1, Name: "n"}
 	_, err := p.Load(t.Context(), by, []state.Field{f})
 	require.NoError(t, err)
+
 	keys, err := kv.Keys(t.Context())
 	require.NoError(t, err)
+
 	for _, stray := range []string{"", "\x01", "\x01\x02x", "\xff"} {
 		_, err = kv.Put(t.Context(), keys[0], []byte(stray))
 		require.NoError(t, err)
@@ -160,17 +176,23 @@ func TestKeysThatAnOperatorHasRemoved(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 			defer cancel()
+
 			kv := bucket(t, js)
-			p, by, f := natskv.New(kv), state.Owner{Grain: statetest.ID("a"), Token: 1}, state.Field{Number: 1, Name: "n"}
+			p := natskv.New(kv)
+			by := state.Owner{Grain: statetest.ID("a"), Token: 1}
+			f := state.Field{Number: 1, Name: "n"}
 			version, err := p.Save(ctx, by, f, state.Record{Value: []byte("old")})
 			require.NoError(t, err)
+
 			keys, err := kv.Keys(ctx)
 			require.NoError(t, err)
 			require.NoError(t, remove(ctx, kv, keys[0]))
 			_, err = p.Save(ctx, by, f, state.Record{Version: version, Value: []byte("late")})
 			require.ErrorIs(t, err, state.ErrChanged)
+
 			all, err := p.Load(ctx, by, []state.Field{f})
 			require.NoError(t, err)
 			require.Equal(t, []state.Record{{}}, all)
@@ -193,6 +215,7 @@ var field = state.Field{Number: 1, Name: "n"}
 
 func TestAKeyThatDoesNotFitDoesNoHarm(t *testing.T) {
 	t.Parallel()
+
 	js := connect(t)
 	p := natskv.New(bucket(t, js))
 	for size := 2700; size < 3100; size += 25 {
@@ -201,9 +224,11 @@ func TestAKeyThatDoesNotFitDoesNoHarm(t *testing.T) {
 			require.NoError(t, err)
 			continue
 		}
+
 		require.ErrorIs(t, err, grains.ErrTooLarge, size)
 		require.ErrorContains(t, err, "Use a shorter key")
 	}
+
 	_, err := p.Save(t.Context(), ownerOf(40_000), field, state.Record{Value: []byte("v")})
 	require.ErrorIs(t, err, grains.ErrTooLarge)
 	require.True(t, js.Conn().IsConnected())
@@ -229,16 +254,20 @@ func TestLongKeysThatAreStoredStayReadable(t *testing.T) {
 // The server takes shorter lines than the provider believes, and closes the connection that sends a long one.
 func TestAConnectionThatHasClosedIsOpenedAgain(t *testing.T) {
 	t.Parallel()
+
 	s := broker(t, 1024)
-	name, opened := bucket(t, dial(t, s)).Bucket(), 0
+	name := bucket(t, dial(t, s)).Bucket()
+	opened := 0
 	p := natskv.Open(natskv.Config{Bucket: func(ctx context.Context) (jetstream.KeyValue, error) {
 		opened++
 		return dial(t, s).KeyValue(ctx, name)
 	}})
+
 	_, err := p.Save(t.Context(), ownerOf(1), field, state.Record{Value: []byte("v")})
 	require.NoError(t, err)
 	_, err = p.Save(t.Context(), ownerOf(2000), field, state.Record{Value: []byte("v")})
 	require.Error(t, err)
+
 	all, err := p.Load(t.Context(), ownerOf(1), []state.Field{field})
 	require.NoError(t, err)
 	require.Equal(t, "v", string(all[0].Value))

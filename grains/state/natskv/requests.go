@@ -46,12 +46,16 @@ func (q *requests) send(request func(context.Context) error) error {
 		if ctx.Err() != nil {
 			q.wait += answerWithin / 2
 		}
-		if cancel(); !isTransient(err) {
+
+		cancel()
+		if !isTransient(err) {
 			return err
 		}
+
 		if cause == nil || q.ctx.Err() == nil { // that the time is over says less than the error before
 			cause = err
 		}
+
 		if pause(q.ctx, 10*tries) != nil {
 			return fmt.Errorf("the bucket does not answer (%w): %w", cause, q.ctx.Err())
 		}

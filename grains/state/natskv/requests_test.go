@@ -67,11 +67,13 @@ func (lasting) LimitMarkerTTL() time.Duration { return 0 }
 
 func (s *shaky) Get(ctx context.Context, _ string) (e jetstream.KeyValueEntry, err error) {
 	err = s.request(ctx, func() error {
-		if e = s.now; s.now.revision == 0 {
+		e = s.now
+		if s.now.revision == 0 {
 			return jetstream.ErrKeyNotFound
 		}
 		return nil
 	})
+
 	return e, err
 }
 
@@ -98,6 +100,7 @@ func TestLoadsAndSavesOutlastAnElection(t *testing.T) {
 		}
 		return err
 	}
+
 	for name, fates := range map[string][]fate{
 		"no leader yet":             {noLeader, noLeader, served, noLeader, served},
 		"a dead leader":             {deadLeader, served, deadLeader, served},
@@ -108,15 +111,18 @@ func TestLoadsAndSavesOutlastAnElection(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				kv := &shaky{}
-				p, version := natskv.New(kv), ""
+				p := natskv.New(kv)
+				version := ""
 				for _, value := range [][]byte{[]byte("first"), []byte("second"), {}, nil} {
 					ctx, cancel := context.WithTimeout(t.Context(), 25*time.Second)
 					defer cancel()
+
 					before := kv.now.revision
 					kv.fates = fates
 					saved, err := p.Save(ctx, ownerOf(1), field, state.Record{Version: version, Value: value})
 					require.NoError(t, err)
 					require.Equal(t, before+1, kv.now.revision, "it is written once")
+
 					kv.fates = []fate{served}
 					_, err = p.Save(ctx, ownerOf(1), field, state.Record{Version: saved, Value: value})
 					require.NoError(t, err, "its version counts")
@@ -124,6 +130,7 @@ func TestLoadsAndSavesOutlastAnElection(t *testing.T) {
 					all, err := p.Load(ctx, ownerOf(1), []state.Field{field})
 					require.NoError(t, err)
 					require.Equal(t, value, all[0].Value)
+
 					version = all[0].Version
 				}
 			})
@@ -135,16 +142,19 @@ func TestARepeatedSaveOverwritesNobody(t *testing.T) {
 	t.Parallel()
 	for _, token := range []uint64{1, 2} {
 		synctest.Test(t, func(t *testing.T) {
-			kv, other := &shaky{fates: []fate{served}}, ownerOf(1)
+			kv := &shaky{fates: []fate{served}}
+			other := ownerOf(1)
 			other.Token = token
 			p := natskv.New(kv)
 			version, err := p.Save(t.Context(), ownerOf(1), field, state.Record{Value: []byte("first")})
 			require.NoError(t, err)
+
 			overtaken := func(ctx context.Context, _ func() error) error {
 				_, err := p.Save(ctx, other, field, state.Record{Version: version, Value: []byte("theirs")})
 				require.NoError(t, err)
 				return deadLeader(ctx, nil)
 			}
+
 			kv.fates = []fate{overtaken, served}
 			_, err = p.Save(t.Context(), ownerOf(1), field, state.Record{Version: version, Value: []byte("mine")})
 			require.Error(t, err)

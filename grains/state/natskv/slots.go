@@ -37,6 +37,7 @@ func (p provider) markerTTL(q *requests) (time.Duration, error) {
 			return 0, fmt.Errorf("natskv: %w", err)
 		}
 	}
+
 	return *p.markers.Load(), nil
 }
 
@@ -48,15 +49,20 @@ func (p provider) raise(q requests, by state.Owner, least record, after uint64) 
 	for tries := 0; ; tries++ {
 		r, revision, err := p.get(&q, at)
 		done := r.token >= least.token && revision > after
-		if r.token = max(r.token, least.token); r.value == nil && least.value != nil {
-			r.value, done = least.value, false
+		r.token = max(r.token, least.token)
+
+		if r.value == nil && least.value != nil {
+			r.value = least.value
+			done = false
 		}
+
 		if err == nil && !done {
 			_, done, err = p.put(&q, at, r, revision)
 		}
 		if err == nil && !done {
 			err = pause(q.ctx, tries)
 		}
+
 		if err != nil {
 			return r, fmt.Errorf("natskv: %w", err)
 		}
@@ -90,16 +96,21 @@ func (p provider) reserve(q requests, by state.Owner, at string, empty uint64) (
 	if err != nil || ttl == 0 && !by.Forget {
 		return empty, true, err
 	}
+
 	if empty == 0 {
-		if empty, ok, err = p.put(&q, at, record{token: by.Token}, 0); err != nil {
+		empty, ok, err = p.put(&q, at, record{token: by.Token}, 0)
+		if err != nil {
 			return 0, false, fmt.Errorf("natskv: %w", err)
 		} else if !ok {
 			return 0, false, nil
 		}
 	}
-	if _, err = p.claim(q, by, empty); isFenced(err) {
+
+	_, err = p.claim(q, by, empty)
+	if isFenced(err) {
 		_ = p.forget(&q, by, at, empty) // or else the grain's next load does
 	}
+
 	return empty, true, err
 }
 
@@ -110,19 +121,23 @@ func (p provider) forget(q *requests, by state.Owner, at string, revision uint64
 	if !by.Forget {
 		return nil
 	}
+
 	ttl, err := p.markerTTL(q)
 	if ttl == 0 {
 		return err
 	}
+
 	keeps, refusal := p.claim(*q, by, revision)
 	if keeps || refusal != nil && !isFenced(refusal) {
 		return refusal
 	}
+
 	if err := q.send(func(ctx context.Context) error {
 		return p.kv.Purge(ctx, at, jetstream.LastRevision(revision), jetstream.PurgeTTL(ttl))
 	}); err != nil && !hasOtherRevision(err) {
 		return fmt.Errorf("natskv: %w", err)
 	}
+
 	return refusal
 }
 
@@ -132,17 +147,21 @@ func (b *bucket) Fence(ctx context.Context, kind string, tokens map[int]uint64) 
 	return b.useAgain(ctx, func(p *provider) error {
 		q, end := newRequests(ctx)
 		defer end()
+
 		if ttl, err := (provider{p.kv, new(markers)}).markerTTL(q); ttl == 0 { // as of now
 			return err
 		}
+
 		var all errgroup.Group
 		all.SetLimit(atOnce)
+
 		for slot, token := range tokens {
 			all.Go(func() error {
 				_, err := p.raise(*q, state.Owner{Grain: wire.NewID(kind, ""), Slot: slot}, record{token: token}, 0)
 				return err
 			})
 		}
+
 		return all.Wait()
 	})
 }

@@ -33,6 +33,7 @@ func (c *delayed) Write(b []byte) (int, error) {
 		c.broken.Store(true)
 		return 1, os.ErrDeadlineExceeded
 	}
+
 	return c.Conn.Write(b)
 }
 
@@ -54,6 +55,7 @@ func (c *delayed) Close() error {
 
 func (c *delayed) deliver(b []byte) {
 	defer c.Conn.Close()
+
 	_, err := c.Conn.Write(b)
 	require.NoError(c.t, err)
 	require.NoError(c.t, c.Conn.(*net.UnixConn).CloseWrite())
@@ -63,6 +65,7 @@ func (c *delayed) deliver(b []byte) {
 
 func TestSavesThatArriveLate(t *testing.T) {
 	t.Parallel()
+
 	var delay statetest.Delay
 	direct := start(t).pool("postgres")
 	config := direct.Config()
@@ -70,9 +73,11 @@ func TestSavesThatArriveLate(t *testing.T) {
 		conn, err := new(net.Dialer).DialContext(ctx, network, addr)
 		return &delayed{Conn: conn, t: t, delay: &delay}, err
 	}
+
 	pool, err := pgxpool.NewWithConfig(t.Context(), config)
 	require.NoError(t, err)
 	defer pool.Close()
+
 	p, err := postgres.New(t.Context(), pool)
 	require.NoError(t, err)
 	statetest.RunLate(t, p, &delay)

@@ -36,24 +36,30 @@ func (p provider) locate(ctx context.Context, kind, key []byte, field int64) (_,
 	if len(kind)+len(key) <= shortName {
 		return kind, key, nil
 	}
+
 	sum := sha256.Sum256(key)
-	longKind, hash := append(kind[:len(kind):len(kind)], longSuffix...), sum[:]
+	longKind := append(kind[:len(kind):len(kind)], longSuffix...)
+	hash := sum[:]
 	var plain, hashed bool
 	err = p.transact(ctx, func(b *pgx.Batch) {
 		b.Queue(exists, kind, key, field).QueryRow(scan(&plain))
 		b.Queue(exists, longKind, hash, field).QueryRow(scan(&hashed))
 	})
+
 	if hashed {
 		return longKind, hash, err
 	}
+
 	// Only the server knows whether the key fits after compression. So try to insert an empty row, and use the hash if that
 	// fails.
 	if err == nil && !plain {
 		err = p.transact(ctx, func(b *pgx.Batch) { b.Queue(reserve, kind, key, field, nil) })
 	}
+
 	if !hasCode(err, tooLong) {
 		return kind, key, err
 	}
+
 	return longKind, hash, p.transact(ctx, func(b *pgx.Batch) {
 		b.Queue(reserve, longKind, hash, nameField, key)
 		b.Queue(reserve, longKind, hash, field, nil)

@@ -22,6 +22,7 @@ func (p provider) send(ctx context.Context, b *pgx.Batch, pooled bool) error {
 	if !pooled {
 		return p.pool.SendBatch(ctx, b).Close()
 	}
+
 	return p.pool.AcquireFunc(ctx, func(c *pgxpool.Conn) (err error) {
 		types := c.Conn().TypeMap()
 		var all pgconn.Batch
@@ -32,6 +33,7 @@ func (p provider) send(ctx context.Context, b *pgx.Batch, pooled bool) error {
 			}
 			all.ExecParams(q.SQL, args.ParamValues, nil, args.ParamFormats, []int16{pgx.BinaryFormatCode})
 		}
+
 		results := c.Conn().PgConn().ExecBatch(ctx, &all)
 		for i := 0; err == nil && i < len(b.QueuedQueries) && results.NextResult(); i++ {
 			r := result{rows: pgx.RowsFromResultReader(types, results.ResultReader())}
@@ -40,9 +42,11 @@ func (p provider) send(ctx context.Context, b *pgx.Batch, pooled bool) error {
 			}
 			r.rows.Close()
 		}
+
 		if failed := results.Close(); failed != nil {
 			return failed
 		}
+
 		return err
 	})
 }

@@ -25,9 +25,11 @@ func leaveStatements(ctx context.Context, c *pgx.Conn) (bool, error) {
 	if err == nil {
 		err = c.DeallocateAll(ctx)
 	}
+
 	for i := 0; err == nil && i < len(left); i++ {
 		_, err = c.PgConn().Prepare(ctx, left[i].Name, left[i].SQL, nil)
 	}
+
 	return true, err
 }
 
@@ -35,18 +37,21 @@ func leaveStatements(ctx context.Context, c *pgx.Conn) (bool, error) {
 func testPoolers(t *testing.T, direct *pgxpool.Pool) {
 	for name, between := range map[string]func(context.Context, *pgx.Conn) (bool, error){"lost": loseStatements, "left": leaveStatements} {
 		t.Run(name, func(t *testing.T) {
-			ctx, config := t.Context(), direct.Config()
+			ctx := t.Context()
+			config := direct.Config()
 			_, err := direct.Exec(ctx, "CREATE SCHEMA pooled_"+name)
 			require.NoError(t, err)
 			config.PrepareConn, config.MaxConns, config.ConnConfig.RuntimeParams["search_path"] = between, 1, "pooled_"+name
 			pool, err := pgxpool.NewWithConfig(ctx, config)
 			require.NoError(t, err)
 			defer pool.Close()
+
 			_, err = postgres.New(ctx, pool) // as another silo does
 			require.NoError(t, err)
 			plain, err := postgres.New(ctx, pool)
 			require.NoError(t, err)
-			p, keys := statetest.Forgetting(plain.(state.Fencer)), []string{"", "a\x00\xff", noise(3000)}
+			p := statetest.Forgetting(plain.(state.Fencer))
+			keys := []string{"", "a\x00\xff", noise(3000)}
 			for _, key := range keys {
 				last := ""
 				for _, value := range []string{`\x00`, "", "\x00\xff", "z"} {
@@ -55,14 +60,17 @@ func testPoolers(t *testing.T, direct *pgxpool.Pool) {
 					require.Equal(t, last, before)
 					last = value
 				}
+
 				_, err = replace(ctx, p, key, 1, "late")
 				require.ErrorIs(t, err, state.ErrFenced)
 			}
+
 			var listed []string
 			for e, err := range p.List(ctx, "test.Grain") {
 				require.NoError(t, err)
 				listed = append(listed, e.Grain.Key())
 			}
+
 			require.Equal(t, keys, listed)
 
 			_, err = pool.Exec(ctx, "ALTER TABLE martinelli_state ADD CONSTRAINT stuck CHECK (value <> 'no')")

@@ -90,22 +90,28 @@ func New(ctx context.Context, pool *pgxpool.Pool) (state.Provider, error) {
 		if err == nil && creates {
 			err = create(ctx, tx)
 		}
+
 		if err != nil {
 			return err
 		}
+
 		return tx.QueryRow(ctx, mayUse, unprepared).Scan(&usable, &role, &deletes)
 	})
+
 	grant := fmt.Sprintf("GRANT SELECT, INSERT, UPDATE, DELETE ON martinelli_state TO %s; GRANT USAGE ON martinelli_version TO %[1]s", role)
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("postgres: make the table martinelli_state: %w", err)
 	case usable == nil:
-		return nil, fmt.Errorf("postgres: the role %s does not find martinelli_state and martinelli_version in its search_path, and may not create them. Run postgres.Schema as a role that may, and then: %s", role, grant)
+		return nil, fmt.Errorf("postgres: the role %s does not find martinelli_state and martinelli_version in its search_path, "+
+			"and may not create them. Run postgres.Schema as a role that may, and then: %s", role, grant)
 	case !*usable:
 		return nil, fmt.Errorf("postgres: the role %s may not use martinelli_state and martinelli_version. As their owner, run: %s", role, grant)
 	case !deletes:
-		slog.WarnContext(ctx, "postgres: the role may not delete, so the keys of cleared states stay in martinelli_state. Run the statement as its owner, and restart the silos", "statement", grant)
+		slog.WarnContext(ctx, "postgres: the role may not delete, so the keys of cleared states stay in martinelli_state. "+
+			"Run the statement as its owner, and restart the silos", "statement", grant)
 	}
+
 	return provider{pool: pool, deletes: deletes, strict: new(atomic.Bool), pooled: new(atomic.Bool), epoch: new(atomic.Int64)}, nil
 }
 
@@ -118,10 +124,13 @@ func create(ctx context.Context, tx pgx.Tx) error {
 	case err != nil:
 		return err
 	case granted:
-		return fmt.Errorf("an empty one in the schema %s would hide the one in %s. If that has this cluster's states, put %[2]s first in the search_path. Otherwise run postgres.Schema in %[1]s", first, later)
+		return fmt.Errorf("an empty one in the schema %s would hide the one in %s. If that has this cluster's states, "+
+			"put %[2]s first in the search_path. Otherwise run postgres.Schema in %[1]s", first, later)
 	case found:
-		slog.WarnContext(ctx, "postgres: a new table martinelli_state hides another. If that has this cluster's states, stop the silos and put its schema first in the search_path", "new", first, "hidden", later)
+		slog.WarnContext(ctx, "postgres: a new table martinelli_state hides another. If that has this cluster's states, "+
+			"stop the silos and put its schema first in the search_path", "new", first, "hidden", later)
 	}
+
 	_, err := tx.Exec(ctx, Schema)
 	return err
 }
@@ -159,9 +168,12 @@ func (p provider) transact(ctx context.Context, queue func(*pgx.Batch)) error {
 	if strict {
 		b.Queue("BEGIN ISOLATION LEVEL READ COMMITTED")
 	}
-	if queue(&b); strict {
+
+	queue(&b)
+	if strict {
 		b.Queue("COMMIT")
 	}
+
 	pooled := p.pooled.Load()
 	switch err := p.send(ctx, &b, pooled); {
 	case err == nil:
@@ -189,9 +201,11 @@ func hasCode(err error, code string) bool {
 func scan(found *bool, into ...any) func(pgx.Row) error {
 	return func(row pgx.Row) error {
 		err := row.Scan(into...)
-		if *found = err == nil; errors.Is(err, pgx.ErrNoRows) {
+		*found = err == nil
+		if errors.Is(err, pgx.ErrNoRows) {
 			return nil
 		}
+
 		return err
 	}
 }
@@ -231,22 +245,30 @@ func (p provider) Load(ctx context.Context, by state.Owner, fields []state.Field
 	if len(fields) == 0 {
 		return nil, nil
 	}
+
 	by.Forget = by.Forget && p.deletes
 	p.fresh = by.Forget
-	slot, claimed := slotAt(by.Grain.Kind(), by.Slot, token(by.Token, p.epoch.Load())), stored{}
-	addresses, rows := make([]address, len(fields)), make([]stored, len(fields))
+	slot := slotAt(by.Grain.Kind(), by.Slot, token(by.Token, p.epoch.Load()))
+	claimed := stored{}
+	addresses := make([]address, len(fields))
+	rows := make([]stored, len(fields))
+
 	for i, f := range fields {
-		if addresses[i], err = p.at(ctx, by, f, slot.token); err != nil {
+		addresses[i], err = p.at(ctx, by, f, slot.token)
+		if err != nil {
 			return nil, err
 		}
 	}
+
 	if err := p.transact(ctx, func(b *pgx.Batch) {
 		if by.Forget {
 			claimSlot(b, by, slot)
 		}
+
 		for _, at := range addresses {
 			b.Queue(keep, at.kind, at.key, at.field)
 		}
+
 		for _, at := range addresses {
 			if by.Forget {
 				b.Queue(makeKept, at.with()...)
@@ -256,26 +278,31 @@ func (p provider) Load(ctx context.Context, by state.Owner, fields []state.Field
 				b.Queue(own, at.with()...)
 			}
 		}
+
 		for i, at := range addresses { // after all rows are the owner's: nobody changes them any more
 			rows[i].read(b, at)
 		}
+
 		if by.Forget { // last, because a later owner may have removed a row
 			claimed.read(b, slot)
 		}
 	}); err != nil {
 		return nil, err
 	}
+
 	all := make([]state.Record, len(fields))
 	for i, row := range rows {
 		switch {
 		case !row.found && !claimed.found:
 			return nil, fmt.Errorf("postgres: a row of %s was written and cannot be read. Check the triggers and policies of martinelli_state", by.Grain)
 		case row.fenced || claimed.fenced:
-			return nil, fmt.Errorf("postgres: %s has a later owner. If this goes on, another cluster has used the table martinelli_state: give this one an empty database, or found it from a backup of the other (siloctl restore): %w", by.Grain, state.ErrFenced)
+			return nil, fmt.Errorf("postgres: %s has a later owner. If this goes on, another cluster has used the table martinelli_state: "+
+				"give this one an empty database, or found it from a backup of the other (siloctl restore): %w", by.Grain, state.ErrFenced)
 		case row.version > 0:
 			all[i] = state.Record{Version: strconv.FormatInt(row.version, 10), Value: row.value}
 		}
 	}
+
 	return all, nil
 }
 
@@ -284,16 +311,19 @@ func (p provider) Save(ctx context.Context, by state.Owner, f state.Field, r sta
 	known := int64(0)
 	if r.Version != "" {
 		var err error
-		if known, err = strconv.ParseInt(r.Version, 10, 64); err != nil {
+		known, err = strconv.ParseInt(r.Version, 10, 64)
+		if err != nil {
 			return "", state.ErrChanged
 		}
 	}
+
 	epoch := p.epoch.Load()
 	slot := slotAt(by.Grain.Kind(), by.Slot, token(by.Token, epoch))
 	at, err := p.at(ctx, by, f, slot.token)
 	if err != nil {
 		return "", err
 	}
+
 	by.Forget = by.Forget && p.deletes
 	p.fresh = by.Forget && r.Value == nil
 	var saved bool
@@ -314,6 +344,7 @@ func (p provider) Save(ctx context.Context, by state.Owner, f state.Field, r sta
 		row.read(b, at)
 		claimed.read(b, slot)
 	})
+
 	switch newest := max(row.epoch, claimed.epoch); {
 	case err != nil:
 		return "", err
@@ -324,6 +355,7 @@ func (p provider) Save(ctx context.Context, by state.Owner, f state.Field, r sta
 		p.reach(newest)
 		return p.Save(ctx, by, f, r)
 	}
+
 	return "", state.ErrChanged
 }
 
@@ -334,14 +366,20 @@ func queueSave(b *pgx.Batch, by state.Owner, at, slot address, known int64, valu
 	if known == 0 || forgets {
 		claimSlot(b, by, slot)
 	}
+
 	if known != 0 {
 		q = b.Queue(save, at.with(known, value)...)
-	} else if q = b.Queue(saveFirst, at.with(slot.kind, slot.key, value)...); at.isHashed() {
-		b.Queue(reserve, at.kind, at.key, nameField, []byte(by.Grain.Key())) // an earlier owner may have removed it meanwhile
+	} else {
+		q = b.Queue(saveFirst, at.with(slot.kind, slot.key, value)...)
+		if at.isHashed() {
+			b.Queue(reserve, at.kind, at.key, nameField, []byte(by.Grain.Key())) // an earlier owner may have removed it meanwhile
+		}
 	}
+
 	if forgets {
 		forgetEmpty(b, at, slot)
 	}
+
 	return q
 }
 
@@ -360,6 +398,7 @@ func (p provider) List(ctx context.Context, kind string) iter.Seq2[state.Entry, 
 		Field int64
 		Long  []byte // the grain's key, if Key is its hash
 	}
+
 	return func(yield func(state.Entry, error) bool) {
 		pages := func(query, under string, size int) bool {
 			for last := (row{Key: []byte{}, Field: -1}); ; {
@@ -373,17 +412,21 @@ func (p provider) List(ctx context.Context, kind string) iter.Seq2[state.Entry, 
 					yield(state.Entry{}, err)
 					return false
 				}
+
 				for _, r := range page {
 					if r.Long != nil {
 						r.Key = r.Long
 					}
+
 					if !yield(state.Entry{Grain: wire.NewID(kind, string(r.Key)), Field: uint32(r.Field)}, nil) {
 						return false
 					}
 				}
+
 				if len(page) < size {
 					return true
 				}
+
 				last = row{Key: append([]byte{}, page[size-1].Key...), Field: page[size-1].Field} // nil would be NULL
 			}
 		}

@@ -36,20 +36,25 @@ func start(t testing.TB) *server { return startServer(t, false) }
 
 func startServer(t testing.TB, syncs bool) *server {
 	t.Helper()
+
 	if _, err := exec.LookPath("initdb"); err != nil {
 		t.Skip("there is no PostgreSQL: make test-postgres installs it where that can be done")
 	}
+
 	dir, err := os.MkdirTemp("", "pg") // a socket's path must be short
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
+
 	if os.Getuid() == 0 {
 		require.NoError(t, os.Chown(dir, nobody, nobody))
 	}
+
 	s := &server{t: t, dir: dir, syncs: syncs}
 	out, err := s.command("initdb", "-D", s.data(), "-A", "trust", "-U", "postgres", "-E", "UTF8", "--locale=C", "-N").CombinedOutput()
 	require.NoError(t, err, "%s", out)
 	s.start()
 	t.Cleanup(s.stop)
+
 	return s
 }
 
@@ -61,6 +66,7 @@ func (s *server) command(name string, args ...string) *exec.Cmd {
 	if os.Getuid() == 0 {
 		c.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: nobody, Gid: nobody}}
 	}
+
 	return c
 }
 
@@ -90,11 +96,13 @@ func (s *server) pool(database string) *pgxpool.Pool {
 	require.NoError(s.t, err)
 	s.t.Cleanup(pool.Close)
 	require.Eventually(s.t, func() bool { return pool.Ping(context.Background()) == nil }, 30*time.Second, 20*time.Millisecond)
+
 	return pool
 }
 
 func TestProvider(t *testing.T) {
 	t.Parallel()
+
 	s := start(t)
 	all := s.pool("postgres")
 	var schemas atomic.Int64
@@ -105,17 +113,20 @@ func TestProvider(t *testing.T) {
 		pool, other := s.pool("postgres search_path="+name), s.pool("postgres search_path="+name)
 		t.Cleanup(pool.Close) // the server takes 100 connections
 		defer other.Close()
+
 		p, err := postgres.New(t.Context(), pool)
 		require.NoError(t, err)
 		_, err = postgres.New(t.Context(), other) // as each silo does
 		require.NoError(t, err)
 		return p
 	}
+
 	t.Run("behind a pooler", func(t *testing.T) { testPoolers(t, all) })
 	t.Run("keeping", func(t *testing.T) {
 		t.Parallel()
 		statetest.Run(t, open)
 	})
+
 	t.Run("forgetting", func(t *testing.T) {
 		t.Parallel()
 		statetest.RunForgetting(t, func(t *testing.T) state.Fencer { return open(t).(state.Fencer) })
@@ -125,22 +136,28 @@ func TestProvider(t *testing.T) {
 // What was saved is there when the server comes back from SIGKILL.
 func TestTheServerDies(t *testing.T) {
 	t.Parallel()
+
 	s := startServer(t, true)
 	p, err := postgres.New(t.Context(), s.pool("postgres"))
 	require.NoError(t, err)
-	by, f := state.Owner{Grain: statetest.ID("a"), Token: 1}, state.Field{Number: 1, Name: "n"}
+	by := state.Owner{Grain: statetest.ID("a"), Token: 1}
+	f := state.Field{Number: 1, Name: "n"}
 	_, err = p.Load(t.Context(), by, []state.Field{f})
 	require.NoError(t, err)
-	version, last := "", 0
+
+	version := ""
+	last := 0
 	for range 3 {
 		for range 50 {
 			last++
 			version, err = p.Save(t.Context(), by, f, state.Record{Version: version, Value: fmt.Append(nil, last)})
 			require.NoError(t, err)
 		}
+
 		require.Eventually(t, func() bool { return p.(state.Pinger).Ping(t.Context()) == nil }, 30*time.Second, 50*time.Millisecond)
 		s.kill()
 		require.Error(t, p.(state.Pinger).Ping(t.Context()))
+
 		_, err = p.Save(t.Context(), by, f, state.Record{Version: version, Value: []byte("nobody is there")})
 		require.Error(t, err)
 		s.start()

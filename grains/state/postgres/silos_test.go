@@ -25,6 +25,7 @@ func (s *server) cluster(t *testing.T, silos int) *graintest.Cluster {
 
 func TestASiloDies(t *testing.T) {
 	t.Parallel()
+
 	s := start(t)
 	c := s.cluster(t, 3)
 	move := func(from, to string) {
@@ -34,6 +35,7 @@ func TestASiloDies(t *testing.T) {
 			require.Equal(t, from, before.City)
 		}
 	}
+
 	move("", "Ghent")
 	c.Kill(0)
 	move("Ghent", "Bruges")
@@ -64,39 +66,52 @@ func measure(t *testing.T, put func(saver int) error) (rate, p99 float64) {
 				err = put(i)
 				took[i] = append(took[i], time.Since(at).Seconds())
 			}
+
 			return err
 		})
 	}
+
 	require.NoError(t, all.Wait())
-	passed, times := time.Since(began), slices.Concat(took[:]...)
+	passed := time.Since(began)
+	times := slices.Concat(took[:]...)
 	slices.Sort(times)
+
 	return float64(len(times)) / passed.Seconds(), times[len(times)*99/100]
 }
 
 // Many grains save at once. The figures are reported to make bench-grains.
 func TestSavesBesideUpdates(t *testing.T) {
 	t.Parallel()
+
 	s := startServer(t, true)
-	silo, pool, value := s.cluster(t, 1).Silo(0), s.pool("postgres"), strings.Repeat("x", 200)
-	_, err := pool.Exec(t.Context(), fmt.Sprintf("CREATE TABLE bare (key int PRIMARY KEY, value bytea); INSERT INTO bare SELECT generate_series(0, %d)", savers-1))
+	silo := s.cluster(t, 1).Silo(0)
+	pool := s.pool("postgres")
+	value := strings.Repeat("x", 200)
+	_, err := pool.Exec(t.Context(),
+		fmt.Sprintf("CREATE TABLE bare (key int PRIMARY KEY, value bytea); INSERT INTO bare SELECT generate_series(0, %d)", savers-1))
 	require.NoError(t, err)
+
 	figures := map[string][]float64{}
 	for range *rounds {
 		saves, late := measure(t, func(i int) error {
 			_, err := saved.GetProfile(silo, strconv.Itoa(i)).Move(t.Context(), saved.Address{Street: value})
 			return err
 		})
+
 		bare, bareLate := measure(t, func(i int) error {
 			_, err := pool.Exec(t.Context(), "UPDATE bare SET value = $2 WHERE key = $1", i, []byte(value))
 			return err
 		})
+
 		for name, v := range map[string]float64{"saves": saves, "saves-p99": late, "bare": bare, "bare-p99": bareLate, "ratio": saves / bare} {
 			figures[name] = append(figures[name], v)
 		}
 	}
+
 	var stored int
 	require.NoError(t, pool.QueryRow(t.Context(), "SELECT count(value) FROM martinelli_state WHERE kind <> 'martinelli.stamps'").Scan(&stored))
 	require.Equal(t, savers, stored)
+
 	for name, all := range figures {
 		slices.Sort(all)
 		t.Attr(name, fmt.Sprint(all[len(all)/2]))

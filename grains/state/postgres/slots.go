@@ -74,14 +74,17 @@ func claimSlot(b *pgx.Batch, by state.Owner, slot address) {
 	if !by.Forget {
 		slot.token = "0"
 	}
-	if b.Queue(claim, slot.with()...); len(by.Grain.Kind())+len(by.Grain.Key()) > shortName {
+
+	b.Queue(claim, slot.with()...)
+	if len(by.Grain.Kind())+len(by.Grain.Key()) > shortName {
 		b.Queue(shareSlot, slot.kind, slot.key, slot.field)
 	}
 }
 
 // forgetEmpty removes the row of a field if that has no value. A long key goes with the last row of its grain.
 func forgetEmpty(b *pgx.Batch, at, slot address) {
-	if b.Queue(forget, at.with()...); at.isHashed() {
+	b.Queue(forget, at.with()...)
+	if at.isHashed() {
 		at.field = nameField
 		b.Queue(forgetName, at.with(slot.kind, slot.key)...)
 	}
@@ -100,5 +103,6 @@ func (p provider) Fence(ctx context.Context, kind string, tokens map[int]uint64)
 			return err
 		}
 	}
+
 	return nil
 }

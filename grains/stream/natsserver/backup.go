@@ -60,22 +60,31 @@ type backup struct {
 func (s *node) Prepare(ctx context.Context) (capture func(context.Context) (write func(io.Writer) error, err error), err error) {
 	waiting, cancel := context.WithTimeout(ctx, stalledAfter)
 	defer cancel()
+
 	if _, err := s.log(waiting); err != nil {
 		return nil, err
 	}
+
 	b := &backup{logger: s.at.Logger}
-	if b.conn, err = nats.Connect("", append(s.connection(s), nats.MaxReconnects(-1), nats.ReconnectWait(pollEvery))...); err != nil {
+	b.conn, err = nats.Connect("", append(s.connection(s), nats.MaxReconnects(-1), nats.ReconnectWait(pollEvery))...)
+	if err != nil {
 		return nil, err
 	}
+
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	context.AfterFunc(ctx, b.close)
-	if b.js, err = jetstream.New(b.conn); err != nil {
+	b.js, err = jetstream.New(b.conn)
+	if err != nil {
 		return nil, err
 	}
-	if b.spool, err = os.CreateTemp(s.dir, spoolPattern); err != nil {
+
+	b.spool, err = os.CreateTemp(s.dir, spoolPattern)
+	if err != nil {
 		return nil, err
 	}
+
 	b.buffered = bufio.NewWriter(b.spool)
 	if _, err := b.buffered.WriteString(magic); err != nil {
 		return nil, err
@@ -83,6 +92,7 @@ func (s *node) Prepare(ctx context.Context) (capture func(context.Context) (writ
 	if err := b.copyStates(ctx); err != nil {
 		return nil, fmt.Errorf("natsserver: copy the states: %w", s.explain(err))
 	}
+
 	return func(held context.Context) (func(io.Writer) error, error) {
 		// Deletions wait while captures is above 0 (BeforeDelete), so that the events of this moment stay until they are
 		// copied.
@@ -94,6 +104,7 @@ func (s *node) Prepare(ctx context.Context) (capture func(context.Context) (writ
 			release()
 			return nil, fmt.Errorf("natsserver: %w", s.explain(err))
 		}
+
 		return func(to io.Writer) error {
 			defer release()
 			return b.write(ctx, all, to)
@@ -105,6 +116,7 @@ func (b *backup) close() {
 	b.conn.Close()
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	if b.states != nil {
 		b.states.stop()
 	}
@@ -125,6 +137,7 @@ func (b *backup) info(ctx context.Context, name string) (*server.StreamInfo, err
 	case said.Config.Replicas > 1 && (said.Cluster == nil || said.Cluster.Leader == ""):
 		return nil, fmt.Errorf("stream %s has no leader", name)
 	}
+
 	return said.StreamInfo, nil
 }
 
@@ -137,21 +150,28 @@ func (b *backup) copyStates(ctx context.Context) error {
 		if info == nil {
 			return err
 		}
+
 		if b.states == nil {
 			b.began = time.Now()
-			if b.states, err = b.begin(b.buffered, headingOf(info)); err != nil {
+			b.states, err = b.begin(b.buffered, headingOf(info))
+			if err != nil {
 				return err
 			}
 		}
-		if gap, err = b.states.copy(ctx, info.State.LastSeq); err != nil {
+
+		gap, err = b.states.copy(ctx, info.State.LastSeq)
+		if err != nil {
 			return err
 		}
+
 		// If a key is deleted after it was copied, only its marker tells the copy. So the copy must end before markers
 		// expire.
 		if ttl := info.Config.SubjectDeleteMarkerTTL; ttl > 0 && time.Since(b.began) > ttl*5/6 { // the rest is for clocks that differ
-			return fmt.Errorf("it has taken over %v, and may have missed a deletion. Back up when fewer states are saved, or keep them at another provider", ttl*5/6)
+			return fmt.Errorf("it has taken over %v, and may have missed a deletion. Back up when fewer states are saved, or keep them at another provider",
+				ttl*5/6)
 		}
 	}
+
 	return nil
 }
 
@@ -160,9 +180,11 @@ func (b *backup) copyStates(ctx context.Context) error {
 func (b *backup) capture(ctx context.Context) (all []heading, _ error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	if err := b.copyStates(ctx); err != nil {
 		return nil, fmt.Errorf("copy the last states: %w", err)
 	}
+
 	listing := b.js.StreamNames(ctx)
 	var names []string
 	for name := range listing.Name() {
@@ -170,18 +192,22 @@ func (b *backup) capture(ctx context.Context) (all []heading, _ error) {
 			names = append(names, name)
 		}
 	}
+
 	if err := errors.Join(listing.Err(), ctx.Err()); err != nil {
 		return nil, fmt.Errorf("list the streams: %w", err)
 	}
+
 	for _, name := range names {
 		info, err := b.info(ctx, name)
 		if err != nil {
 			return nil, err
 		}
+
 		if info != nil {
 			all = append(all, headingOf(info))
 		}
 	}
+
 	return all, nil
 }
 
@@ -189,25 +215,31 @@ func (b *backup) capture(ctx context.Context) (all []heading, _ error) {
 func (b *backup) write(ctx context.Context, streams []heading, to io.Writer) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	if b.states != nil {
 		b.states.stop()
 	}
+
 	if err := b.buffered.Flush(); err != nil {
 		return err
 	}
+
 	w := bufio.NewWriterSize(to, 64<<10)
 	if _, err := io.Copy(w, io.NewSectionReader(b.spool, 0, 1<<62)); err != nil {
 		return err
 	}
+
 	for _, h := range streams {
 		t, err := b.begin(w, h)
 		if err == nil {
 			err = t.copyEvents(ctx, h.Last)
 		}
+
 		if err != nil {
 			return fmt.Errorf("natsserver: copy stream %s: %w", h.Config.Name, err)
 		}
 	}
+
 	return w.Flush()
 }
 

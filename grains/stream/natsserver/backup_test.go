@@ -31,15 +31,18 @@ func restoredFrom(c *cluster, backup []byte) *cluster {
 	next := newCluster()
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	next.notes = maps.Clone(c.notes)
 	next.site.Restoring = true
 	next.site.Archive = func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(backup)), nil }
+
 	return next
 }
 
 // One writer counts up the states in turn, all the time. So at each moment they differ by one at most, and fall with their keys.
 func TestABackupHasOneMoment(t *testing.T) {
 	t.Parallel()
+
 	const keys = 20
 	field := state.Field{Number: 1, Name: "n"}
 	owner := func(key int) state.Owner { return state.Owner{Grain: statetest.ID(strconv.Itoa(key)), Token: 1} }
@@ -49,34 +52,42 @@ func TestABackupHasOneMoment(t *testing.T) {
 	first := a.publish(t, "one")
 	_, err := a.log.Append(t.Context(), "large", wire.Event{Data: make([]byte, 3<<20)})
 	require.NoError(t, err)
+
 	for range a.log.Read(t.Context(), wire.EventQuery{Stream: "empty", After: wire.NoEvent, Marks: true}) {
 		break
 	}
+
 	var saves atomic.Int64
 	var over atomic.Bool
 	var writer sync.WaitGroup
 	defer writer.Wait()
 	defer over.Store(true)
+
 	writer.Go(func() {
 		var versions [keys]string
 		for n := 0; !over.Load(); n++ {
 			var err error
-			versions[n%keys], err = a.server.States().Save(t.Context(), owner(n%keys), field, state.Record{Version: versions[n%keys], Value: fmt.Append(nil, n/keys)})
+			versions[n%keys], err = a.server.States().Save(t.Context(), owner(n%keys),
+				field, state.Record{Version: versions[n%keys], Value: fmt.Append(nil, n/keys)})
 			if !assert.NoError(t, err) {
 				return
 			}
+
 			saves.Add(1)
 		}
 	})
+
 	more := func() int64 {
 		enough := saves.Load() + 2*keys
 		require.Eventually(t, func() bool { return saves.Load() > enough }, time.Minute, 10*time.Millisecond)
 		return saves.Load()
 	}
+
 	more()
 
 	ctx, end := context.WithTimeout(t.Context(), time.Minute)
 	defer end()
+
 	capture, err := b.log.(keeper).Prepare(ctx)
 	require.NoError(t, err)
 	before := more()
@@ -84,6 +95,7 @@ func TestABackupHasOneMoment(t *testing.T) {
 	held := restoredFrom(c, nil) // a backup holds the ledger, so its notes know of no later event
 	write, err := capture(ctx)
 	require.NoError(t, err)
+
 	after := saves.Load() + 1
 	late := a.publish(t, "late")
 	more()
@@ -106,8 +118,10 @@ func TestABackupHasOneMoment(t *testing.T) {
 		require.NoError(t, err)
 		n, err := strconv.Atoi(string(all[0].Value))
 		require.NoError(t, err, "key %d", key)
-		counts, sum = append(counts, n), sum+int64(n)+1
+		counts = append(counts, n)
+		sum = sum + int64(n) + 1
 	}
+
 	require.IsNonIncreasing(t, counts)
 	require.LessOrEqual(t, counts[0]-counts[keys-1], 1)
 	require.True(t, before <= sum && sum <= after, "the backup has %d saves, and was captured between %d and %d", sum, before, after)
@@ -120,6 +134,7 @@ func TestABackupHasOneMoment(t *testing.T) {
 	next.start(t, x)
 	require.NoError(t, x.log.(keeper).Restored(t.Context()))
 	x.reads(t, "one", "two", "new")
+
 	for e, err := range x.log.Read(t.Context(), wire.EventQuery{Stream: "large"}) {
 		require.NoError(t, err)
 		require.Len(t, e.Data, 3<<20)
@@ -134,6 +149,7 @@ func TestABackupHasOneMoment(t *testing.T) {
 
 func TestABackupWithoutEvents(t *testing.T) {
 	t.Parallel()
+
 	c := newCluster()
 	a := c.join(t, "a")
 	c.start(t, a)
@@ -144,6 +160,7 @@ func TestABackupWithoutEvents(t *testing.T) {
 	next.start(t, x)
 	require.NoError(t, x.log.(keeper).Restored(t.Context()))
 	require.Greater(t, x.publish(t, "new"), last)
+
 	x.reads(t, "new")
 	require.Contains(t, troubles(x), "have begun empty")
 }

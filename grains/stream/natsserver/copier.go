@@ -48,13 +48,15 @@ func (t *copier) copy(ctx context.Context, upTo uint64) (gap bool, _ error) {
 		e, err := t.next(ctx)
 		switch {
 		case err != nil:
-			if t.stop(); ctx.Err() != nil || time.Since(progress) > stalledAfter {
+			t.stop()
+			if ctx.Err() != nil || time.Since(progress) > stalledAfter {
 				return gap, errors.Join(err, ctx.Err())
 			}
 			backoff.Sleep(ctx, pollEvery)
 		case e == nil || e.seq > upTo:
 			t.skip(upTo)
-			t.ahead, gap = e, true
+			t.ahead = e
+			gap = true
 		default:
 			gap = gap || e.seq != t.at+1
 			t.skip(e.seq - 1)
@@ -64,9 +66,13 @@ func (t *copier) copy(ctx context.Context, upTo uint64) (gap bool, _ error) {
 			if err := e.write(t.to); err != nil {
 				return gap, err
 			}
-			t.at, t.copied, progress = e.seq, true, time.Now()
+
+			t.at = e.seq
+			t.copied = true
+			progress = time.Now()
 		}
 	}
+
 	return gap, ctx.Err()
 }
 
@@ -82,15 +88,18 @@ func (t *copier) skip(upTo uint64) {
 // told of such a hole. Readers are told of events that are missing at a stream's beginning, so those only cause a warning.
 func (t *copier) copyEvents(ctx context.Context, upTo uint64) error {
 	defer t.stop()
+
 	t.events = true
 	gap, err := t.copy(ctx, upTo)
 	if err != nil {
 		return err
 	}
+
 	// Events were missing, but no hole was ever seen. So they were missing before the first one that was copied.
 	if gap && t.hole == 0 && t.holesChecked.IsZero() {
 		t.logger.Warn("the oldest events of a stream have expired before the backup got them", slog.String("stream", t.stream))
 	}
+
 	return t.checkHoles(ctx)
 }
 
@@ -100,13 +109,16 @@ func (t *copier) checkHoles(ctx context.Context) error {
 	if t.hole == 0 {
 		return nil
 	}
+
 	info, err := t.info(ctx, t.stream)
-	if t.holesChecked = time.Now(); err != nil {
+	t.holesChecked = time.Now()
+	if err != nil {
 		return err
 	}
 	if info == nil || info.State.FirstSeq > t.hole {
 		return errOvertaken
 	}
+
 	t.hole = 0
 	return nil
 }
@@ -117,25 +129,32 @@ func (t *copier) next(ctx context.Context) (*entry, error) {
 		t.ahead = nil
 		return e, nil
 	}
+
 	if t.messages == nil {
 		if err := t.start(ctx); t.messages == nil {
 			return nil, err
 		}
 	}
+
 	waiting, cancel := context.WithTimeout(ctx, answerWithin/2)
 	defer cancel()
+
 	m, err := t.messages.Next(jetstream.NextContext(waiting))
 	if err != nil {
 		return nil, err
 	}
+
 	about, err := m.Metadata()
 	if err != nil {
 		return nil, err
 	}
+
 	// The consumer numbers its own deliveries without gaps. That tells a lost message from one that the stream lacks.
-	if t.delivered++; about.Sequence.Consumer != t.delivered {
+	t.delivered++
+	if about.Sequence.Consumer != t.delivered {
 		return nil, errors.New("a message of the server was lost")
 	}
+
 	e := &entry{seq: about.Sequence.Stream, time: about.Timestamp.UnixNano(), subject: []byte(m.Subject()), data: m.Data()}
 	if h := m.Headers(); len(h) > 0 {
 		e.header = []byte("NATS/1.0\r\n")
@@ -144,25 +163,30 @@ func (t *copier) next(ctx context.Context) (*entry, error) {
 				e.header = fmt.Appendf(e.header, "%s: %s\r\n", name, value)
 			}
 		}
+
 		e.header = append(e.header, "\r\n"...)
 	}
+
 	return e, nil
 }
 
 // start makes a consumer, unless the stream's leader has no further message.
 func (t *copier) start(ctx context.Context) error {
 	var said server.JSApiMsgGetResponse
-	err := askIn(ctx, answerWithin, t.conn, fmt.Sprintf(server.JSApiMsgGetT, t.stream), server.JSApiMsgGetRequest{Seq: t.at + 1, NextFor: ">"}, &said, &said.ApiResponse)
+	err := askIn(ctx, answerWithin, t.conn, fmt.Sprintf(server.JSApiMsgGetT, t.stream),
+		server.JSApiMsgGetRequest{Seq: t.at + 1, NextFor: ">"}, &said, &said.ApiResponse)
 	if server.IsNatsErr(err, server.JSNoMessageFoundErr) {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
+
 	c, err := t.consumer(ctx)
 	if err != nil {
 		return err
 	}
+
 	t.delivered = 0
 	t.messages, err = c.Messages(jetstream.PullMaxBytes(4 * maxPayload))
 	return err
@@ -176,6 +200,7 @@ const placeTries = 16
 func (t *copier) consumer(ctx context.Context) (jetstream.Consumer, error) {
 	ctx, cancel := context.WithTimeout(ctx, stalledAfter/3) // a server that has just died does not answer
 	defer cancel()
+
 	for range placeTries {
 		c, err := t.js.CreateConsumer(ctx, t.stream, jetstream.ConsumerConfig{
 			AckPolicy: jetstream.AckNonePolicy, Replicas: 1, MemoryStorage: true, InactiveThreshold: stalledAfter,
@@ -184,16 +209,20 @@ func (t *copier) consumer(ctx context.Context) (jetstream.Consumer, error) {
 		if err != nil || !t.events {
 			return c, err
 		}
+
 		info, err := t.info(ctx, t.stream)
 		if info == nil {
 			return nil, cmp.Or(err, error(jetstream.ErrStreamNotFound))
 		}
+
 		made := c.CachedInfo()
 		if info.Cluster == nil || made.Cluster == nil || made.Cluster.Leader == info.Cluster.Leader {
 			return c, nil
 		}
+
 		_ = t.js.DeleteConsumer(ctx, t.stream, made.Name) // or else the server removes it later
 	}
+
 	return nil, errors.New("the leader of the stream takes no reader")
 }
 

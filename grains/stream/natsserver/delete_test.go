@@ -30,6 +30,7 @@ func withBucket(t *testing.T, c *cluster, markers time.Duration) *silo {
 	require.NoError(t, err)
 	_, err = js.CreateKeyValue(t.Context(), jetstream.KeyValueConfig{Bucket: "grains", LimitMarkerTTL: markers})
 	require.NoError(t, err)
+
 	return a
 }
 
@@ -37,15 +38,20 @@ func TestOldAndNewBucketsForgetAndStillFence(t *testing.T) {
 	t.Parallel()
 	old := withBucket(t, newCluster(), 0)
 	for _, server := range []*natsserver.Server{old.server, serverOfStates(t)} {
-		ctx, p, f := t.Context(), server.States().(state.Fencer), state.Field{Number: 1}
+		ctx := t.Context()
+		p := server.States().(state.Fencer)
+		f := state.Field{Number: 1}
 		by := state.Owner{Grain: statetest.ID("a"), Token: 2, Forget: true}
 		version, err := p.Save(ctx, by, f, state.Record{Value: []byte("value")})
 		require.NoError(t, err)
+
 		_, err = p.Save(ctx, by, f, state.Record{Version: version})
 		require.NoError(t, err)
+
 		for e, err := range p.List(ctx, by.Grain.Kind()) {
 			t.Errorf("the bucket has %v, %v", e, err)
 		}
+
 		for by.Token = 1; by.Token <= 2; by.Token++ {
 			_, err = p.Save(ctx, by, f, state.Record{Value: []byte("late")})
 			require.ErrorIs(t, err, state.ErrFenced)
@@ -57,18 +63,24 @@ func TestOldAndNewBucketsForgetAndStillFence(t *testing.T) {
 // The backup has a value and its marker, which has expired before the restore.
 func TestARestoreBringsNothingDeletedBack(t *testing.T) {
 	t.Parallel()
+
 	ctx, end := context.WithTimeout(t.Context(), time.Minute)
 	defer end()
-	c, by, f := newCluster(), state.Owner{Grain: statetest.ID("a"), Token: 1, Forget: true}, state.Field{Number: 1}
+
+	c := newCluster()
+	by := state.Owner{Grain: statetest.ID("a"), Token: 1, Forget: true}
+	f := state.Field{Number: 1}
 	a := withBucket(t, c, time.Hour)
 	version, err := a.server.States().Save(ctx, by, f, state.Record{Value: []byte("deleted value")})
 	require.NoError(t, err)
+
 	capture, err := a.log.(keeper).Prepare(ctx)
 	require.NoError(t, err)
 	_, err = a.server.States().Save(ctx, by, f, state.Record{Version: version})
 	require.NoError(t, err)
 	_, err = a.log.(stream.Deleter).Delete(ctx, "s", "k")
 	require.NoError(t, err)
+
 	a.publish(t, "kept")
 	write, err := capture(ctx)
 	require.NoError(t, err)
@@ -84,25 +96,32 @@ func TestARestoreBringsNothingDeletedBack(t *testing.T) {
 	all, err := x.server.States().Load(ctx, by, []state.Field{f})
 	require.NoError(t, err)
 	require.Zero(t, all[0])
+
 	x.reads(t, "kept")
 }
 
 func TestABackupFailsIfMarkersMayHaveExpired(t *testing.T) {
 	t.Parallel()
+
 	a := withBucket(t, newCluster(), time.Second)
 	capture, err := a.log.(keeper).Prepare(t.Context())
-	if time.Sleep(time.Second); err == nil {
+	time.Sleep(time.Second)
+
+	if err == nil {
 		_, err = capture(t.Context())
 	}
+
 	require.ErrorContains(t, err, "may have missed a deletion")
 }
 
 // A start after a crash puts listed files back.
 func TestADeletionLeavesNoRemovedFileListed(t *testing.T) {
 	t.Parallel()
+
 	a := withBucket(t, newCluster(), 0)
 	blocks, _ := filepath.Glob(filepath.Join(a.dir, "*/jetstream/$G/streams/streams_s/msgs/*.blk"))
 	require.Len(t, blocks, 1)
+
 	listed := func() bool {
 		lists, _ := filepath.Glob(filepath.Join(a.dir, "*.files"))
 		return slices.ContainsFunc(lists, func(list string) bool {
@@ -111,6 +130,7 @@ func TestADeletionLeavesNoRemovedFileListed(t *testing.T) {
 		})
 	}
 	require.Eventually(t, listed, time.Minute, 10*time.Millisecond)
+
 	_, err := a.log.(stream.Deleter).Delete(t.Context(), "s", "k")
 	require.NoError(t, err)
 	require.False(t, listed())
@@ -118,10 +138,12 @@ func TestADeletionLeavesNoRemovedFileListed(t *testing.T) {
 
 func TestABackupHoldsDeletionsBack(t *testing.T) {
 	t.Parallel()
+
 	a := withBucket(t, newCluster(), 0)
 	check := a.log.(interface{ BeforeDelete() error }).BeforeDelete
 	ctx, abandon := context.WithCancel(t.Context())
 	defer abandon()
+
 	capture, err := a.log.(keeper).Prepare(ctx)
 	require.NoError(t, err)
 	require.NoError(t, check())
@@ -134,6 +156,7 @@ func TestABackupHoldsDeletionsBack(t *testing.T) {
 	_, err = capture(ctx)
 	require.NoError(t, err)
 	require.Error(t, check())
+
 	abandon()
 	require.Eventually(t, func() bool { return check() == nil }, time.Minute, time.Millisecond)
 }
@@ -141,11 +164,15 @@ func TestABackupHoldsDeletionsBack(t *testing.T) {
 // NATS may give a reader any replica, also one that still catches up.
 func TestAServerThatHasMissedADeletionShowsNothingOfIt(t *testing.T) {
 	t.Parallel()
+
 	c := newCluster()
-	a, b, late := c.join(t, "a"), c.join(t, "b"), c.join(t, "c")
+	a := c.join(t, "a")
+	b := c.join(t, "b")
+	late := c.join(t, "c")
 	c.start(t, a, b, late)
 	_, err := a.log.Append(t.Context(), "s", wire.Event{Key: "other"}) // a backup begins at the oldest event that is kept
 	require.NoError(t, err)
+
 	a.publish(t, "deleted event")
 	a.isOn(t, 3)
 	late.stop(t)
@@ -157,6 +184,7 @@ func TestAServerThatHasMissedADeletionShowsNothingOfIt(t *testing.T) {
 	var readers sync.WaitGroup
 	defer readers.Wait()
 	defer stop()
+
 	for range 3 {
 		readers.Go(func() {
 			for ctx.Err() == nil && !t.Failed() {
@@ -167,6 +195,7 @@ func TestAServerThatHasMissedADeletionShowsNothingOfIt(t *testing.T) {
 				end()
 			}
 		})
+
 		readers.Go(func() {
 			for ctx.Err() == nil && !t.Failed() {
 				try, end := context.WithTimeout(ctx, 300*time.Millisecond)
@@ -176,15 +205,19 @@ func TestAServerThatHasMissedADeletionShowsNothingOfIt(t *testing.T) {
 					}
 					break
 				}
+
 				end()
 			}
 		})
 	}
+
 	c.start(t, late)
 	a.isOn(t, 3)
+
 	for range 20 {
 		late.reads(t, "kept")
 	}
+
 	stop()
 	require.Contains(t, tryBackup(t.Context(), b), "kept")
 }
@@ -197,5 +230,6 @@ func tryBackup(ctx context.Context, s *silo) string {
 			_ = write(&backup)
 		}
 	}
+
 	return backup.String()
 }

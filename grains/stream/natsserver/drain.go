@@ -19,7 +19,9 @@ func (s *node) KeepsAlone(store string) (bool, error) {
 	if err != nil {
 		return false, err
 	}
+
 	members := s.at.Members()
+
 	// The further checks are only for this silo itself, and only if it stores events.
 	if alone := g.dependsOn(store, members); alone || store != s.at.Store || !slices.Contains(g.Servers, store) {
 		return alone, nil
@@ -27,6 +29,7 @@ func (s *node) KeepsAlone(store string) (bool, error) {
 	if g.changes(members) {
 		return false, errors.New("the servers of streams are adapting to a silo that has come or gone")
 	}
+
 	return false, s.copied()
 }
 
@@ -49,11 +52,13 @@ func (s *node) copied() error {
 	if local == nil {
 		return errors.New("its server of streams does not serve")
 	}
+
 	c, err := s.connect(local, siloUser)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
+
 	streams, whole, err := s.list(c)
 	if err != nil {
 		return err
@@ -61,6 +66,7 @@ func (s *node) copied() error {
 	if !whole {
 		return errors.New("some streams have no leader")
 	}
+
 	return copiedBeside(s.at.Store, streams)
 }
 
@@ -70,10 +76,12 @@ func copiedBeside(store string, streams []*server.StreamInfo) error {
 		if info.Cluster == nil {
 			continue
 		}
+
 		p := peersOf(info.Cluster.Leader, info.Cluster.Replicas)
 		if slices.Contains(p.all, store) && !slices.ContainsFunc(p.ready, func(id string) bool { return id != store }) {
 			return fmt.Errorf("no other silo has a complete copy of %s yet", info.Config.Name)
 		}
 	}
+
 	return nil
 }

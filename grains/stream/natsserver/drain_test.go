@@ -30,6 +30,7 @@ func TestTheLastServerWithEventsIsKept(t *testing.T) {
 
 func TestASiloStaysUntilAnotherCopyIsComplete(t *testing.T) {
 	t.Parallel()
+
 	other := &server.PeerInfo{Name: "b"}
 	streams := []*server.StreamInfo{{
 		Config:  server.StreamConfig{Name: "sales"},
@@ -37,6 +38,7 @@ func TestASiloStaysUntilAnotherCopyIsComplete(t *testing.T) {
 	}}
 	require.ErrorContains(t, copiedBeside("a", streams), "sales")
 	require.NoError(t, copiedBeside("b", streams))
+
 	other.Current = true
 	require.NoError(t, copiedBeside("a", streams))
 }

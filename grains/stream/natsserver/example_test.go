@@ -16,6 +16,7 @@ func ExampleNew() {
 		User:     "reports",
 		Password: os.Getenv("NATS_PASSWORD"),
 	})
+
 	states := server.States()
 	_ = states // run the silo with silo.Config{Streams: server, States: states}
 }

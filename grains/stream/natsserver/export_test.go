@@ -20,13 +20,16 @@ func (p *Server) LeadsWholeBucket(copies int) bool {
 	if err != nil {
 		return false
 	}
+
 	js, _ := jetstream.New(conn) // only options can be wrong
 	ctx, cancel := context.WithTimeout(s.life, time.Second)
 	defer cancel()
+
 	stream, err := js.Stream(ctx, "KV_"+bucketName)
 	if err != nil {
 		return false
 	}
+
 	group := stream.CachedInfo().Cluster
 	return group != nil && group.Leader == s.at.Store && len(group.Replicas) == copies-1 &&
 		!slices.ContainsFunc(group.Replicas, func(r *jetstream.PeerInfo) bool { return !r.Current || r.Offline })
@@ -39,15 +42,18 @@ func (p *Server) JetStream() (jetstream.JetStream, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	return jetstream.New(conn)
 }
 
 // Aged returns a backup as if it had been taken so much earlier.
 func Aged(backup []byte, by time.Duration) []byte {
-	from, to := bufio.NewReader(bytes.NewReader(backup[len(magic):])), bytes.NewBufferString(magic)
+	from := bufio.NewReader(bytes.NewReader(backup[len(magic):]))
+	to := bytes.NewBufferString(magic)
 	for e, _ := readEntry(from); e != nil; e, _ = readEntry(from) {
 		e.time -= int64(by)
 		_ = e.write(to)
 	}
+
 	return to.Bytes()
 }

@@ -60,6 +60,7 @@ func writeList(dir string, names []string) error {
 	if err != nil {
 		return err
 	}
+
 	draft := listOf(dir) + ".new"
 	if err := os.WriteFile(draft, b, 0o600); err != nil {
 		return err
@@ -67,6 +68,7 @@ func writeList(dir string, names []string) error {
 	if err := syncPath(draft, false); err != nil {
 		return err
 	}
+
 	return os.Rename(draft, listOf(dir))
 }
 
@@ -79,6 +81,7 @@ func (s *node) trackFiles(dir string) (stopped func()) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
+
 		var before [2]string // a change may share its time with the one before it
 		failed := false
 		for tick := time.Tick(listEvery); ctx.Err() == nil; {
@@ -88,8 +91,10 @@ func (s *node) trackFiles(dir string) (stopped func()) {
 				if err != nil && !failed {
 					warn(err)
 				}
+
 				failed = err != nil
 			}
+
 			_ = os.Chtimes(listOf(dir), time.Time{}, time.Now()) // see listLag
 			select {
 			case <-tick:
@@ -97,12 +102,14 @@ func (s *node) trackFiles(dir string) (stopped func()) {
 			}
 		}
 	}()
+
 	return func() {
 		cancel()
 		<-done
 		if err := renewList(dir, filesIn(dir), nil); err != nil {
 			warn(err)
 		}
+
 		_ = os.Remove(linksOf(dir)) // unless an old list still needs links
 	}
 }
@@ -115,6 +122,7 @@ func awaitList(ctx context.Context, dir string) error {
 		_ = json.Unmarshal(b, &names) // a list that is missing or damaged names nothing
 		return names
 	}
+
 	for _, name := range listed() {
 		for !exists(filepath.Join(dir, name)) && slices.Contains(listed(), name) {
 			if !backoff.Sleep(ctx, listEvery/10) {
@@ -122,6 +130,7 @@ func awaitList(ctx context.Context, dir string) error {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -133,6 +142,7 @@ func changesIn(dir string) string {
 			all = fmt.Appendln(all, name, info.ModTime().UnixNano())
 		}
 	}
+
 	return string(all)
 }
 
@@ -141,6 +151,7 @@ func linkFiles(dir string) (failed error) {
 	if err := os.MkdirAll(linksOf(dir), 0o700); err != nil {
 		return err
 	}
+
 	var names []string
 	links := map[string]bool{}
 	for _, name := range filesIn(dir) {
@@ -151,6 +162,7 @@ func linkFiles(dir string) (failed error) {
 			failed = err
 		}
 	}
+
 	return errors.Join(failed, renewList(dir, names, links))
 }
 
@@ -163,15 +175,18 @@ func renewList(dir string, names []string, links map[string]bool) error {
 			return errors.Join(failed, err)
 		}
 	}
+
 	all, err := os.ReadDir(linksOf(dir))
 	if errors.Is(err, fs.ErrNotExist) {
 		return failed
 	}
+
 	for _, e := range all {
 		if link := filepath.Join(linksOf(dir), e.Name()); !links[link] {
 			err = errors.Join(err, os.Remove(link))
 		}
 	}
+
 	return errors.Join(failed, err)
 }
 
@@ -187,6 +202,7 @@ func relink(file, link string) error {
 	if err := os.Link(file, link+".new"); err != nil {
 		return err
 	}
+
 	return os.Rename(link+".new", link)
 }
 
@@ -197,6 +213,7 @@ func (s *node) checkFiles(dir string, alone bool) error {
 	var listed, missing, unfit []string
 	if list, err := os.Stat(listOf(dir)); err == nil {
 		written := list.ModTime()
+
 		// A clean stop removes the links. So the server has probably crashed, and its files may be younger than the list.
 		if exists(linksOf(dir)) {
 			written = written.Add(listLag)
@@ -205,25 +222,31 @@ func (s *node) checkFiles(dir string, alone bool) error {
 			_ = json.Unmarshal(b, &listed) // a list that is damaged names nothing
 		}
 	}
+
 	for _, name := range listed {
 		_, err := os.Stat(filepath.Join(dir, name))
 		if err == nil {
 			continue
 		}
+
 		// The file is lost if its link is gone too. If its whole directory is gone, only another server could supply the
 		// stream.
 		if !exists(linkTo(dir, name)) || alone && !exists(filepath.Join(dir, path.Dir(name))) {
-			return fmt.Errorf("a file of the streams is missing: %w. Put it back, restore a backup, or replace this silo if others have the events. To go on without what the file had, remove the list %s", err, listOf(dir))
+			return fmt.Errorf("a file of the streams is missing: %w. Put it back, restore a backup, "+
+				"or replace this silo if others have the events. To go on without what the file had, remove the list %s", err, listOf(dir))
 		}
+
 		if belongs(dir, name, listed, alone) {
 			missing = append(missing, name)
 		} else {
 			unfit = append(unfit, name)
 		}
 	}
+
 	if err := s.setAside(dir, unfit); err != nil {
 		return fmt.Errorf("set aside files of the streams: %w", err)
 	}
+
 	for _, name := range missing {
 		file := filepath.Join(dir, name)
 		s.at.Logger.Warn("a file of the streams is missing after a crash, and is put back", slog.String("file", file))
@@ -232,6 +255,7 @@ func (s *node) checkFiles(dir string, alone bool) error {
 			return fmt.Errorf("put back a file of the streams: %w", err)
 		}
 	}
+
 	return errors.Join(os.RemoveAll(listOf(dir)), os.RemoveAll(linksOf(dir)))
 }
 
@@ -240,18 +264,23 @@ func (s *node) setAside(dir string, names []string) error {
 	if len(names) == 0 {
 		return nil
 	}
+
 	aside, err := os.MkdirTemp(filepath.Dir(dir), filepath.Base(dir)+".aside-")
 	if err != nil {
 		return err
 	}
+
 	for _, name := range names {
 		link := linkTo(dir, name)
 		if err := os.Link(link, filepath.Join(aside, filepath.Base(link))); err != nil {
 			return err
 		}
 	}
-	s.at.Logger.Warn("files of the streams are missing after a crash, and are set aside because they may not fit the others. Keep them until you know that no event is lost",
+
+	s.at.Logger.Warn("files of the streams are missing after a crash, and are set aside because they may not fit the others. "+
+		"Keep them until you know that no event is lost",
 		slog.Any("files", names), slog.String("directory", aside))
+
 	return errors.Join(syncPath(aside, true), syncPath(filepath.Dir(dir), true))
 }
 
@@ -263,16 +292,22 @@ func belongs(dir, name string, listed []string, alone bool) bool {
 	if err != nil {
 		return false
 	}
+
 	number, isBlock := blockNumber(path.Base(name))
+
 	// blocks: the directory has a block. old: one of them is in the list, so the stream was not begun anew. later: one has a
 	// greater number than the missing file, which so was not the newest.
-	blocks, old, later := false, false, false
+	blocks := false
+	old := false
+	later := false
 	for _, e := range all {
 		if n, ok := blockNumber(e.Name()); ok {
-			blocks, later = true, later || n > number
+			blocks = true
+			later = later || n > number
 			old = old || slices.Contains(listed, path.Join(path.Dir(name), e.Name()))
 		}
 	}
+
 	return !isBlock || !blocks || old && (later || alone)
 }
 
@@ -297,5 +332,6 @@ func writtenAfter(dir string, t time.Time) (yes bool) {
 		}
 		return nil
 	})
+
 	return yes
 }

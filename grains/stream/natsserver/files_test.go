@@ -19,16 +19,19 @@ import (
 // Each file is taken away in turn. The server then names it, or has all events.
 func TestAMissingFileIsNoticed(t *testing.T) {
 	t.Parallel()
+
 	c := newCluster()
 	a := c.join(t, "a")
 	a.config.MaxBytes = 120_000 // so its files are small
 	c.start(t, a)
+
 	var want []string
 	for _, letter := range "abcd" {
 		want = append(want, strings.Repeat(string(letter), 20<<10))
 		_, err := a.log.Append(t.Context(), "s", wire.Event{Key: "k", Data: []byte(want[len(want)-1])})
 		require.NoError(t, err)
 	}
+
 	a.stop(t)
 	var files []string
 	require.NoError(t, filepath.WalkDir(a.dir, func(path string, e fs.DirEntry, err error) error {
@@ -37,7 +40,9 @@ func TestAMissingFileIsNoticed(t *testing.T) {
 		}
 		return err
 	}))
-	blocks, aside := 0, filepath.Join(t.TempDir(), "aside")
+
+	blocks := 0
+	aside := filepath.Join(t.TempDir(), "aside")
 	for _, path := range files {
 		require.NoError(t, os.Rename(path, aside))
 		c.start(t, a)
@@ -49,10 +54,12 @@ func TestAMissingFileIsNoticed(t *testing.T) {
 			a.stop(t)
 			continue
 		}
+
 		a.failsWith(t, 50*time.Millisecond, name)
 		a.stop(t)
 		require.NoError(t, os.Rename(aside, path))
 	}
+
 	require.GreaterOrEqual(t, blocks, 3)
 
 	// An earlier release has run meanwhile, and has removed a file whose events had expired.
@@ -79,26 +86,31 @@ func (s *silo) crash(t *testing.T, stream string) (dir string) {
 		dir = t.TempDir()
 		return bytes.Contains(list, []byte(stream+"/msgs/"+filepath.Base(all[len(all)-1]))) && os.CopyFS(dir, os.DirFS(s.dir)) == nil
 	}, time.Minute, 100*time.Millisecond)
+
 	return dir
 }
 
 // After a crash each file of events is taken away in turn. It is put back. If the disk has lost it for good, it is named.
 func TestAMissingFileIsNoticedAfterACrash(t *testing.T) {
 	t.Parallel()
+
 	c := newCluster()
 	a := c.join(t, "a")
 	a.config.MaxBytes = 120_000
 	c.start(t, a)
+
 	var want []string
 	for _, letter := range "abcd" {
 		want = append(want, strings.Repeat(string(letter), 20<<10))
 		_, err := a.log.Append(t.Context(), "s", wire.Event{Key: "k", Data: []byte(want[len(want)-1])})
 		require.NoError(t, err)
 	}
+
 	crashed := a.crash(t, "streams_s")
 	a.stop(t)
 	require.NoDirExists(t, filepath.Join(a.dir, "1.links"))
 	require.GreaterOrEqual(t, len(blocks(crashed, "streams_s")), 3)
+
 	for i := range blocks(crashed, "streams_s") {
 		for _, forGood := range []bool{false, true} {
 			a.dir = t.TempDir()
@@ -108,12 +120,14 @@ func TestAMissingFileIsNoticedAfterACrash(t *testing.T) {
 			if forGood {
 				require.NoError(t, os.Remove(filepath.Join(a.dir, "1.links", "streams_s."+filepath.Base(file))))
 			}
+
 			c.start(t, a)
 			if forGood {
 				a.failsWith(t, 50*time.Millisecond, file)
 			} else {
 				a.reads(t, want...)
 			}
+
 			a.stop(t)
 		}
 	}
@@ -122,10 +136,12 @@ func TestAMissingFileIsNoticedAfterACrash(t *testing.T) {
 // NATS removes a file whose states were all saved again, and the silo crashes before its list says so.
 func TestAFileThatNATSHasRemovedIsNoLoss(t *testing.T) {
 	t.Parallel()
+
 	c := newCluster()
 	a := c.join(t, "a")
 	c.start(t, a)
-	by, field := state.Owner{Grain: statetest.ID("large"), Token: 1}, state.Field{Number: 1, Name: "n"}
+	by := state.Owner{Grain: statetest.ID("large"), Token: 1}
+	field := state.Field{Number: 1, Name: "n"}
 	var last state.Record
 	save := func() {
 		require.NotEqual(t, 100, len(last.Value)%1000, "NATS keeps its first file")
@@ -134,6 +150,7 @@ func TestAFileThatNATSHasRemovedIsNoLoss(t *testing.T) {
 		last.Version, err = a.server.States().Save(t.Context(), by, field, last)
 		require.NoError(t, err)
 	}
+
 	save()
 	first := blocks(a.dir, "KV_grains")[0]
 	pinned := state.Owner{Grain: statetest.ID("small"), Token: 1}
@@ -141,6 +158,7 @@ func TestAFileThatNATSHasRemovedIsNoLoss(t *testing.T) {
 		_, _ = a.server.States().Save(t.Context(), pinned, field, state.Record{Value: []byte("old")}) // only the first succeeds
 		save()
 	}
+
 	earlier := a.crash(t, "KV_grains")
 	small, err := a.server.States().Load(t.Context(), pinned, []state.Field{field})
 	require.NoError(t, err)
@@ -149,6 +167,7 @@ func TestAFileThatNATSHasRemovedIsNoLoss(t *testing.T) {
 	_, err = a.server.States().Save(t.Context(), state.Owner{Grain: statetest.ID("third"), Token: 1}, field, state.Record{Value: []byte("x")})
 	require.NoError(t, err, "a first save writes the record of the slot again")
 	require.NoFileExists(t, first)
+
 	a.stop(t)
 	require.NoError(t, os.CopyFS(filepath.Join(a.dir, "1.links"), os.DirFS(filepath.Join(earlier, "1.links"))))
 	require.NoError(t, os.Rename(filepath.Join(earlier, "1.files"), filepath.Join(a.dir, "1.files")))

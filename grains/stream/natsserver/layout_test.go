@@ -21,6 +21,7 @@ func TestNoZoneKeepsAMajority(t *testing.T) {
 		for i := range r.IntN(10) {
 			z[fmt.Sprint(i)] = []string{"x", "y", "z"}[r.IntN(3)]
 		}
+
 		g := serverSet{Servers: slices.Sorted(maps.Keys(z))}
 		l := layout{zones: z, whole: true}
 		for range 3 {
@@ -28,24 +29,31 @@ func TestNoZoneKeepsAMajority(t *testing.T) {
 			for _, i := range r.Perm(len(z))[:3] {
 				p.all = append(p.all, g.Servers[i])
 			}
+
 			p.ready = p.all
 			l.streams = append(l.streams, p)
 		}
+
 		for steps, changed := 0, true; changed; steps++ {
 			require.Less(t, steps, 100, "seed %d", seed)
 			l.servers, l.voters, l.leaving = g.Servers, peers{all: g.Servers, ready: g.Servers}, g.surplus(z, z)
-			if changed = l.mayLeave(); changed {
+			changed = l.mayLeave()
+			if changed {
 				g.Servers = slices.DeleteFunc(g.Servers, func(id string) bool { return id == l.leaving })
 				continue
 			}
+
 			for _, p := range l.streams {
 				if from, to := l.better(p, g.Servers); from != "" {
-					p.all[slices.Index(p.all, from)], changed = to, true
+					p.all[slices.Index(p.all, from)] = to
+					changed = true
 				}
 			}
 		}
+
 		require.True(t, g.complete(z, z), "seed %d", seed)
 		require.Empty(t, l.zoneRisks(), "seed %d", seed)
+
 		for _, p := range l.streams {
 			require.Subset(t, g.Servers, p.all, "seed %d", seed)
 			require.ElementsMatch(t, []string{"x", "y", "z"}, []string{z[p.all[0]], z[p.all[1]], z[p.all[2]]}, "seed %d", seed)
@@ -55,9 +63,11 @@ func TestNoZoneKeepsAMajority(t *testing.T) {
 
 func TestFewerThanThreeZones(t *testing.T) {
 	t.Parallel()
+
 	servers := []string{"a1", "a2", "a3", "b1", "none"}
 	l := layout{zones: zones{"a1": "a", "a2": "a", "a3": "a", "b1": "b"}, servers: servers, voters: peers{all: servers}}
 	require.Empty(t, serverSet{Servers: servers}.surplus(l.zones, l.zones))
+
 	moves := func(copies ...string) []string {
 		from, to := l.better(peers{all: copies}, servers)
 		return []string{from, to}
@@ -65,6 +75,7 @@ func TestFewerThanThreeZones(t *testing.T) {
 	require.Equal(t, []string{"a1", "b1"}, moves("a1", "a2", "a3"))
 	require.Equal(t, []string{"", ""}, moves("a1", "a2", "b1"), "a silo without a zone may be in either")
 	require.Equal(t, []string{"", ""}, moves("none", "a2", "b1"))
+
 	all := l.zoneRisks()
 	require.Len(t, all, 1)
 	require.Equal(t, "a: it has 3 of 5 servers", all[0].Name+": "+all[0].Cause)
@@ -73,14 +84,17 @@ func TestFewerThanThreeZones(t *testing.T) {
 // The target of a move has stalled, and NATS has dropped the old copy.
 func TestACopyThatLacksEventsDoesNotCount(t *testing.T) {
 	t.Parallel()
+
 	servers := []string{"a", "b", "c"}
 	l := layout{zones: zones{"a": "x", "b": "y", "c": "z"}, servers: servers, streams: []peers{{stream: "s", all: servers, ready: servers[:2]}}}
 	require.Empty(t, l.zoneRisks(), "it may lag for a moment")
+
 	l.streams[0].lags = true
 	var said []string
 	for _, trouble := range l.zoneRisks() {
 		said = append(said, trouble.Name+": "+trouble.Cause)
 	}
+
 	require.Equal(t, []string{"x: it has 1 of 2 complete copies of s", "y: it has 1 of 2 complete copies of s"}, said)
 }
 

@@ -17,10 +17,12 @@ func linked(t *testing.T) (dir string, blocks []string) {
 	dir = filepath.Join(t.TempDir(), "1")
 	msgs := filepath.Join(dir, "jetstream", "$G", "streams", "s", "msgs")
 	require.NoError(t, os.MkdirAll(msgs, 0o700))
+
 	for _, name := range []string{"1.blk", "2.blk"} {
 		blocks = append(blocks, filepath.Join(msgs, name))
 		require.NoError(t, os.WriteFile(filepath.Join(msgs, name), []byte(name), 0o600))
 	}
+
 	require.NoError(t, linkFiles(dir))
 	return dir, blocks
 }
@@ -53,12 +55,15 @@ func TestAFileThatIsNotPutBackIsSetAside(t *testing.T) {
 		if whole {
 			lost = filepath.Dir(lost)
 		}
+
 		require.NoError(t, os.RemoveAll(lost))
 		require.NoError(t, s.checkFiles(dir, false))
 		require.NoFileExists(t, blocks[1])
+
 		kept, err := filepath.Glob(filepath.Join(dir+".aside-*", "s.2.blk"))
 		require.NoError(t, err)
 		require.Len(t, kept, 1)
+
 		b, err := os.ReadFile(kept[0])
 		require.NoError(t, err)
 		require.Equal(t, "2.blk", string(b))

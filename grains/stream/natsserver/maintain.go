@@ -24,31 +24,39 @@ import (
 func (s *node) maintain(g serverSet, replace func(serverSet) error, members map[string]string, gone []string) (settled bool, err error) {
 	// to is what the set becomes: without the servers that are gone, and with the leaving of a spare completed.
 	to := g
-	to.Servers, to.Leaving = slices.DeleteFunc(slices.Clone(g.Servers), func(id string) bool { return slices.Contains(gone, id) }), ""
+	to.Servers = slices.DeleteFunc(slices.Clone(g.Servers), func(id string) bool { return slices.Contains(gone, id) })
+	to.Leaving = ""
 	to.Retiring = only(g.Retiring, to.Servers)
+
 	if len(gone) > 0 || g.Leaving != "" {
 		if err := s.removeServers(to.Servers); err != nil {
 			return false, err
 		}
 	}
+
 	zones, leaders := s.zones(members)
 	if err := s.watch(); err != nil { // a new stream may have too few copies, or have them in one zone
 		return false, err
 	}
+
 	c, err := s.connect(s.local.Server, siloUser)
 	if err != nil {
 		return false, err
 	}
 	defer c.Close()
+
 	streams, whole, err := s.list(c)
 	if err != nil {
 		return false, err
 	}
+
 	l, err := s.layout(g, members, zones, streams, whole)
 	if err != nil {
 		return false, err
 	}
+
 	s.zoneRisks.Store(new(l.zoneRisks()))
+
 	// If the retirement cannot continue now, the changes below may be what it is waiting for.
 	changed, retireErr := s.retire(g, replace, members, gone, l)
 	if changed {
@@ -57,9 +65,11 @@ func (s *node) maintain(g serverSet, replace func(serverSet) error, members map[
 	if scaled, err := s.scale(c, streams, len(to.Servers)); scaled || err != nil {
 		return false, err
 	}
+
 	if g.Joining != "" && s.joined(g.Joining, gone) {
 		to.Joining = ""
 	}
+
 	if len(to.Servers) == 1 { // which serves alone from now on
 		if !l.whole || l.moving() { // it could not open a stream that still counts on others
 			return false, nil
@@ -67,24 +77,30 @@ func (s *node) maintain(g serverSet, replace func(serverSet) error, members map[
 		// The events move to a new epoch, whose server runs without a NATS cluster.
 		to.Epoch, to.From = g.Epoch+1, to.Servers[0]
 	}
+
 	if len(gone) > 0 || to.Joining != g.Joining || g.Leaving != "" {
 		return false, replace(to)
 	}
 	if len(g.Retiring) > 0 {
 		return false, retireErr
 	}
+
 	// A silo that is stopping may mark servers as retiring at any moment, so the leader keeps looking while one is running.
 	if s.hasLeavingServer(g) {
 		return false, nil
 	}
+
 	if l.mayLeave() {
-		to.Servers, to.Leaving = slices.DeleteFunc(to.Servers, func(id string) bool { return id == l.leaving }), l.leaving
+		to.Servers = slices.DeleteFunc(to.Servers, func(id string) bool { return id == l.leaving })
+		to.Leaving = l.leaving
 		return false, replace(to)
 	}
+
 	spread, err := s.spread(l)
 	if err != nil {
 		return false, err
 	}
+
 	led, err := s.preferLeaders(c, l, leaders)
 	caughtUp := len(zones) == 0 || len(s.local.lagging) == 0 // or else zoneRisks will change with time, so step must run again
 	return l.whole && spread && led && caughtUp && g.complete(members, zones), err
@@ -96,6 +112,7 @@ func (s *node) joined(id string, gone []string) bool {
 	if s.local.joining.IsZero() {
 		s.local.joining = time.Now()
 	}
+
 	there := id == s.at.Store || slices.Contains(gone, id) || time.Since(s.local.joining) > joinWithin
 	if all, err := s.local.Jsz(&server.JSzOptions{}); err == nil && all.Meta != nil {
 		there = there || slices.ContainsFunc(all.Meta.Replicas, func(p *server.PeerInfo) bool { return p.Name == id && p.Current && !p.Offline })
@@ -103,6 +120,7 @@ func (s *node) joined(id string, gone []string) bool {
 	if there {
 		s.local.joining = time.Time{}
 	}
+
 	return there
 }
 
@@ -112,14 +130,17 @@ func (s *node) electAmongRest(left int) error {
 	if left == s.local.quorum && time.Since(s.local.rescued) < 2*answerWithin { // each request puts the election off
 		return nil
 	}
+
 	if left == 1 {
 		if err := s.startCompanion(); err != nil {
 			return fmt.Errorf("go on without the other servers: %w", err)
 		}
 	}
+
 	if err := s.rescue(left); err != nil {
 		return fmt.Errorf("go on without the other servers: %w", err)
 	}
+
 	s.local.rescued, s.local.quorum = time.Now(), left
 	return nil
 }
@@ -131,10 +152,12 @@ func (s *node) countEmptyLogs(majority int) error {
 	if time.Since(s.local.counted) < 2*answerWithin { // each request puts the election off
 		return nil
 	}
+
 	s.local.counted = time.Now()
 	if err := s.rescue(majority); !server.IsNatsErr(err, server.JSClusterRescueErr) { // the new server itself refuses
 		return err
 	}
+
 	return nil
 }
 
@@ -145,6 +168,7 @@ func (s *node) rescue(votes int) error {
 		return err
 	}
 	defer c.Close()
+
 	var said server.JSApiMetaRescueResponse
 	return s.ask(c, server.JSApiMetaRescue, server.JSApiMetaRescueRequest{QuorumNeeded: votes}, &said, &said.ApiResponse)
 }
@@ -156,8 +180,11 @@ func (s *node) startCompanion() (err error) {
 	if s.local.companion != nil {
 		return nil
 	}
+
 	at := s.local.cluster
-	at.Host, at.Port, at.Advertise = "127.0.0.1", server.RANDOM_PORT, ""
+	at.Host = "127.0.0.1"
+	at.Port = server.RANDOM_PORT
+	at.Advertise = ""
 	o := s.single("")
 	o.ServerName, o.JetStream, o.Cluster, o.Routes = s.at.Store+"-company", false, at, s.routes([]string{s.at.Store})
 	for _, route := range o.Routes { // behind NAT a machine may not reach the address that it advertises
@@ -167,8 +194,12 @@ func (s *node) startCompanion() (err error) {
 		}
 		route.Host = join(host, s.local.cluster.Port)
 	}
-	o.DontListen, o.Host, o.Port = false, "127.0.0.1", server.RANDOM_PORT
+
+	o.DontListen = false
+	o.Host = "127.0.0.1"
+	o.Port = server.RANDOM_PORT
 	s.local.companion, err = s.launch(o)
+
 	return err
 }
 
@@ -181,6 +212,7 @@ func (s *node) removeServers(silos []string) error {
 	if all.Meta == nil {
 		return fmt.Errorf("the server does not know its group yet")
 	}
+
 	known := 1 // this one, which leads
 	var others []*server.PeerInfo
 	for _, p := range all.Meta.Replicas {
@@ -190,15 +222,18 @@ func (s *node) removeServers(silos []string) error {
 			others = append(others, p)
 		}
 	}
+
 	// The names of servers that have been away since this one started are not known.
 	if known < len(silos) {
 		return fmt.Errorf("servers of removed silos stay until those of all others have answered: %d of %d have", known, len(silos))
 	}
+
 	c, err := s.connect(s.local.Server, systemUser)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
+
 	// Servers that are down go first. Otherwise those that answer could become a minority.
 	reached := reaches(s.local.Server)
 	down := slices.DeleteFunc(slices.Clone(others), func(p *server.PeerInfo) bool { return reached[p.Name] })
@@ -209,6 +244,7 @@ func (s *node) removeServers(silos []string) error {
 			return fmt.Errorf("remove server %s: %w", p.Name, err)
 		}
 	}
+
 	return nil
 }
 
@@ -220,8 +256,10 @@ func (s *node) list(c *nats.Conn) (all []*server.StreamInfo, whole bool, err err
 		if err := s.ask(c, server.JSApiStreamList, which, &said, &said.ApiResponse); err != nil {
 			return nil, false, fmt.Errorf("list the streams: %w", err)
 		}
+
 		all = append(all, said.Streams...)
-		if which.Offset += said.Limit; said.Limit == 0 || which.Offset >= said.Total {
+		which.Offset += said.Limit
+		if said.Limit == 0 || which.Offset >= said.Total {
 			return all, len(all) >= said.Total && len(said.Missing) == 0, nil
 		}
 	}
@@ -230,17 +268,22 @@ func (s *node) list(c *nats.Conn) (all []*server.StreamInfo, whole bool, err err
 // scale sets the number of copies of each stream. It raises the number to what the reachable servers can take, and lowers it
 // only if the set has too few servers. It says whether it has changed a stream.
 func (s *node) scale(c *nats.Conn, streams []*server.StreamInfo, servers int) (scaled bool, _ error) {
-	most, now := copies(servers), copies(min(servers, s.active(s.local.Server)))
+	most := copies(servers)
+	now := copies(min(servers, s.active(s.local.Server)))
 	for _, info := range streams {
 		config := info.Config
-		if config.Replicas = min(max(config.Replicas, now), most); config.Replicas == info.Config.Replicas {
+		config.Replicas = min(max(config.Replicas, now), most)
+		if config.Replicas == info.Config.Replicas {
 			continue
 		}
+
 		var said server.JSApiStreamUpdateResponse
 		if err := s.ask(c, fmt.Sprintf(server.JSApiStreamUpdateT, config.Name), config, &said, &said.ApiResponse); err != nil {
 			return false, fmt.Errorf("store stream %s on %d silos: %w", config.Name, config.Replicas, err)
 		}
+
 		scaled = true
 	}
+
 	return scaled, nil
 }

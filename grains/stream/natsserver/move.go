@@ -30,21 +30,25 @@ func (s *node) move(g serverSet) error {
 		// Nothing to move, unless the list of files says that the directory is lost.
 		return s.checkFiles(dir, true)
 	}
+
 	s.setReason("events move to the servers of %d silos", len(g.Servers))
 	from, err := s.launch(s.single(dir))
 	if err != nil {
 		return err
 	}
+
 	stopped := s.trackFiles(dir)
 	defer func() {
 		from.Shutdown()
 		from.WaitForShutdown()
 		stopped()
 	}()
+
 	on, err := s.copy(from, s.local.Server, func() int { return copies(s.active(s.local.Server)) })
 	if err != nil {
 		return err
 	}
+
 	return s.awaitCopies(from, on)
 }
 
@@ -55,29 +59,35 @@ func (s *node) copy(from, to *server.Server, replicas func() int) (on map[string
 		return nil, err
 	}
 	defer source.Close()
+
 	target, err := s.connect(to, siloUser)
 	if err != nil {
 		return nil, err
 	}
 	defer target.Close()
+
 	there, err := jetstream.New(target)
 	if err != nil {
 		return nil, err
 	}
+
 	all, err := from.Jsz(&server.JSzOptions{Streams: true})
 	if err != nil {
 		return nil, err
 	}
+
 	on = map[string]int{}
 	for name, state := range streams(all) {
 		if err := s.remove(there, name); err != nil { // from an attempt that was cut off
 			return nil, err
 		}
+
 		on[name] = replicas()
 		if err := s.copyStream(source, target, name, on[name], within(state.Bytes)); err != nil {
 			return nil, fmt.Errorf("stream %s: %w", name, err)
 		}
 	}
+
 	return on, nil
 }
 
@@ -90,9 +100,11 @@ func within(bytes uint64) time.Duration {
 func (s *node) remove(js jetstream.JetStream, stream string) error {
 	ctx, cancel := context.WithTimeout(s.life, answerWithin)
 	defer cancel()
+
 	if err := js.DeleteStream(ctx, stream); !errors.Is(err, jetstream.ErrStreamNotFound) {
 		return err
 	}
+
 	return nil
 }
 
@@ -105,35 +117,44 @@ func (s *node) copyStream(from, to *nats.Conn, name string, replicas int, long t
 		return err
 	}
 	defer func() { _ = chunks.Unsubscribe() }()
+
 	var backup server.JSApiStreamSnapshotResponse
-	if err := s.askWithin(long, from, fmt.Sprintf(server.JSApiStreamSnapshotT, name), server.JSApiStreamSnapshotRequest{DeliverSubject: inbox, CheckMsgs: true}, &backup, &backup.ApiResponse); err != nil {
+	if err := s.askWithin(long, from, fmt.Sprintf(server.JSApiStreamSnapshotT, name),
+		server.JSApiStreamSnapshotRequest{DeliverSubject: inbox, CheckMsgs: true}, &backup, &backup.ApiResponse); err != nil {
 		return fmt.Errorf("back up: %w", err)
 	}
+
 	config := *backup.Config
 	config.Replicas = replicas
 	var restore server.JSApiStreamRestoreResponse
-	if err := s.ask(to, fmt.Sprintf(server.JSApiStreamRestoreT, name), server.JSApiStreamRestoreRequest{Config: config, State: *backup.State}, &restore, &restore.ApiResponse); err != nil {
+	if err := s.ask(to, fmt.Sprintf(server.JSApiStreamRestoreT, name),
+		server.JSApiStreamRestoreRequest{Config: config, State: *backup.State}, &restore, &restore.ApiResponse); err != nil {
 		return fmt.Errorf("restore: %w", err)
 	}
+
 	for {
 		chunk, err := s.next(chunks)
 		if err != nil {
 			return fmt.Errorf("back up: %w", err)
 		}
+
 		// An empty chunk ends both the snapshot and the restore. The snapshot's has a Status other than 204 if it has
 		// failed.
 		end := len(chunk.Data) == 0
 		if status := chunk.Header.Get("Status"); end && status != "" && status != "204" {
 			return fmt.Errorf("back up: %s %s", status, chunk.Header.Get("Description"))
 		}
+
 		timeout := answerWithin
 		if end {
 			timeout = long
 		}
+
 		reply, err := s.request(timeout, to, restore.DeliverSubject, chunk.Data)
 		if err != nil {
 			return fmt.Errorf("restore: %w", err)
 		}
+
 		if len(reply.Data) > 0 {
 			var said server.ApiResponse
 			if err := json.Unmarshal(reply.Data, &said); err != nil {
@@ -143,9 +164,11 @@ func (s *node) copyStream(from, to *nats.Conn, name string, replicas int, long t
 				return fmt.Errorf("restore: %w", said.Error)
 			}
 		}
+
 		if end {
 			return nil
 		}
+
 		// The answer lets the snapshot send more. Not each chunk asks for one.
 		if err := chunk.Respond(nil); err != nil && chunk.Reply != "" {
 			return err
@@ -168,8 +191,10 @@ func askIn(ctx context.Context, d time.Duration, c *nats.Conn, subject string, r
 	if err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, d)
 	defer cancel()
+
 	reply, err := c.RequestWithContext(ctx, subject, b)
 	if err != nil {
 		return err
@@ -180,6 +205,7 @@ func askIn(ctx context.Context, d time.Duration, c *nats.Conn, subject string, r
 	if said.Error != nil {
 		return said.Error
 	}
+
 	return nil
 }
 

@@ -57,25 +57,40 @@ var _ grains.EventProvider = (*Server)(nil)
 
 // Open is for silos. It implements wire.EventProvider.
 func (p *Server) Open(at wire.EventSite) (wire.EventLog, error) {
-	s := &node{Config: p.config, at: at, dir: at.Dir, archive: at.Archive, loaded: make(chan error, 1), password: rand.Text(), opened: make(chan struct{}), gone: map[string]time.Time{}}
+	s := &node{
+		Config:   p.config,
+		at:       at,
+		dir:      at.Dir,
+		archive:  at.Archive,
+		loaded:   make(chan error, 1),
+		password: rand.Text(),
+		opened:   make(chan struct{}),
+		gone:     map[string]time.Time{},
+	}
+
 	if err := s.check(); err != nil {
 		return nil, err
 	}
+
 	var err error
 	if s.dir == "" {
-		if s.dir, err = os.MkdirTemp("", "martinelli-streams-"); err != nil {
+		s.dir, err = os.MkdirTemp("", "martinelli-streams-")
+		if err != nil {
 			return nil, err
 		}
 		s.temporary = true
 	}
+
 	spools, _ := fs.Glob(os.DirFS(s.dir), spoolPattern) // of backups that a crash has cut off
 	for _, name := range spools {
 		_ = os.Remove(filepath.Join(s.dir, name))
 	}
+
 	s.life, s.end = context.WithCancel(context.Background())
 	s.setReason("the silo does not know the cluster yet")
 	s.running.Go(s.run)
 	p.newest.Store(s)
+
 	return s, nil
 }
 
@@ -124,15 +139,19 @@ func (s *node) serve(up *server.Server) (err error) {
 	if s.serving.Load() == up {
 		return nil
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.serving.Store(up)
 	if s.events == nil {
-		if s.events, err = natsstream.New(natsstream.Config{MaxAge: s.MaxAge, MaxBytes: s.MaxBytes, Count: s.copies, Options: s.connection(s)}).Open(s.at); err != nil {
+		s.events, err = natsstream.New(natsstream.Config{MaxAge: s.MaxAge, MaxBytes: s.MaxBytes, Count: s.copies, Options: s.connection(s)}).Open(s.at)
+		if err != nil {
 			s.serving.Store(nil)
 			return err
 		}
 	}
+
 	close(s.opened)
 	return nil
 }
@@ -151,6 +170,7 @@ func (s *node) log(ctx context.Context) (wire.EventLog, error) {
 	s.mu.Lock()
 	opened := s.opened
 	s.mu.Unlock()
+
 	select {
 	case <-opened:
 		return s.events, nil
@@ -175,6 +195,7 @@ func (s *node) Append(ctx context.Context, stream string, e wire.Event) (uint64,
 	if err != nil {
 		return 0, err
 	}
+
 	position, err := log.Append(ctx, stream, e)
 	return position, s.explain(err)
 }
@@ -189,6 +210,7 @@ func (s *node) Read(ctx context.Context, q wire.EventQuery) iter.Seq2[wire.Event
 			}
 			return
 		}
+
 		log.Read(ctx, q)(yield)
 	}
 }
@@ -199,10 +221,12 @@ func (s *node) Delete(ctx context.Context, from, key string) (stream.Deleted, er
 	if err != nil {
 		return stream.Deleted{}, err
 	}
+
 	done, err := log.(stream.Deleter).Delete(ctx, from, key)
 	if err == nil {
 		err = s.AfterDelete(ctx)
 	}
+
 	return done, s.explain(err)
 }
 
@@ -236,10 +260,12 @@ func (s *node) Check(name string, e wire.Event) error {
 	if log, ok := s.openedLog().(wire.EventChecker); ok {
 		return log.Check(name, e)
 	}
+
 	const headers = 2 << 10 // at most
 	if len(e.Data) > maxPayload-headers {
 		return fmt.Errorf("the event has %d bytes, and natsserver takes %d. Publish less at a time: %w", len(e.Data), maxPayload-headers, wire.ErrTooLarge)
 	}
+
 	return stream.Retention{MaxBytes: s.MaxBytes}.Fits(len(e.Data))
 }
 
@@ -258,17 +284,20 @@ func (s *node) Examine(f *wire.Findings) {
 		Area: wire.AreaProvider, Name: "streams", What: "the servers of streams have not adapted to the silos",
 		Next: "Start the silos that are away, or remove those that are gone permanently",
 	})
+
 	if e := s.emptied.Load(); e != nil && time.Since(e.at) < time.Hour {
 		f.Trouble(wire.Trouble{
 			Area: wire.AreaProvider, Name: "streams", What: "streams, and states of grains that were kept with them, have begun empty",
 			Next: "Repair what depends on them, or restore a backup that has them", Cause: e.cause.Error(), Since: e.at,
 		})
 	}
+
 	if up, all := s.serving.Load(), s.zoneRisks.Load(); up != nil && all != nil && up.JetStreamIsLeader() {
 		for _, t := range *all {
 			f.Trouble(t)
 		}
 	}
+
 	if log, ok := s.openedLog().(interface{ Examine(*wire.Findings) }); ok {
 		log.Examine(f)
 	}
@@ -303,9 +332,11 @@ func (s *node) active(up *server.Server) (n int) {
 			n++
 		}
 	}
+
 	if all, err := up.Jsz(&server.JSzOptions{}); err == nil && all.Meta != nil { // it lacks those that are not let in yet
 		return min(n, all.Meta.Size)
 	}
+
 	return n
 }
 
@@ -317,6 +348,7 @@ func reaches(up *server.Server) map[string]bool {
 			names[r.RemoteName] = true
 		}
 	}
+
 	return names
 }
 
@@ -331,6 +363,7 @@ func (s *node) Close(ctx context.Context) error {
 	if s.events != nil {
 		err = s.events.Close(ctx)
 	}
+
 	s.bucket.close()
 	s.stop()
 	return errors.Join(err, s.clear())

@@ -45,15 +45,20 @@ func newCluster() *cluster {
 func (c *cluster) Open(_ context.Context, id wire.ID) ([]byte, func(context.Context, []byte) error, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	seen := c.changes[id]
 	return c.notes[id], func(_ context.Context, b []byte) error {
 		c.mu.Lock()
 		defer c.mu.Unlock()
+
 		if c.changes[id] != seen {
 			return errors.New("somebody else was faster")
 		}
+
 		c.changes[id]++
-		seen, c.notes[id] = c.changes[id], b
+		seen = c.changes[id]
+		c.notes[id] = b
+
 		return nil
 	}, nil
 }
@@ -82,22 +87,30 @@ func (c *cluster) join(t *testing.T, name string) *silo {
 	require.NoError(t, err)
 	t.Cleanup(release)
 	s := &silo{name: name, addr: fmt.Sprintf("127.0.0.1:%d", port), dir: t.TempDir(), config: natsserver.Config{Listen: fmt.Sprintf("127.0.0.1:%d", port+3)}}
+
 	c.mu.Lock()
 	c.members[name] = s.addr
 	c.mu.Unlock()
 	t.Cleanup(func() { s.stop(t) })
+
 	return s
 }
 
 func (c *cluster) start(t *testing.T, silos ...*silo) {
 	for _, s := range silos {
 		at := c.site
-		at.Store, at.Addr, at.Listen, at.Dir, at.Members, at.Notes = s.name, s.addr, s.addr, s.dir, c.all, c
+		at.Store = s.name
+		at.Addr = s.addr
+		at.Listen = s.addr
+		at.Dir = s.dir
+		at.Members = c.all
+		at.Notes = c
 		at.Zones = c.allZones
 		at.Logger = slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelDebug})).With("silo", s.name)
 		s.server = natsserver.New(s.config)
 		log, err := s.server.Open(at)
 		require.NoError(t, err)
+
 		s.log = log
 	}
 }
@@ -111,8 +124,10 @@ func (s *silo) stop(t *testing.T) {
 
 func (s *silo) publish(t *testing.T, text string) (position uint64) {
 	t.Helper()
+
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
+
 	position, err := s.log.Append(ctx, "s", wire.Event{Key: "k", ID: text, Data: []byte(text)})
 	require.NoError(t, err)
 	return position
@@ -121,41 +136,51 @@ func (s *silo) publish(t *testing.T, text string) (position uint64) {
 // failsWith publishes in vain, for so long each time, until the error says why.
 func (s *silo) failsWith(t *testing.T, each time.Duration, why string) {
 	t.Helper()
+
 	var err error
 	for end := time.Now().Add(2 * time.Minute); time.Now().Before(end); {
 		ctx, cancel := context.WithTimeout(t.Context(), each)
 		_, err = s.log.Append(ctx, "s", wire.Event{Key: "k"})
 		cancel()
 		require.Error(t, err)
+
 		if strings.Contains(err.Error(), why) {
 			return
 		}
 	}
+
 	require.ErrorContains(t, err, why)
 }
 
 // reads waits until the silo can read these events, and no others, and returns the position of the first.
 func (s *silo) reads(t *testing.T, want ...string) (first uint64) {
 	t.Helper()
+
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
+
 	var got []string
 	var last error
 	for len(got) < len(want) && ctx.Err() == nil {
-		got, first = nil, 0
+		got = nil
+		first = 0
 		for e, err := range s.log.Read(ctx, wire.EventQuery{Stream: "s", Key: "k"}) {
 			if err != nil {
 				last = err
 				break
 			}
+
 			if first == 0 {
 				first = e.Position
 			}
-			if got = append(got, string(e.Data)); len(got) == len(want) {
+
+			got = append(got, string(e.Data))
+			if len(got) == len(want) {
 				break
 			}
 		}
 	}
+
 	require.Equal(t, want, got, "%v", last)
 	return first
 }
@@ -163,9 +188,11 @@ func (s *silo) reads(t *testing.T, want ...string) (first uint64) {
 // isOn waits until the events are on so many silos, this one included.
 func (s *silo) isOn(t *testing.T, silos int) {
 	t.Helper()
+
 	c, err := nats.Connect(s.config.Listen, nats.RetryOnFailedConnect(true), nats.MaxReconnects(-1), nats.ReconnectWait(50*time.Millisecond))
 	require.NoError(t, err)
 	defer c.Close()
+
 	js, err := jetstream.New(c)
 	require.NoError(t, err)
 	var info *jetstream.StreamInfo
@@ -174,6 +201,7 @@ func (s *silo) isOn(t *testing.T, silos int) {
 		if err != nil {
 			return false
 		}
+
 		info = stream.CachedInfo()
 		current := 1
 		if info.Cluster != nil {
@@ -183,6 +211,7 @@ func (s *silo) isOn(t *testing.T, silos int) {
 				}
 			}
 		}
+
 		return info.Config.Replicas == silos && current == silos
 	}, 90*time.Second, 50*time.Millisecond, "events are not on %d silos", silos)
 }
@@ -219,20 +248,24 @@ func TestSilosComeAndGo(t *testing.T) {
 // Two silos become one, which goes on with what both had.
 func TestOneSiloIsLeft(t *testing.T) {
 	t.Parallel()
+
 	c := newCluster()
 	a, b := c.join(t, "a"), c.join(t, "b")
 	c.start(t, a, b)
+
 	var want []string
 	for i := range 20 {
 		want = append(want, fmt.Sprint(i))
 		b.publish(t, want[i])
 	}
+
 	first := b.reads(t, want...)
 	a.isOn(t, 2)
 	b.stop(t)
 	c.remove(b)
 	a.publish(t, "last")
 	require.Equal(t, first, a.reads(t, append(want, "last")...))
+
 	a.stop(t)
 	c.start(t, a)
 	a.reads(t, append(want, "last")...)
@@ -241,14 +274,17 @@ func TestOneSiloIsLeft(t *testing.T) {
 // Silos that begin a cluster together do so without moving anything.
 func TestSilosStartTogether(t *testing.T) {
 	t.Parallel()
+
 	c := newCluster()
 	silos := []*silo{c.join(t, "a"), c.join(t, "b"), c.join(t, "c")}
 	c.start(t, silos...)
 	silos[2].publish(t, "one")
 	silos[0].isOn(t, 3)
+
 	for _, s := range silos {
 		s.stop(t)
 	}
+
 	c.start(t, silos...)
 	silos[1].reads(t, "one")
 }
@@ -257,6 +293,7 @@ func TestSilosStartTogether(t *testing.T) {
 // of its own, because servers join one after another.
 func TestServersProveWhoTheyAre(t *testing.T) {
 	t.Parallel()
+
 	ca, err := certtest.New(t.TempDir())
 	require.NoError(t, err)
 	site := wire.EventSite{CA: ca.File, SiloName: "silo.example", Secret: "secret"}
@@ -265,10 +302,12 @@ func TestServersProveWhoTheyAre(t *testing.T) {
 	client, stranger := site, site
 	client.Cert, client.Key, err = ca.Issue("client", "client.example")
 	require.NoError(t, err)
+
 	stranger.Secret = "another"
 	for name, other := range map[string]wire.EventSite{"certificate": client, "secret": stranger} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			c := newCluster()
 			c.site = site
 			a, b := c.join(t, "a"), c.join(t, "b")
@@ -305,18 +344,22 @@ func TestOtherPrograms(t *testing.T) {
 	for _, who := range []natsserver.Config{{}, {User: "ann", Password: "secret"}} {
 		c := newCluster()
 		s := c.join(t, "a")
-		s.config.User, s.config.Password = who.User, who.Password
+		s.config.User = who.User
+		s.config.Password = who.Password
 		c.start(t, s)
 		s.publish(t, "x")
 		conn, err := nats.Connect(s.config.Listen, nats.UserInfo(who.User, who.Password))
 		require.NoError(t, err)
+
 		answer, err := conn.Request("streams.s.k", []byte("y"), 10*time.Second)
 		require.NoError(t, err)
 		require.Contains(t, string(answer.Data), `"seq"`)
+
 		conn.Close()
 		s.reads(t, "x", "y")
 		_, err = nats.Connect(s.config.Listen, nats.UserInfo("ann", "wrong"))
 		require.ErrorIs(t, err, nats.ErrAuthorization)
+
 		if who.User != "" {
 			_, err = nats.Connect(s.config.Listen)
 			require.ErrorIs(t, err, nats.ErrAuthorization)
@@ -326,11 +369,14 @@ func TestOtherPrograms(t *testing.T) {
 
 func TestRefusals(t *testing.T) {
 	t.Parallel()
+
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = taken.Close() })
+
 	for listen, says := range map[string]string{
-		"0.0.0.0:4222": "not a loopback address", ":4222": "not a loopback address", "127.0.0.1": "missing port", "127.0.0.1:nats": "not a number", taken.Addr().String(): "in use",
+		"0.0.0.0:4222": "not a loopback address", ":4222": "not a loopback address",
+		"127.0.0.1": "missing port", "127.0.0.1:nats": "not a number", taken.Addr().String(): "in use",
 	} {
 		_, err := natsserver.New(natsserver.Config{Listen: listen}).Open(wire.EventSite{Dir: t.TempDir()})
 		require.ErrorContains(t, err, says, listen)
@@ -339,20 +385,25 @@ func TestRefusals(t *testing.T) {
 
 func TestBoundsOfStreams(t *testing.T) {
 	t.Parallel()
+
 	_, err := natsserver.New(natsserver.Config{MaxAge: time.Millisecond}).Open(wire.EventSite{Dir: t.TempDir()})
 	require.ErrorContains(t, err, "MaxAge")
 	c := newCluster()
 	s := c.join(t, "a")
-	s.config.MaxAge, s.config.MaxBytes = time.Minute, 64<<10
+	s.config.MaxAge = time.Minute
+	s.config.MaxBytes = 64 << 10
 	c.start(t, s)
 	large := wire.Event{Key: "k", Data: make([]byte, 40<<10)}
 	require.ErrorIs(t, s.log.(wire.EventChecker).Check("s", large), wire.ErrTooLarge, "whether or not the server is up yet")
+
 	s.publish(t, "old")
 	require.NoError(t, s.log.(wire.Pinger).Ping(t.Context()))
+
 	for range 3 {
 		_, err := s.log.Append(t.Context(), "s", wire.Event{Key: "other", Data: make([]byte, 30<<10)})
 		require.NoError(t, err)
 	}
+
 	s.publish(t, "new")
 	s.reads(t, "new")
 }
@@ -360,11 +411,13 @@ func TestBoundsOfStreams(t *testing.T) {
 // Who publishes in vain learns what to do.
 func TestErrorsSayWhatToDo(t *testing.T) {
 	t.Parallel()
+
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = taken.Close() })
 	file := filepath.Join(t.TempDir(), "file")
 	require.NoError(t, os.WriteFile(file, nil, 0o600))
+
 	for says, change := range map[string]func(*cluster, *silo){
 		"does not know the cluster yet": func(c *cluster, s *silo) { c.remove(s) },
 		"not a directory":               func(_ *cluster, s *silo) { s.dir = file },
@@ -392,6 +445,7 @@ func TestErrorsSayWhatToDo(t *testing.T) {
 // A stream that its only server cannot open is neither served as empty nor left behind by a move.
 func TestADamagedStreamIsRefused(t *testing.T) {
 	t.Parallel()
+
 	c := newCluster()
 	a := c.join(t, "a")
 	c.start(t, a)
@@ -401,6 +455,7 @@ func TestADamagedStreamIsRefused(t *testing.T) {
 	right, err := os.ReadFile(sum)
 	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(sum, []byte("wrong"), 0o600))
+
 	c.start(t, a)
 	a.failsWith(t, 100*time.Millisecond, "streams_s is damaged")
 	a.stop(t)
@@ -412,6 +467,7 @@ func TestADamagedStreamIsRefused(t *testing.T) {
 // The silo that is left has to elect itself.
 func TestOneSiloIsLeftAndStartsAgain(t *testing.T) {
 	t.Parallel()
+
 	c := newCluster()
 	a, b := c.join(t, "a"), c.join(t, "b")
 	c.start(t, a, b)
@@ -432,6 +488,7 @@ func TestAServerDiesWhileAFourthJoins(t *testing.T) {
 	for _, removed := range []bool{false, true} {
 		t.Run(fmt.Sprint("removed=", removed), func(t *testing.T) {
 			t.Parallel()
+
 			c := newCluster()
 			all := c.joinAll(t, "a", "b", "d")
 			c.start(t, all...)
@@ -445,18 +502,22 @@ func TestAServerDiesWhileAFourthJoins(t *testing.T) {
 			logs, err := filepath.Glob(filepath.Join(fourth.dir, "*/jetstream/$SYS/_js_/_meta_/[ms]*s"))
 			require.NoError(t, err)
 			require.Len(t, logs, 2, "msgs and snapshots")
+
 			for _, dir := range logs {
 				require.NoError(t, os.RemoveAll(dir))
 			}
+
 			if removed {
 				c.remove(all[1])
 				c.setJoining(t, "")
 			} else {
 				c.setJoining(t, fourth.name)
 			}
+
 			c.start(t, all[0], all[2], fourth)
 			fourth.publish(t, "two")
 			fourth.reads(t, "one", "two")
+
 			if removed {
 				fourth.isOn(t, 3)
 			}
@@ -472,5 +533,6 @@ func (c *cluster) setJoining(t *testing.T, name string) {
 	group["joining"] = name
 	changed, err := json.Marshal(group)
 	require.NoError(t, err)
+
 	c.notes[id] = changed
 }

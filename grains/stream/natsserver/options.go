@@ -50,26 +50,34 @@ func (s *node) clustered(dir string, g serverSet) (*server.Options, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	system := server.NewAccount(server.DEFAULT_SYSTEM_ACCOUNT)
 	o.Accounts, o.Users = []*server.Account{system}, append(o.Users, &server.User{Username: systemUser, Password: s.password, Account: system})
+
 	// Without this block a server whose only account is the system's lets in every client that shows nothing.
 	if err := o.ProcessConfigString("authorization {}"); err != nil {
 		return nil, err
 	}
+
 	o.DontListen, o.Host, o.Port = false, "127.0.0.1", server.RANDOM_PORT     // a server that does not listen for clients does not for others either
 	o.LameDuckDuration, o.LameDuckGracePeriod = time.Second, time.Millisecond // only this process has connections
 	o.ReconnectErrorReports = server.DEFAULT_CONNECT_ERROR_REPORTS            // one error for a silo that is away, and not one a second
 	o.Cluster = server.ClusterOpts{Name: "martinelli", Host: host, Port: port, PoolSize: -1, NoAdvertise: true}
-	if host, port, err = routeAt(s.at.Addr); err != nil {
+	host, port, err = routeAt(s.at.Addr)
+	if err != nil {
 		return nil, err
 	}
+
 	o.Cluster.Advertise = join(host, port)
 	if s.at.Secret != "" {
 		o.Cluster.Username, o.Cluster.Password = routeUser, routePassword(s.at.Secret)
 	}
-	if o.Cluster.TLSConfig, err = s.routeTLS(); err != nil {
+
+	o.Cluster.TLSConfig, err = s.routeTLS()
+	if err != nil {
 		return nil, err
 	}
+
 	o.Cluster.TLSTimeout = 5
 	o.Routes = s.routes(g.Servers)
 	return o, nil
@@ -83,6 +91,7 @@ func (s *node) check() error {
 	if s.Listen == "" {
 		return nil
 	}
+
 	invalid := func(reason string) error {
 		return &grains.Invalid{What: "the Listen of natsserver", Value: strconv.Quote(s.Listen), Reason: reason, Example: `"127.0.0.1:4222"`}
 	}
@@ -99,6 +108,7 @@ func (s *node) check() error {
 	if err := free(s.Listen); err != nil { // the server would only log that it cannot
 		return invalid(err.Error())
 	}
+
 	return nil
 }
 
@@ -107,13 +117,17 @@ func (s *node) admit(o *server.Options) {
 	if s.Listen == "" {
 		return
 	}
+
 	host, port, _ := net.SplitHostPort(s.Listen) // checked
-	o.DontListen, o.Host = false, host
+	o.DontListen = false
+	o.Host = host
 	o.Port, _ = strconv.Atoi(port)
+
 	if s.User != "" {
 		o.Users = append(o.Users, &server.User{Username: s.User, Password: s.Password})
 	} else {
-		o.Users, o.NoAuthUser = append(o.Users, &server.User{Username: anyone, Password: routePassword(s.password)}), anyone
+		o.Users = append(o.Users, &server.User{Username: anyone, Password: routePassword(s.password)})
+		o.NoAuthUser = anyone
 	}
 }
 
@@ -134,10 +148,13 @@ func routeAt(addr string) (host string, port int, err error) {
 	if err != nil {
 		return "", 0, err
 	}
+
 	port, err = strconv.Atoi(text)
 	if err != nil || port < 1 || port > 65535-portsAfter {
-		return "", 0, fmt.Errorf("the silo's address %s: the servers of several silos need a port from 1 to %d there, and the one %d after it. Start the silo with another Listen", addr, 65535-portsAfter, portsAfter)
+		return "", 0, fmt.Errorf("the silo's address %s: the servers of several silos need a port from 1 to %d there, "+
+			"and the one %d after it. Start the silo with another Listen", addr, 65535-portsAfter, portsAfter)
 	}
+
 	return host, port + portsAfter, nil
 }
 
@@ -156,12 +173,15 @@ func (s *node) routes(servers []string) (all []*url.URL) {
 		if err != nil {
 			continue // it was removed meanwhile
 		}
+
 		u := &url.URL{Scheme: "nats-route", Host: join(host, port)}
 		if s.at.Secret != "" {
 			u.User = url.UserPassword(routeUser, routePassword(s.at.Secret))
 		}
+
 		all = append(all, u)
 	}
+
 	return all
 }
 

@@ -40,6 +40,7 @@ func (e entry) write(to io.Writer) error {
 	for _, text := range [][]byte{e.subject, e.header, e.data} {
 		b = append(binary.AppendUvarint(b, uint64(len(text))), text...)
 	}
+
 	_, err := to.Write(b)
 	return err
 }
@@ -47,12 +48,15 @@ func (e entry) write(to io.Writer) error {
 // readEntry returns nil at the end.
 func readEntry(r *bufio.Reader) (e *entry, err error) {
 	e = &entry{}
-	if e.seq, err = binary.ReadUvarint(r); err == io.EOF {
+	e.seq, err = binary.ReadUvarint(r)
+	if err == io.EOF {
 		return nil, nil
 	}
+
 	if err == nil {
 		e.time, err = binary.ReadVarint(r)
 	}
+
 	for _, text := range []*[]byte{&e.subject, &e.header, &e.data} {
 		var n uint64
 		if err == nil {
@@ -61,12 +65,15 @@ func readEntry(r *bufio.Reader) (e *entry, err error) {
 		if err == nil && n > maxPayload {
 			err = fmt.Errorf("it has an entry of %d bytes", n)
 		}
+
 		if err != nil {
 			return nil, err
 		}
+
 		*text = make([]byte, n)
 		_, err = io.ReadFull(r, *text)
 	}
+
 	return e, err
 }
 
@@ -75,6 +82,7 @@ func (s *node) Restored(ctx context.Context) error {
 	if s.at.Archive == nil {
 		return nil
 	}
+
 	select {
 	case err := <-s.loaded:
 		return err
@@ -88,19 +96,25 @@ func (s *node) load(dir string) (err error) {
 	if s.archive == nil {
 		return nil
 	}
-	if _, err = os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
+
+	_, err = os.Stat(dir)
+	if errors.Is(err, fs.ErrNotExist) {
 		s.setReason("the events and states of a backup are being loaded")
-		if err = s.loadInto(filepath.Join(s.dir, "loading"), dir); err != nil {
+		err = s.loadInto(filepath.Join(s.dir, "loading"), dir)
+		if err != nil {
 			err = fmt.Errorf("load the events and states of the backup: %w", err)
 		}
 	}
+
 	select {
 	case s.loaded <- err:
 	default:
 	}
+
 	if err != nil {
 		return s.awaitRepair(err)
 	}
+
 	s.archive = nil
 	return nil
 }
@@ -109,20 +123,24 @@ func (s *node) loadInto(draft, dir string) error {
 	if err := os.RemoveAll(draft); err != nil {
 		return err
 	}
+
 	file, err := s.archive()
 	if err != nil {
 		return err
 	}
 	defer file.Close()
+
 	o := s.single(draft)
 	o.SyncAlways = false // all is synced once, at the end
 	up, err := s.launch(o)
 	if err != nil {
 		return err
 	}
+
 	err = s.loadAll(up, bufio.NewReaderSize(file, 64<<10))
 	up.Shutdown()
 	up.WaitForShutdown()
+
 	if err == nil {
 		err = filepath.WalkDir(draft, func(path string, e fs.DirEntry, err error) error {
 			if err != nil {
@@ -131,12 +149,15 @@ func (s *node) loadInto(draft, dir string) error {
 			return syncPath(path, e.IsDir())
 		})
 	}
+
 	if err == nil {
 		err = os.Rename(draft, dir)
 	}
+
 	if err != nil {
 		return err
 	}
+
 	return errors.Join(syncPath(s.dir, true), syncPath(filepath.Dir(s.dir), true))
 }
 
@@ -148,10 +169,12 @@ func syncPath(path string, dir bool) error {
 		}
 		flag = os.O_RDONLY
 	}
+
 	f, err := os.OpenFile(path, flag, 0)
 	if err != nil {
 		return err
 	}
+
 	return errors.Join(f.Sync(), f.Close())
 }
 
@@ -160,14 +183,17 @@ func (s *node) loadAll(up *server.Server, r *bufio.Reader) error {
 	if _, err := io.ReadFull(r, head); err != nil || string(head) != magic {
 		return errors.New("another provider or a later release has written them: restore with that one")
 	}
+
 	e, err := readEntry(r)
 	for err == nil && e != nil {
 		var h heading
 		if err := json.Unmarshal(e.data, &h); err != nil {
 			return err
 		}
+
 		// The key has natsstream go on at positions that the original cluster cannot have reached.
-		h.Config.Replicas, h.Config.Metadata = 1, map[string]string{"martinelli.restored": "true"}
+		h.Config.Replicas = 1
+		h.Config.Metadata = map[string]string{"martinelli.restored": "true"}
 		from, to := io.Pipe()
 		written := make(chan error, 1)
 		go func() {
@@ -177,14 +203,19 @@ func (s *node) loadAll(up *server.Server, r *bufio.Reader) error {
 			to.CloseWithError(err)
 			written <- err
 		}()
-		if _, err = up.GlobalAccount().RestoreStreamV2(&h.Config, from); err == nil {
+
+		_, err = up.GlobalAccount().RestoreStreamV2(&h.Config, from)
+		if err == nil {
 			_, err = io.Copy(io.Discard, from)
 		}
+
 		from.CloseWithError(err)
-		if err = cmp.Or(<-written, err); err != nil {
+		err = cmp.Or(<-written, err)
+		if err != nil {
 			return fmt.Errorf("stream %s: %w", h.Config.Name, err)
 		}
 	}
+
 	return err
 }
 
@@ -197,22 +228,28 @@ func (s *node) snapshot(to io.Writer, h heading, r *bufio.Reader) (next *entry, 
 		if h.Config.Name == bucketStream && bytes.Contains(e.header, []byte(server.JSMessageTTL+":")) {
 			e.time = time.Now().UnixNano() // NATS would skip a marker that has expired, and keep the value before it
 		}
+
 		err := w.WriteHeader(&archive.Header{
 			Name: string(e.subject), Sequence: e.seq, Timestamp: e.time, HeaderSize: int64(len(e.header)), PayloadSize: int64(len(e.data)),
 		})
 		if err == nil {
 			_, err = w.Write(append(e.header, e.data...))
 		}
+
 		return cmp.Or(err, s.life.Err())
 	}
+
 	state, err := json.Marshal(server.StreamState{FirstSeq: h.First, LastSeq: h.Last})
 	for next = (&entry{subject: []byte("state.json"), data: state}); err == nil; {
-		if err = put(next); err == nil {
+		err = put(next)
+		if err == nil {
 			next, err = readEntry(r)
 		}
+
 		if err == nil && (next == nil || next.seq == 0) {
 			return next, cmp.Or(put(&entry{}), compressed.Close())
 		}
 	}
+
 	return nil, err
 }

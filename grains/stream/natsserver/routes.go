@@ -31,11 +31,15 @@ func (s *node) routeTLS() (c *tls.Config, err error) {
 	} else {
 		c, err = anonymous()
 	}
+
 	if err != nil {
 		return nil, err
 	}
-	protocol, verify := "martinelli/"+s.at.Cluster, c.VerifyConnection
+
+	protocol := "martinelli/" + s.at.Cluster
+	verify := c.VerifyConnection
 	c.NextProtos = []string{protocol}
+
 	c.VerifyConnection = func(state tls.ConnectionState) error {
 		if state.NegotiatedProtocol != protocol {
 			return errOtherCluster
@@ -43,8 +47,10 @@ func (s *node) routeTLS() (c *tls.Config, err error) {
 		if verify == nil {
 			return nil
 		}
+
 		return verify(state)
 	}
+
 	return c, nil
 }
 
@@ -54,11 +60,13 @@ func anonymous() (*tls.Config, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	template := &x509.Certificate{SerialNumber: big.NewInt(1)}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, public, private)
 	if err != nil {
 		return nil, fmt.Errorf("make a certificate: %w", err)
 	}
+
 	return &tls.Config{
 		Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: private}}, InsecureSkipVerify: true,
 		MinVersion: tls.VersionTLS13, SessionTicketsDisabled: true,
@@ -87,6 +95,7 @@ func (s *node) reroute(g serverSet, routes []*url.URL) {
 	if len(g.Servers) == 1 {
 		return
 	}
+
 	o, err := s.clustered(s.dirOf(g.Epoch), g)
 	if err == nil {
 		s.admit(o)
@@ -94,6 +103,7 @@ func (s *node) reroute(g serverSet, routes []*url.URL) {
 		s.local.cluster = o.Cluster
 		err = s.local.ReloadOptions(o)
 	}
+
 	if err != nil {
 		s.at.Logger.Warn("the server of streams starts again, because it cannot change its routes", slog.Any("error", err))
 		s.stop()

@@ -34,25 +34,38 @@ func (r *refusals) Write(b []byte) (int, error) {
 // A silo of another cluster gets the address of one that has stopped. The servers of the first keep dialling it.
 func TestTheServersOfTwoClustersStayApart(t *testing.T) {
 	t.Parallel()
+
 	ca, err := certtest.New(t.TempDir())
 	require.NoError(t, err)
 	certified := wire.EventSite{CA: ca.File, SiloName: "silo.example", Secret: "secret"}
 	certified.Cert, certified.Key, err = ca.Issue("silo", "silo.example")
 	require.NoError(t, err)
+
 	for name, site := range map[string]wire.EventSite{"neither certificates nor a secret": {}, "the same certificates and secret": certified} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			first, second := newCluster(), newCluster()
-			first.site, second.site = site, site
-			first.site.Cluster, second.site.Cluster = "first", "second"
-			a, b, away := first.join(t, "a"), first.join(t, "b"), first.join(t, "away")
+			first.site = site
+			second.site = site
+			first.site.Cluster = "first"
+			second.site.Cluster = "second"
+			a := first.join(t, "a")
+			b := first.join(t, "b")
+			away := first.join(t, "away")
 			first.start(t, b, away)
 			var refused refusals
 			at := first.site
-			at.Store, at.Addr, at.Listen, at.Dir, at.Members, at.Notes = a.name, a.addr, a.addr, a.dir, first.all, first
+			at.Store = a.name
+			at.Addr = a.addr
+			at.Listen = a.addr
+			at.Dir = a.dir
+			at.Members = first.all
+			at.Notes = first
 			at.Logger = slog.New(slog.NewTextHandler(&refused, nil))
 			log, err := natsserver.New(a.config).Open(at)
 			require.NoError(t, err)
+
 			a.log = log
 			a.publish(t, "first 1")
 			a.isOn(t, 3)
@@ -63,6 +76,7 @@ func TestTheServersOfTwoClustersStayApart(t *testing.T) {
 			before := refused.Load()
 			second.start(t, x, y)
 			require.Eventually(t, func() bool { return refused.Load() > before+1 }, time.Minute, 50*time.Millisecond)
+
 			y.publish(t, "second 1")
 			b.publish(t, "first 2")
 			a.reads(t, "first 1", "first 2")
@@ -77,18 +91,22 @@ func earlierServer(t *testing.T, at *silo, dials ...*silo) *server.Server {
 		addr := netip.MustParseAddrPort(s.addr)
 		return netip.AddrPortFrom(addr.Addr(), addr.Port()+2)
 	}
+
 	o := &server.Options{
 		ServerName: at.name, Host: "127.0.0.1", Port: server.RANDOM_PORT, NoSigs: true, NoLog: true,
 		Cluster: server.ClusterOpts{Name: "martinelli", Host: "127.0.0.1", Port: int(route(at).Port()), PoolSize: -1},
 	}
+
 	for _, s := range dials {
 		o.Routes = append(o.Routes, &url.URL{Scheme: "nats-route", Host: route(s).String()})
 	}
+
 	up, err := server.NewServer(o)
 	require.NoError(t, err)
 	up.Start()
 	t.Cleanup(up.Shutdown)
 	require.True(t, up.ReadyForConnections(time.Minute))
+
 	return up
 }
 
@@ -102,6 +120,7 @@ func hearing(t *testing.T, at *server.Server, from *silo) (heard func() bool) {
 	speaker, err := nats.Connect(from.config.Listen)
 	require.NoError(t, err)
 	t.Cleanup(speaker.Close)
+
 	return func() bool {
 		_ = speaker.Publish("hello", nil) // then nothing is heard
 		n, _, _ := sub.Pending()
@@ -112,8 +131,11 @@ func hearing(t *testing.T, at *server.Server, from *silo) (heard func() bool) {
 // A server of an earlier release gets the address of a silo that has stopped, and it dials the others too.
 func TestAServerThatNamesNoClusterStaysOut(t *testing.T) {
 	t.Parallel()
+
 	c := newCluster()
-	a, b, away := c.join(t, "a"), c.join(t, "b"), c.join(t, "away")
+	a := c.join(t, "a")
+	b := c.join(t, "b")
+	away := c.join(t, "away")
 	c.start(t, a, b, away)
 	a.publish(t, "one")
 	away.stop(t)
@@ -124,6 +146,7 @@ func TestAServerThatNamesNoClusterStaysOut(t *testing.T) {
 // Silos of an earlier release have left the list, and have all stopped.
 func TestServersNameTheirClusterWhateverTheListSays(t *testing.T) {
 	t.Parallel()
+
 	c := newCluster()
 	c.notes[serverSetID] = []byte(`{"epoch":1,"servers":["a","b"]}`)
 	a, b := c.join(t, "a"), c.join(t, "b")
@@ -142,12 +165,14 @@ func (s *silo) names(cluster string) bool {
 		return false
 	}
 	defer c.Close()
+
 	return c.ConnectionState().NegotiatedProtocol != ""
 }
 
 // An earlier release has left a restored cluster so: its first silo waits to join servers that are all gone.
 func TestASiloThatJoinsNobodyBeginsAnew(t *testing.T) {
 	t.Parallel()
+
 	c := newCluster()
 	c.notes[serverSetID] = []byte(`{"epoch":1,"servers":["x","y","z","a"],"joining":"a"}`)
 	a := c.join(t, "a")
@@ -160,8 +185,10 @@ func TestASiloThatJoinsNobodyBeginsAnew(t *testing.T) {
 func troubles(s *silo) (all string) {
 	var f wire.Findings
 	s.log.(interface{ Examine(*wire.Findings) }).Examine(&f)
+
 	for _, t := range f.Troubles {
 		all += t.What + "\n"
 	}
+
 	return all
 }

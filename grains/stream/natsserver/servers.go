@@ -86,13 +86,17 @@ func (g serverSet) next(self string, members map[string]string, gone []string, s
 		return g, false
 	// A single server becomes a NATS cluster of all members, in a new epoch.
 	case len(g.Servers) == 1 && len(all) > 1:
-		to.Epoch, to.Servers, to.From = g.Epoch+1, all, g.Servers[0]
+		to.Epoch = g.Epoch + 1
+		to.Servers = all
+		to.From = g.Servers[0]
 	// This silo joins, if no other change is under way and a majority of the set remains.
 	case !slices.Contains(g.Servers, self) && !spare && g.Joining == "" && g.Leaving == "" && 2*staying > len(g.Servers):
-		to.Servers, to.Joining = append(slices.Clone(g.Servers), self), self
+		to.Servers = append(slices.Clone(g.Servers), self)
+		to.Joining = self
 	default:
 		return g, false
 	}
+
 	return to, true
 }
 
@@ -107,6 +111,7 @@ func (s *node) removed(servers []string, members map[string]string) (all []strin
 			all = append(all, id)
 		}
 	}
+
 	return all
 }
 
@@ -119,17 +124,21 @@ func (s *node) open() (g serverSet, replace func(serverSet) error, err error) {
 func (s *node) openWithin(parent context.Context) (g serverSet, replace func(serverSet) error, err error) {
 	ctx, cancel := context.WithTimeout(parent, 5*time.Second)
 	defer cancel()
+
 	b, write, err := s.at.Notes.Open(ctx, serverSetID)
 	if err == nil && b != nil {
 		err = json.Unmarshal(b, &g)
 	}
+
 	return g, func(g serverSet) error {
 		b, err := json.Marshal(g)
 		if err != nil {
 			return err
 		}
+
 		ctx, cancel := context.WithTimeout(parent, 5*time.Second)
 		defer cancel()
+
 		return write(ctx, b)
 	}, err
 }
@@ -173,11 +182,13 @@ func (s *node) hasLeader() bool {
 			return true
 		}
 	}
+
 	c, err := s.connect(s.local.Server, siloUser)
 	if err != nil {
 		return false
 	}
 	defer c.Close()
+
 	var said server.ApiResponse
 	return s.askWithin(time.Second, c, server.JSApiAccountInfo, struct{}{}, &said, &said) == nil
 }
@@ -189,26 +200,32 @@ func (s *node) run() {
 	warned := ""
 	every := pollEvery
 	for ; s.life.Err() == nil; backoff.Sleep(s.life, every) {
-		if every = pollEvery; s.serving.Load() != nil {
+		every = pollEvery
+		if s.serving.Load() != nil {
 			every = maintainEvery
 		}
+
 		members := s.at.Members()
 		if members[s.at.Store] == "" {
 			continue
 		}
+
 		seen := ""
 		if s.local != nil {
 			zones, leaders := s.zones(members)
 			staying, departed := s.silos()
-			seen = fmt.Sprint(members, staying, departed, zones, leaders, s.knowsMembers(), len(s.local.ActivePeers()), s.active(s.local.Server), s.local.JetStreamEnabled(), s.local.JetStreamIsLeader(), s.local.elections.Load())
+			seen = fmt.Sprint(members, staying, departed, zones, leaders, s.knowsMembers(), len(s.local.ActivePeers()),
+				s.active(s.local.Server), s.local.JetStreamEnabled(), s.local.JetStreamIsLeader(), s.local.elections.Load())
 			if seen == s.local.seen && time.Since(s.local.checked) < recheckEvery {
 				continue
 			}
 		}
+
 		settled, err := s.step(members)
 		switch {
 		case err == nil:
-			failing, warned = time.Time{}, ""
+			failing = time.Time{}
+			warned = ""
 			s.adapting.Note(nil)
 		case failing.IsZero():
 			failing = time.Now()
@@ -217,11 +234,14 @@ func (s *node) run() {
 			s.adapting.Note(err)
 			s.at.Logger.Warn("the servers of streams have not adapted to the silos yet", slog.Any("error", err))
 		}
+
 		if err != nil && s.serving.Load() == nil {
 			s.setReason("%v", err)
 		}
+
 		if settled && s.local != nil {
-			s.local.seen, s.local.checked = seen, time.Now()
+			s.local.seen = seen
+			s.local.checked = time.Now()
 		}
 	}
 }
@@ -233,16 +253,20 @@ func (s *node) step(members map[string]string) (settled bool, err error) {
 	if err != nil {
 		return false, fmt.Errorf("read the list of servers: %w", err)
 	}
+
 	gone := s.removed(g.Servers, members)
+
 	// In two cases no member has the events of the set, and next must found a new one. The set has come from a backup, and
 	// names the silos of the original cluster. Or this silo was joining, has got nothing yet, and all the others are gone.
 	restored := s.at.Restoring && s.events == nil && !slices.Contains(g.Servers, s.at.Store)
 	if restored || g.Joining == s.at.Store && len(gone) == len(g.Servers)-1 && s.hasNothing(g) {
 		gone = g.Servers
 	}
+
 	if !s.followRetirement(g) {
 		return false, nil
 	}
+
 	zones, _ := s.zones(members)
 	spare := g.isSpare(s.at.Store, zones)
 	unsure := zones[s.at.Store] != "" && !s.knowsMembers() // it may not know the others' zones yet, and be a spare
@@ -250,17 +274,22 @@ func (s *node) step(members map[string]string) (settled bool, err error) {
 		if err := replace(next); err != nil {
 			return false, err
 		}
+
 		// The events are lost with all servers, or with the one that they were moving from, and no backup replaces them.
 		if len(gone) > 0 && s.archive == nil && (len(gone) == len(g.Servers) || slices.Contains(gone, g.From)) {
 			s.beginEmpty(gone)
 		}
+
 		return false, nil
 	}
+
 	if !spare && !slices.Contains(g.Servers, s.at.Store) {
 		s.setReason("this silo's server joins the others when a change among them is done")
 		return false, nil
 	}
+
 	s.servers.Store(&g.Servers)
+
 	// Restart the server for a new epoch, when it becomes or ceases to be a spare, or if its JetStream does not fit that
 	// role. NATS turns JetStream off in a server that was a spare, if it meets its own removal in the log.
 	if s.local != nil && (s.local.Epoch != g.Epoch || s.local.spare != spare || len(g.Servers) > 1 && s.local.JetStreamEnabled() == spare) {
@@ -269,16 +298,20 @@ func (s *node) step(members map[string]string) (settled bool, err error) {
 	if s.local != nil && spare {
 		s.redial(g)
 	}
+
 	if s.local == nil {
 		if err := s.start(g); err != nil {
 			return false, err
 		}
 	}
+
 	s.local.serverSet = g
 	if len(g.Servers) > 1 && !s.hasLeader() {
-		s.setReason("the servers of %d silos have no leader yet. If this lasts, start those that are away, or remove those that are gone permanently", len(g.Servers))
+		s.setReason("the servers of %d silos have no leader yet. If this lasts, start those that are away, or remove those that are gone permanently",
+			len(g.Servers))
 		return false, s.seekLeader(g, replace, gone)
 	}
+
 	s.local.leaderlessSince = time.Time{}
 	if g.From == s.at.Store {
 		if err := s.move(g); err != nil {
@@ -287,19 +320,24 @@ func (s *node) step(members map[string]string) (settled bool, err error) {
 		g.From, g.Moved = "", g.Epoch-1
 		return false, replace(g)
 	}
+
 	if g.From != "" {
-		s.setReason("events move from the silo at %s to the servers of %d silos. If that silo is away, start it again: only it has them", members[g.From], len(g.Servers))
+		s.setReason("events move from the silo at %s to the servers of %d silos. If that silo is away, start it again: only it has them",
+			members[g.From], len(g.Servers))
 		return false, nil
 	}
+
 	if err := s.serve(s.local.Server); err != nil {
 		return false, err
 	}
+
 	// A spare that has no vote any more needs no directory, not even that of the present epoch.
 	if spare && g.Leaving != s.at.Store {
 		s.forget(g.Epoch)
 	} else {
 		s.forget(g.Moved)
 	}
+
 	s.setReason("")
 	if len(g.Servers) == 1 {
 		return true, nil
@@ -307,6 +345,7 @@ func (s *node) step(members map[string]string) (settled bool, err error) {
 	if !s.local.JetStreamIsLeader() {
 		return g.complete(members, zones), nil
 	}
+
 	return s.maintain(g, replace, members, gone)
 }
 
@@ -317,15 +356,20 @@ func (s *node) seekLeader(g serverSet, replace func(serverSet) error, gone []str
 	if s.local.leaderlessSince.IsZero() {
 		s.local.leaderlessSince = time.Now()
 	}
+
 	self, waited, voters := s.at.Store, time.Since(s.local.leaderlessSince), len(g.Servers)
 	if g.Leaving != "" {
 		voters++
 	}
+
 	left := slices.DeleteFunc(slices.Clone(g.Servers), func(id string) bool { return slices.Contains(gone, id) })
+
 	// stranded: the servers that are left are no majority, so they can never elect a leader by themselves.
 	stranded := len(gone) > 0 && 2*len(left) <= voters
+
 	// The vote of a new server is needed if it has raised the majority, or if the majority is all that are left.
 	needsNew := g.Joining != "" && voters%2 == 0 || len(gone) > 0 && len(left) == voters/2+1
+
 	// Servers add themselves at the end of the list.
 	newest := len(left) > 1 && left[len(left)-1] == self
 	switch {
@@ -333,18 +377,21 @@ func (s *node) seekLeader(g serverSet, replace func(serverSet) error, gone []str
 	case newest && 2*len(gone) >= len(g.Servers)-1 && (g.Joining == self || waited > joinWithin) && s.hasNothing(g):
 		// NATS may never have let this one in, so the others wait for its vote in vain. It joins again when they have a leader.
 		s.stop()
-		g.Servers, g.Joining = slices.DeleteFunc(slices.Clone(g.Servers), func(id string) bool { return id == self }), ""
+		g.Servers = slices.DeleteFunc(slices.Clone(g.Servers), func(id string) bool { return id == self })
+		g.Joining = ""
 		return replace(g)
 	case !s.local.spare && slices.ContainsFunc(s.routes(g.Servers), s.local.lacks): // silos have moved since it started
 		s.stop()
 	case stranded && !s.local.spare:
 		return s.electAmongRest(len(left))
 	case !stranded && g.Leaving == self && waited > gracePeriod: // the others may need its vote
-		g.Servers, g.Leaving = append(slices.Clone(g.Servers), self), ""
+		g.Servers = append(slices.Clone(g.Servers), self)
+		g.Leaving = ""
 		return replace(g)
 	case needsNew && !s.local.spare && waited > gracePeriod:
 		return s.countEmptyLogs(voters/2 + 1)
 	}
+
 	return nil
 }
 
@@ -367,6 +414,7 @@ func (s *node) beginEmpty(stores []string) {
 		cause = errors.New("the restored directory has none. siloctl recover does not copy them, and backups of earlier releases lack them. " +
 			"If you have restored a backup that has a file named streams, restore it again with the siloctl of this release")
 	}
+
 	s.emptied.Store(&emptied{cause, time.Now()})
 	s.at.Logger.Error("streams, and states of grains that were kept with them, begin empty", slog.Any("cause", cause))
 }
@@ -392,24 +440,31 @@ func (s *node) start(g serverSet) (err error) {
 	if err := s.load(o.StoreDir); err != nil {
 		return err
 	}
+
 	if len(g.Servers) > 1 {
-		if o, err = s.clustered(o.StoreDir, g); err != nil {
+		o, err = s.clustered(o.StoreDir, g)
+		if err != nil {
 			return err
 		}
 		if err := free(join(o.Cluster.Host, o.Cluster.Port)); err != nil {
-			return fmt.Errorf("the servers of several silos reach each other at the port %d after the silo's: %w. Stop the program that uses it, or start the silo with another Listen and leave three ports free from there on", portsAfter, err)
+			return fmt.Errorf("the servers of several silos reach each other at the port %d after the silo's: %w. "+
+				"Stop the program that uses it, or start the silo with another Listen and leave three ports free from there on", portsAfter, err)
 		}
 	}
+
 	s.admit(o)
-	routes, cluster := slices.Clone(o.Routes), o.Cluster
+	routes := slices.Clone(o.Routes)
+	cluster := o.Cluster
 	up, err := s.launch(o)
 	if err != nil {
 		return err
 	}
+
 	s.local = &localServer{Server: up, serverSet: g, routes: routes, cluster: cluster, spare: !o.JetStream, handed: map[string]time.Time{}}
 	if !s.local.spare {
 		s.local.stopped = s.trackFiles(s.dirOf(g.Epoch))
 	}
+
 	return nil
 }
 
@@ -420,24 +475,30 @@ func (s *node) launch(o *server.Options) (*server.Server, error) {
 			return nil, s.awaitRepair(err)
 		}
 	}
+
 	up, err := server.NewServer(o)
 	if err != nil {
 		return nil, err
 	}
+
 	said := &logger{to: s.at.Logger}
 	up.SetLoggerV2(said, false, false, false)
 	up.Start()
+
 	if why := said.fatal.Load(); why != nil {
 		up.Shutdown()
 		return nil, fmt.Errorf("the server of NATS does not start: %v", why)
 	}
+
 	if len(o.Routes) > 0 { // it gets from the others what it lacks
 		return up, nil
 	}
+
 	if err := checkAllOpened(up); err != nil {
 		up.Shutdown()
 		return nil, s.awaitRepair(err)
 	}
+
 	return up, nil
 }
 
@@ -455,20 +516,24 @@ func (s *node) stop() {
 	if s.local == nil {
 		return
 	}
+
 	if s.local.watcher != nil {
 		s.local.watcher.Close()
 	}
 	if len(s.local.Servers) > 1 {
 		s.local.LameDuckShutdown()
 	}
+
 	s.local.Shutdown()
 	s.local.WaitForShutdown()
 	if !s.local.spare {
 		s.local.stopped()
 	}
+
 	if s.local.companion != nil {
 		s.local.companion.Shutdown()
 		s.local.companion.WaitForShutdown()
 	}
+
 	s.local = nil
 }

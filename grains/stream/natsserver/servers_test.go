@@ -27,13 +27,25 @@ func TestNext(t *testing.T) {
 		self, members, gone string
 		want                serverSet
 	}{
-		"a new cluster":            {serverSet{}, "b", "abc", "", serverSet{Epoch: 1, Servers: list("abc")}},
-		"all is as it should be":   {serverSet{Epoch: 1, Servers: list("abc")}, "b", "abc", "", serverSet{Epoch: 1, Servers: list("abc")}},
-		"one gets company":         {serverSet{Epoch: 1, Servers: list("a")}, "c", "abc", "", serverSet{Epoch: 2, Servers: list("abc"), From: "a"}},
-		"events move":              {serverSet{Epoch: 2, Servers: list("ab"), From: "a"}, "c", "abc", "", serverSet{Epoch: 2, Servers: list("ab"), From: "a"}},
-		"who had them is gone":     {serverSet{Epoch: 2, Servers: list("ab"), From: "a"}, "b", "b", "a", serverSet{Epoch: 2, Servers: list("ab")}},
-		"one more":                 {serverSet{Epoch: 2, Servers: list("ab"), Moved: 1}, "c", "abcd", "", serverSet{Epoch: 2, Servers: list("abc"), Moved: 1, Joining: "c"}},
-		"another waits for that":   {serverSet{Epoch: 2, Servers: list("abc"), Joining: "c"}, "d", "abcd", "", serverSet{Epoch: 2, Servers: list("abc"), Joining: "c"}},
+		"a new cluster":          {serverSet{}, "b", "abc", "", serverSet{Epoch: 1, Servers: list("abc")}},
+		"all is as it should be": {serverSet{Epoch: 1, Servers: list("abc")}, "b", "abc", "", serverSet{Epoch: 1, Servers: list("abc")}},
+		"one gets company":       {serverSet{Epoch: 1, Servers: list("a")}, "c", "abc", "", serverSet{Epoch: 2, Servers: list("abc"), From: "a"}},
+		"events move":            {serverSet{Epoch: 2, Servers: list("ab"), From: "a"}, "c", "abc", "", serverSet{Epoch: 2, Servers: list("ab"), From: "a"}},
+		"who had them is gone":   {serverSet{Epoch: 2, Servers: list("ab"), From: "a"}, "b", "b", "a", serverSet{Epoch: 2, Servers: list("ab")}},
+		"one more": {
+			serverSet{Epoch: 2, Servers: list("ab"), Moved: 1},
+			"c",
+			"abcd",
+			"",
+			serverSet{Epoch: 2, Servers: list("abc"), Moved: 1, Joining: "c"},
+		},
+		"another waits for that": {
+			serverSet{Epoch: 2, Servers: list("abc"), Joining: "c"},
+			"d",
+			"abcd",
+			"",
+			serverSet{Epoch: 2, Servers: list("abc"), Joining: "c"},
+		},
 		"restored, in other silos": {serverSet{Epoch: 2, Servers: list("ab"), Joining: "b"}, "c", "cd", "ab", serverSet{Epoch: 3, Servers: list("cd")}},
 		"not known to be gone yet": {serverSet{Epoch: 2, Servers: list("ab")}, "c", "c", "a", serverSet{Epoch: 2, Servers: list("ab")}},
 		"nobody has them to move":  {serverSet{Epoch: 1, Servers: list("a")}, "c", "bc", "", serverSet{Epoch: 1, Servers: list("a")}},
@@ -45,6 +57,7 @@ func TestNext(t *testing.T) {
 		for _, id := range list(c.members) {
 			members[id] = "127.0.0.1:7000"
 		}
+
 		got, other := c.is.next(c.self, members, list(c.gone), false)
 		require.Equal(t, c.want, got, name)
 		require.Equal(t, !reflect.DeepEqual(c.is, got), other, name)
@@ -54,6 +67,7 @@ func TestNext(t *testing.T) {
 // Old files stay until each stream is on all servers that should have it. Events may expire meanwhile.
 func TestCompare(t *testing.T) {
 	t.Parallel()
+
 	has := func(events, last uint64) streamStates {
 		return streamStates{"s": server.StreamState{Msgs: events, LastSeq: last}}
 	}
@@ -78,9 +92,11 @@ func TestCompare(t *testing.T) {
 // A server of several has to listen for clients. It lets none in, also after its routes have changed.
 func TestAServerOfSeveralLetsNobodyIn(t *testing.T) {
 	t.Parallel()
+
 	port, release, err := porttest.Reserve(6)
 	require.NoError(t, err)
 	defer release()
+
 	members := map[string]string{"a": fmt.Sprint("127.0.0.1:", port), "b": fmt.Sprint("127.0.0.1:", port+3)}
 	s := &node{dir: t.TempDir(), password: "password", life: t.Context(), at: wire.EventSite{
 		Store: "a", Addr: members["a"], Listen: members["a"], Members: func() map[string]string { return members }, Logger: slog.New(slog.DiscardHandler),
@@ -88,6 +104,7 @@ func TestAServerOfSeveralLetsNobodyIn(t *testing.T) {
 	g := serverSet{Epoch: 1, Servers: []string{"a", "b"}}
 	require.NoError(t, s.start(g))
 	defer s.stop()
+
 	for range 2 {
 		require.True(t, s.local.ReadyForConnections(time.Minute))
 		_, err = nats.Connect(s.local.ClientURL())
@@ -99,24 +116,30 @@ func TestAServerOfSeveralLetsNobodyIn(t *testing.T) {
 
 func TestABackupFailsIfExpiryOvertakesIt(t *testing.T) {
 	t.Parallel()
-	ctx, quiet := t.Context(), slog.New(slog.DiscardHandler)
+
+	ctx := t.Context()
+	quiet := slog.New(slog.DiscardHandler)
 	s := &node{dir: t.TempDir(), password: "password", life: ctx, at: wire.EventSite{Store: "a", Logger: quiet}}
 	require.NoError(t, s.start(serverSet{Epoch: 1, Servers: []string{"a"}}))
 	defer s.stop()
+
 	conn, err := s.connect(s.local.Server, siloUser)
 	require.NoError(t, err)
 	defer conn.Close()
+
 	b := &backup{conn: conn, logger: quiet}
 	b.js, err = jetstream.New(conn)
 	require.NoError(t, err)
 	stream, err := b.js.CreateStream(ctx, jetstream.StreamConfig{Name: "s", MaxMsgs: 3})
 	require.NoError(t, err)
+
 	publish := func() {
 		for range 3 {
 			_, err := b.js.Publish(ctx, "s", nil)
 			require.NoError(t, err)
 		}
 	}
+
 	publish()
 	overtaken := &copier{backup: b, stream: "s", to: io.Discard}
 	require.NoError(t, overtaken.copyEvents(ctx, 1))
@@ -133,6 +156,7 @@ func TestABackupFailsIfExpiryOvertakesIt(t *testing.T) {
 	publish()
 	require.NoError(t, stream.DeleteMsg(ctx, 8))
 	require.NoError(t, passed.copyEvents(ctx, 9), "expiry has reached the first hole only after the copy did")
+
 	publish()
 	publish()
 	require.ErrorIs(t, passed.copyEvents(ctx, 15), errOvertaken, "later holes count too")

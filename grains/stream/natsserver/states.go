@@ -62,6 +62,7 @@ func (p states) List(ctx context.Context, kind string) iter.Seq2[state.Entry, er
 			yield(state.Entry{}, err)
 			return
 		}
+
 		kv.List(ctx, kind)(yield)
 	}
 }
@@ -81,27 +82,34 @@ func (p states) provider(ctx context.Context) (state.Fencer, error) {
 	if s == nil {
 		return nil, errNoServer
 	}
+
 	if _, bounded := ctx.Deadline(); !bounded {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, 3*answerWithin)
 		defer cancel()
 	}
+
 	var cause error
 	for wait := openWithin; ; {
 		if _, err := s.log(ctx); err != nil {
 			return nil, err
 		}
+
 		try, cancel := context.WithTimeout(ctx, wait)
 		kv, err := s.bucket.open(try, s)
 		if try.Err() != nil {
 			wait += openWithin / 2
 		}
-		if cancel(); err == nil {
+
+		cancel()
+		if err == nil {
 			return kv, nil
 		}
+
 		if cause == nil || ctx.Err() == nil { // that the time is over says less than the error before
 			cause = err
 		}
+
 		select {
 		case <-time.After(2 * pollEvery):
 		case <-s.life.Done():
@@ -128,24 +136,31 @@ func (b *bucket) open(ctx context.Context, s *node) (state.Fencer, error) {
 	if provider != nil || err != nil {
 		return provider, err
 	}
+
 	js, err := jetstream.New(conn)
 	if err != nil {
 		return nil, err
 	}
+
 	kv, err := js.KeyValue(ctx, bucketName)
 	if errors.Is(err, jetstream.ErrBucketNotFound) {
 		kv, err = js.CreateKeyValue(ctx, jetstream.KeyValueConfig{Bucket: bucketName, Replicas: s.copies(), LimitMarkerTTL: markerTTL})
 	} else if err == nil {
 		s.limitMarkers(ctx, js)
 	}
+
 	if err != nil {
 		return nil, err
 	}
+
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if provider = natskv.New(kv).(state.Fencer); b.conn == conn {
+
+	provider = natskv.New(kv).(state.Fencer)
+	if b.conn == conn {
 		b.provider = provider
 	}
+
 	return provider, nil
 }
 
@@ -160,10 +175,12 @@ func (s *node) limitMarkers(ctx context.Context, js jetstream.JetStream) {
 		case config.Replicas != copies(len(*s.servers.Load())):
 			err = errors.New("its number of copies is about to change")
 		default:
-			config.AllowMsgTTL, config.SubjectDeleteMarkerTTL = true, markerTTL
+			config.AllowMsgTTL = true
+			config.SubjectDeleteMarkerTTL = markerTTL
 			_, err = js.UpdateStream(ctx, config)
 		}
 	}
+
 	if err != nil {
 		s.at.Logger.Warn("the bucket of states may keep the keys of deleted states until this silo starts again", slog.Any("error", err))
 	}
@@ -173,10 +190,13 @@ func (s *node) limitMarkers(ctx context.Context, js jetstream.JetStream) {
 func (b *bucket) connect(s *node) (_ state.Fencer, _ *nats.Conn, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if err = s.life.Err(); err == nil && (b.conn == nil || b.conn.IsClosed()) {
+
+	err = s.life.Err()
+	if err == nil && (b.conn == nil || b.conn.IsClosed()) {
 		b.provider = nil
 		b.conn, err = nats.Connect("", append(s.connection(s), nats.MaxReconnects(-1), nats.ReconnectWait(pollEvery))...)
 	}
+
 	return b.provider, b.conn, err
 }
 

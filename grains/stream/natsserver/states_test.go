@@ -23,17 +23,22 @@ func TestStates(t *testing.T) {
 }
 
 func serverOfStates(t *testing.T) *natsserver.Server {
-	c, server := newCluster(), natsserver.New(natsserver.Config{})
+	c := newCluster()
+	server := natsserver.New(natsserver.Config{})
 	s := c.join(t, "a")
 	log, err := server.Open(wire.EventSite{Store: s.name, Addr: s.addr, Dir: s.dir, Members: c.all, Notes: c, Logger: slog.New(slog.DiscardHandler)})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, log.Close(context.Background())) })
+
 	return server
 }
 
 func TestStatesOutliveTheirConnection(t *testing.T) {
 	t.Parallel()
-	server, by, f := serverOfStates(t), state.Owner{Grain: statetest.ID("a"), Token: 1}, state.Field{Number: 1}
+
+	server := serverOfStates(t)
+	by := state.Owner{Grain: statetest.ID("a"), Token: 1}
+	f := state.Field{Number: 1}
 	version, err := server.States().Save(t.Context(), by, f, state.Record{Value: []byte("first")})
 	require.NoError(t, err)
 	server.CloseBucket()
@@ -44,16 +49,19 @@ func TestStatesOutliveTheirConnection(t *testing.T) {
 // Grains load and save while the servers elect their first leaders, and while they replace one.
 func TestStatesWaitForALeader(t *testing.T) {
 	t.Parallel()
+
 	c := newCluster()
 	all := []*silo{c.join(t, "a"), c.join(t, "b"), c.join(t, "d")}
 	c.start(t, all...)
 	ctx, cancel := context.WithTimeout(t.Context(), 90*time.Second)
 	defer cancel()
+
 	count := func(silos []*silo, has string) {
 		var calls sync.WaitGroup
 		for _, s := range silos {
 			calls.Go(func() {
-				by, f := state.Owner{Grain: statetest.ID(s.name), Token: 1}, state.Field{Number: 1}
+				by := state.Owner{Grain: statetest.ID(s.name), Token: 1}
+				f := state.Field{Number: 1}
 				found, err := s.server.States().Load(ctx, by, []state.Field{f})
 				if assert.NoError(t, err) && assert.Equal(t, has, string(found[0].Value)) {
 					_, err = s.server.States().Save(ctx, by, f, state.Record{Version: found[0].Version, Value: []byte(has + "i")})
@@ -61,14 +69,17 @@ func TestStatesWaitForALeader(t *testing.T) {
 				}
 			})
 		}
+
 		calls.Wait()
 	}
+
 	count(all, "")
 	leader := -1
 	require.Eventually(t, func() bool {
 		leader = slices.IndexFunc(all, func(s *silo) bool { return s.server.LeadsWholeBucket(3) })
 		return leader >= 0
 	}, time.Minute, 50*time.Millisecond)
+
 	all[leader].stop(t)
 	count(slices.Delete(all, leader, leader+1), "i")
 }

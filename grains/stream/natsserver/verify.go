@@ -33,6 +33,7 @@ func streams(of *server.JSInfo) streamStates {
 			all[stream.Name] = stream.State
 		}
 	}
+
 	return all
 }
 
@@ -42,7 +43,9 @@ func checkAllOpened(up *server.Server) error {
 	if err != nil {
 		return err
 	}
-	opened, dir := streams(all), filepath.Join(up.StoreDir(), server.DEFAULT_GLOBAL_ACCOUNT, "streams")
+
+	opened := streams(all)
+	dir := filepath.Join(up.StoreDir(), server.DEFAULT_GLOBAL_ACCOUNT, "streams")
 	blocks, err := fs.Glob(os.DirFS(dir), "[^.]*/msgs/*.blk") // a dot marks a stream that is being deleted
 	for _, block := range blocks {
 		name, _, _ := strings.Cut(block, "/")
@@ -50,9 +53,11 @@ func checkAllOpened(up *server.Server) error {
 			continue
 		}
 		if info, err := os.Stat(filepath.Join(dir, block)); err != nil || info.Size() > 0 {
-			return fmt.Errorf("the stream in %s is damaged. Restore that directory from a copy. Or move it out of the data directory and keep it: the silo then starts without its events", filepath.Join(dir, name))
+			return fmt.Errorf("the stream in %s is damaged. Restore that directory from a copy. "+
+				"Or move it out of the data directory and keep it: the silo then starts without its events", filepath.Join(dir, name))
 		}
 	}
+
 	return err
 }
 
@@ -63,32 +68,40 @@ func (s *node) awaitCopies(from *server.Server, on map[string]int) error {
 	var c *nats.Conn
 	if len(s.local.Servers) > 1 {
 		var err error
-		if c, err = s.connect(s.local.Server, systemUser); err != nil {
+		c, err = s.connect(s.local.Server, systemUser)
+		if err != nil {
 			return err
 		}
 		defer c.Close()
 	}
+
 	var most uint64
 	for progress := time.Now(); s.life.Err() == nil; backoff.Sleep(s.life, pollEvery) {
 		there, err := s.askAll(c)
 		if err != nil {
 			return err
 		}
+
 		here, err := from.Jsz(&server.JSzOptions{Streams: true}) // later: events that have expired there may have expired here
 		if err != nil {
 			return err
 		}
+
 		missing, events := compare(streams(here), there, on)
 		if missing == "" {
 			return nil
 		}
+
 		if events > most {
-			most, progress = events, time.Now()
+			most = events
+			progress = time.Now()
 		}
+
 		if time.Since(progress) > stalledAfter {
 			return errors.New(missing)
 		}
 	}
+
 	return s.life.Err()
 }
 
@@ -104,10 +117,12 @@ func compare(here streamStates, there []streamStates, on map[string]int) (missin
 			}
 			events += got.Msgs
 		}
+
 		if complete < max(on[name], 1) {
 			missing = fmt.Sprintf("stream %s is complete on %d of %d silos", name, complete, on[name])
 		}
 	}
+
 	return missing, events
 }
 
@@ -121,12 +136,14 @@ func (s *node) askAll(c *nats.Conn) (all []streamStates, err error) {
 		}
 		return []streamStates{streams(own)}, nil
 	}
+
 	inbox := nats.NewInbox()
 	answers, err := c.SubscribeSync(inbox)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = answers.Unsubscribe() }()
+
 	b, err := json.Marshal(which)
 	if err != nil {
 		return nil, err
@@ -134,6 +151,7 @@ func (s *node) askAll(c *nats.Conn) (all []streamStates, err error) {
 	if err := c.PublishRequest("$SYS.REQ.SERVER.PING.JSZ", inbox, b); err != nil {
 		return nil, err
 	}
+
 	for len(all) < len(s.local.ActivePeers()) {
 		m, err := answers.NextMsg(time.Second)
 		if errors.Is(err, nats.ErrTimeout) { // one is away, which the caller notices
@@ -142,13 +160,16 @@ func (s *node) askAll(c *nats.Conn) (all []streamStates, err error) {
 		if err != nil {
 			return nil, err
 		}
+
 		var said server.ServerAPIJszResponse
 		if err := json.Unmarshal(m.Data, &said); err != nil {
 			return nil, err
 		}
+
 		if said.Data != nil {
 			all = append(all, streams(said.Data))
 		}
 	}
+
 	return all, nil
 }

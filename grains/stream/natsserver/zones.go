@@ -39,9 +39,11 @@ func (s *node) zones(members map[string]string) (of zones, leaders string) {
 	if s.at.Zones == nil {
 		return nil, ""
 	}
+
 	of, leaders = s.at.Zones()
 	_, departed := s.silos()
 	maps.DeleteFunc(of, func(id, _ string) bool { return members[id] == "" || slices.Contains(departed, id) })
+
 	return of, leaders
 }
 
@@ -57,11 +59,13 @@ func (z zones) crowded() (zone string, most int) {
 	for _, zone := range z {
 		silos[zone]++
 	}
+
 	for zone, n := range silos {
 		if others := len(z) - n; len(silos) >= 3 && n >= others {
 			return zone, others - 1
 		}
 	}
+
 	return "", 0
 }
 
@@ -96,6 +100,7 @@ func (g serverSet) complete(members map[string]string, z zones) bool {
 			return false
 		}
 	}
+
 	return len(g.Servers)+spares == len(members) && g.Joining == "" && g.Leaving == "" && len(g.Retiring) == 0 && g.surplus(members, z) == ""
 }
 
@@ -126,9 +131,11 @@ func peersOf(leader string, others []*server.PeerInfo) (p peers) {
 			p.near = append(p.near, other.Name)
 		}
 	}
+
 	if leader != "" {
 		p.all, p.ready = append(p.all, leader), append(p.ready, leader)
 	}
+
 	return p
 }
 
@@ -173,12 +180,17 @@ func (s *node) layout(g serverSet, members map[string]string, z zones, streams [
 	if all.Meta == nil {
 		return layout{}, errors.New("the server does not know its group yet")
 	}
+
 	l := layout{zones: z, servers: g.Servers, voters: peersOf(s.at.Store, all.Meta.Replicas), whole: whole}
 	if surplus := g.surplus(members, z); surplus == "" {
 		s.local.crowded = time.Time{}
-	} else if s.local.crowded = cmp.Or(s.local.crowded, time.Now()); time.Since(s.local.crowded) > crowdedFor {
-		l.leaving = surplus
+	} else {
+		s.local.crowded = cmp.Or(s.local.crowded, time.Now())
+		if time.Since(s.local.crowded) > crowdedFor {
+			l.leaving = surplus
+		}
 	}
+
 	before := s.local.lagging
 	s.local.lagging = map[string]time.Time{}
 	for _, info := range streams {
@@ -186,13 +198,16 @@ func (s *node) layout(g serverSet, members map[string]string, z zones, streams [
 			l.whole = false
 			continue
 		}
+
 		p := peersOfStream(info)
 		if len(p.ready) < len(p.all) {
 			s.local.lagging[p.stream] = cmp.Or(before[p.stream], time.Now())
 			p.lags = time.Since(s.local.lagging[p.stream]) > gracePeriod
 		}
+
 		l.streams = append(l.streams, p)
 	}
+
 	return l, nil
 }
 
@@ -231,10 +246,12 @@ func (l layout) better(p peers, servers []string) (from, to string) {
 	if len(servers) == 0 {
 		return "", ""
 	}
+
 	movable := p.all
 	if slices.Contains(p.all, l.leaving) {
 		movable = []string{l.leaving}
 	}
+
 	for _, from := range movable {
 		rest := slices.DeleteFunc(slices.Clone(p.all), func(id string) bool { return id == from })
 		sameZone := func(id string) int { return len(l.zones.in(l.zones[id], rest)) }
@@ -243,6 +260,7 @@ func (l layout) better(p peers, servers []string) (from, to string) {
 			return from, to
 		}
 	}
+
 	return "", ""
 }
 
@@ -254,14 +272,17 @@ func (l layout) zoneRisks() (all []wire.Trouble) {
 			there := len(l.zones.in(zone, p.complete()))
 			return there > 0 && 2*(len(p.complete())-there) <= len(p.all)
 		}
+
 		var causes []string
 		if dependsOn(l.voters) {
 			causes = append(causes, fmt.Sprintf("it has %d of %d servers", len(l.zones.in(zone, l.voters.all)), len(l.voters.all)))
 		}
+
 		if i := slices.IndexFunc(l.streams, dependsOn); i >= 0 {
 			p := l.streams[i]
 			causes = append(causes, fmt.Sprintf("it has %d of %d complete copies of %s", len(l.zones.in(zone, p.complete())), len(p.complete()), p.stream))
 		}
+
 		if causes != nil && len(l.zones.in(zone, l.servers)) < len(l.servers) { // a cluster in one zone knows that
 			all = append(all, wire.Trouble{
 				Area: "zone", Name: zone, What: "its loss would stop streams", Cause: strings.Join(causes, ", and "),
@@ -269,6 +290,7 @@ func (l layout) zoneRisks() (all []wire.Trouble) {
 			})
 		}
 	}
+
 	return all
 }
 
@@ -279,14 +301,17 @@ func (s *node) watch() error {
 	if local.watcher != nil && !local.watcher.IsClosed() {
 		return nil
 	}
+
 	c, err := s.connect(local.Server, siloUser)
 	if err != nil {
 		return err
 	}
+
 	if _, err := c.Subscribe(server.JSAdvisoryStreamLeaderElectedPre+".*", func(*nats.Msg) { local.elections.Add(1) }); err != nil {
 		c.Close()
 		return err
 	}
+
 	local.watcher = c
 	return nil
 }
@@ -301,19 +326,23 @@ func (s *node) spread(l layout) (done bool, err error) {
 	if l.moving() {
 		return false, nil
 	}
+
 	done = true
 	for _, p := range l.streams {
 		// A better server anywhere in the set means that work is left. The move itself waits until such a server is ready.
 		if from, _ := l.better(p, l.servers); from == "" {
 			continue
 		}
+
 		done = false
 		if from, to := l.better(p, l.voters.ready); from != "" && p.steady() {
-			if err = s.moveCopy(p.stream, from, to); err == nil { // or else another stream may move
+			err = s.moveCopy(p.stream, from, to)
+			if err == nil { // or else another stream may move
 				break
 			}
 		}
 	}
+
 	return done, err
 }
 
@@ -323,11 +352,13 @@ func (s *node) moveCopy(stream, from, to string) error {
 		return err
 	}
 	defer c.Close()
+
 	var said server.JSApiStreamUpdateResponse
 	subject := fmt.Sprintf(server.JSApiServerStreamMoveT, server.DEFAULT_GLOBAL_ACCOUNT, stream)
 	if err := s.ask(c, subject, server.JSApiMetaServerStreamMoveRequest{Server: from, Tags: []string{tagOf(to)}}, &said, &said.ApiResponse); err != nil {
 		return fmt.Errorf("move a copy of stream %s from silo %s to silo %s: %w", stream, from, to, err)
 	}
+
 	return nil
 }
 
@@ -340,11 +371,13 @@ func (s *node) preferLeaders(c *nats.Conn, l layout, zone string) (done bool, er
 		if len(l.zones.in(zone, p.all)) == 0 || len(p.ready) > 0 && l.zones[p.all[len(p.all)-1]] == zone {
 			continue
 		}
+
 		done = false
 		candidates := l.zones.in(zone, p.ready)
 		if len(candidates) == 0 || p.moving || time.Since(s.local.handed[p.stream]) < gracePeriod {
 			continue
 		}
+
 		s.local.handed[p.stream] = time.Now()
 		var said server.JSApiStreamLeaderStepDownResponse
 		request := server.JSApiLeaderStepdownRequest{Placement: &server.Placement{Preferred: candidates[0]}}
@@ -352,5 +385,6 @@ func (s *node) preferLeaders(c *nats.Conn, l layout, zone string) (done bool, er
 			return false, fmt.Errorf("hand the lead of stream %s to zone %s: %w", p.stream, zone, err)
 		}
 	}
+
 	return done, nil
 }

@@ -35,7 +35,10 @@ func (c *cluster) allZones() (map[string]string, string) {
 func (c *cluster) zone(leaders string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.zones, c.leaders = map[string]string{}, leaders
+
+	c.zones = map[string]string{}
+	c.leaders = leaders
+
 	for name := range c.members {
 		c.zones[name] = name[:1]
 	}
@@ -51,11 +54,14 @@ func (c *cluster) joinAll(t *testing.T, names ...string) (all []*silo) {
 // awaitSpread waits until so many streams have a copy in each of three zones, and their leaders in one unless that is "".
 func (s *silo) awaitSpread(t *testing.T, streams int, leaders string) {
 	t.Helper()
+
 	c, err := nats.Connect(s.config.Listen, nats.RetryOnFailedConnect(true), nats.MaxReconnects(-1), nats.ReconnectWait(50*time.Millisecond))
 	require.NoError(t, err)
 	defer c.Close()
+
 	js, err := jetstream.New(c)
 	require.NoError(t, err)
+
 	require.EventuallyWithT(t, func(t *assert.CollectT) {
 		found := 0
 		for info := range js.ListStreams(context.Background()).Info() {
@@ -63,12 +69,15 @@ func (s *silo) awaitSpread(t *testing.T, streams int, leaders string) {
 			require.NotEmpty(t, info.Cluster.Leader)
 			zones := []string{info.Cluster.Leader[:1]}
 			require.Contains(t, zones[0], leaders, info.Config.Name)
+
 			for _, r := range info.Cluster.Replicas {
 				require.True(t, r.Current)
 				zones = append(zones, r.Name[:1])
 			}
+
 			require.ElementsMatch(t, []string{"a", "b", "c"}, zones, info.Config.Name)
 		}
+
 		require.Equal(t, streams, found)
 	}, 50*time.Second, 250*time.Millisecond) // before everything is looked at anyway
 }
@@ -91,25 +100,31 @@ func stopAll(t *testing.T, silos ...*silo) {
 // count adds one to a state, and returns what it was.
 func (s *silo) count(t *testing.T) (before int) {
 	t.Helper()
-	by, field := state.Owner{Grain: statetest.ID("counter"), Token: 1}, state.Field{Number: 1, Name: "n"}
+
+	by := state.Owner{Grain: statetest.ID("counter"), Token: 1}
+	field := state.Field{Number: 1, Name: "n"}
 	before = -1
 	require.EventuallyWithT(t, func(c *assert.CollectT) { // a zone has just been lost
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
+
 		all, err := s.server.States().Load(ctx, by, []state.Field{field})
 		require.NoError(c, err)
 		if before < 0 {
 			before = len(all[0].Value)
 		}
+
 		_, err = s.server.States().Save(ctx, by, field, state.Record{Version: all[0].Version, Value: make([]byte, before+1)})
 		require.NoError(c, err)
 	}, time.Minute, 50*time.Millisecond)
+
 	return before
 }
 
 // Streams exist before six silos get zones. They move while events are published. Then the zone of the leaders is lost.
 func TestTheLossOfAZoneStopsNothing(t *testing.T) {
 	t.Parallel()
+
 	c := newCluster()
 	silos := c.joinAll(t, "a1", "a2", "b1")
 	c.start(t, silos...)
@@ -118,6 +133,7 @@ func TestTheLossOfAZoneStopsNothing(t *testing.T) {
 	b1.publish(t, "first")
 	b1.isOn(t, 3)
 	require.Equal(t, 0, b1.count(t))
+
 	c.zone("")
 	awaitExposed(t, true, silos...)
 
@@ -125,6 +141,7 @@ func TestTheLossOfAZoneStopsNothing(t *testing.T) {
 	var publisher sync.WaitGroup
 	defer publisher.Wait()
 	defer over.Store(true)
+
 	publisher.Go(func() {
 		for tick := time.Tick(50 * time.Millisecond); !over.Load(); <-tick {
 			text := fmt.Sprint(len(want))
@@ -133,21 +150,25 @@ func TestTheLossOfAZoneStopsNothing(t *testing.T) {
 			want = append(want, text)
 		}
 	})
+
 	silos = append(silos, c.joinAll(t, "b2", "c1", "c2")...)
 	c.zone("a")
 	c.start(t, silos[3:]...)
 	b1.awaitSpread(t, 2, "a")
 	over.Store(true)
 	publisher.Wait()
+
 	for _, s := range silos[3:] {
 		s.reads(t, want...)
 	}
+
 	create := func(stream string) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		_, err := b1.log.Append(ctx, stream, wire.Event{Key: "k"})
 		require.NoError(t, err)
 	}
+
 	create("later")
 	b1.awaitSpread(t, 3, "a")
 	awaitExposed(t, false, silos...)
@@ -156,6 +177,7 @@ func TestTheLossOfAZoneStopsNothing(t *testing.T) {
 	silos[3].publish(t, "without a")
 	silos[4].reads(t, append(want, "without a")...)
 	require.Equal(t, 1, silos[5].count(t))
+
 	create("meanwhile")
 	awaitExposed(t, true, silos[2:]...)
 	c.start(t, silos[:2]...)
@@ -170,7 +192,9 @@ func TestALargeZoneHasSpares(t *testing.T) {
 	c := newCluster()
 	silos := c.joinAll(t, "a1", "a2", "b", "c")
 	c.start(t, silos...)
-	a1, a2, b := silos[0], silos[1], silos[2]
+	a1 := silos[0]
+	a2 := silos[1]
+	b := silos[2]
 	a2.publish(t, "one")
 	require.Equal(t, 0, a2.count(t))
 	c.zone("")
@@ -216,6 +240,7 @@ func withSpare(t *testing.T) (*cluster, []*silo) {
 // The other servers keep running, as when an administrator replaces a silo.
 func TestASpareTakesThePlaceOfItsNeighbour(t *testing.T) {
 	t.Parallel()
+
 	c, silos := withSpare(t)
 	c.start(t, silos...)
 	a1, a2 := silos[0], silos[1]
@@ -226,6 +251,7 @@ func TestASpareTakesThePlaceOfItsNeighbour(t *testing.T) {
 		note, _, _ := c.Open(t.Context(), serverSetID)
 		return string(note) == `{"epoch":1,"servers":["b","c","a2"]}`
 	}, 40*time.Second, 50*time.Millisecond)
+
 	a2.reads(t, "one")
 	stopAll(t, silos[1:]...)
 }
@@ -233,6 +259,7 @@ func TestASpareTakesThePlaceOfItsNeighbour(t *testing.T) {
 // Two zones are lost for good. The spare begins to join when the first is removed, but nobody can let it in.
 func TestOneVoterAndASpareAreLeft(t *testing.T) {
 	t.Parallel()
+
 	c, silos := withSpare(t)
 	c.start(t, silos...)
 	a1, a2 := silos[0], silos[1]
@@ -245,6 +272,7 @@ func TestOneVoterAndASpareAreLeft(t *testing.T) {
 		note, _, _ := c.Open(t.Context(), serverSetID)
 		return strings.Contains(string(note), `"joining":"a2"`)
 	}, time.Minute, 50*time.Millisecond)
+
 	c.remove(silos[3])
 	a2.isOn(t, 2)
 	a2.publish(t, "two")
@@ -253,6 +281,7 @@ func TestOneVoterAndASpareAreLeft(t *testing.T) {
 
 func TestHalfOfTheVotersAreLeft(t *testing.T) {
 	t.Parallel()
+
 	c := newCluster()
 	silos := c.joinAll(t, "a", "b", "c", "d")
 	c.start(t, silos...)
@@ -269,12 +298,15 @@ func TestHalfOfTheVotersAreLeft(t *testing.T) {
 // A server has become a spare. Another is lost while NATS still counts the votes of all four.
 func TestALeavingServerComesBackForItsVote(t *testing.T) {
 	t.Parallel()
+
 	c := newCluster()
 	silos := c.joinAll(t, "a1", "a2", "b", "c")
 	c.start(t, silos...)
+
 	for _, s := range silos {
 		s.publish(t, "one")
 	}
+
 	silos[0].isOn(t, 3)
 	stopAll(t, silos...)
 	c.notes[serverSetID] = []byte(`{"epoch":1,"servers":["a1","b","c"],"leaving":"a2","named":true}`)
@@ -288,6 +320,7 @@ func TestALeavingServerComesBackForItsVote(t *testing.T) {
 // A voter gets another address. The server of a spare dials it, and does not stop for that.
 func TestASpareDialsAllVoters(t *testing.T) {
 	t.Parallel()
+
 	c, silos := withSpare(t)
 	moved := c.join(t, "moved")
 	c.remove(moved)
@@ -299,13 +332,16 @@ func TestASpareDialsAllVoters(t *testing.T) {
 		return err == nil
 	}, time.Minute, 50*time.Millisecond)
 	defer watcher.Close()
+
 	at := netip.MustParseAddrPort(moved.addr)
 	l, err := net.ListenTCP("tcp", net.TCPAddrFromAddrPort(netip.AddrPortFrom(at.Addr(), at.Port()+2)))
 	require.NoError(t, err)
 	defer l.Close()
+
 	c.mu.Lock()
 	c.members["b"] = moved.addr
 	c.mu.Unlock()
+
 	require.NoError(t, l.SetDeadline(time.Now().Add(time.Minute)))
 	route, err := l.Accept()
 	require.NoError(t, err)

@@ -35,11 +35,13 @@ func originIn(h nats.Header) wire.Origin {
 	if text == "" {
 		return wire.Origin{}
 	}
+
 	if b, err := base64.RawURLEncoding.DecodeString(text); err == nil {
 		if o, err := wire.DecodeOrigin(b); err == nil {
 			return o
 		}
 	}
+
 	return wire.Origin{Client: true, Session: true, Direct: true}
 }
 
@@ -79,25 +81,32 @@ func setHeader(m *nats.Msg, name, text string) {
 
 // Check implements wire.EventChecker.
 func (l *log) Check(to string, e wire.Event) error {
-	largest, kept := l.payload.Load(), stream.Retention{MaxBytes: l.MaxBytes}
+	largest := l.payload.Load()
+	kept := stream.Retention{MaxBytes: l.MaxBytes}
 	if s := l.settingsOf(to); s != nil {
-		if kept.MaxBytes = s.maxBytes; s.largest > 0 {
+		kept.MaxBytes = s.maxBytes
+		if s.largest > 0 {
 			largest = min(largest, s.largest)
 		}
 	}
+
 	if e.Origin.Client {
 		largest -= int64(len(originHeader) + len(": \r\n") + len(originText(e.Origin)))
 	}
 	if e.Values != nil {
 		largest -= int64(len(valuesHeader) + len(": \r\n") + len(valuesText(e.Values)))
 	}
+
 	// First a cheap bound: encoding at most triples a text, and the headers have the ID twice and the key once. Only an
 	// event near the limit is measured exactly.
 	if room := largest - int64(headerBytes+6*len(e.ID)+3*len(e.Key)); int64(len(e.Data)) > room {
-		if room = largest - int64(headerBytes+len(plainName(e))+len(keyedName(e))); int64(len(e.Data)) > room {
-			return fmt.Errorf("the event has %d bytes, and NATS takes %d. Publish less at a time, or raise its max_payload: %w", len(e.Data), room, wire.ErrTooLarge)
+		room = largest - int64(headerBytes+len(plainName(e))+len(keyedName(e)))
+		if int64(len(e.Data)) > room {
+			return fmt.Errorf("the event has %d bytes, and NATS takes %d. Publish less at a time, or raise its max_payload: %w",
+				len(e.Data), room, wire.ErrTooLarge)
 		}
 	}
+
 	return kept.Fits(len(e.Data))
 }
 
@@ -109,11 +118,14 @@ func (l *log) Append(ctx context.Context, to string, e wire.Event) (uint64, erro
 	case <-ctx.Done():
 		return 0, fmt.Errorf("%d events wait for NATS already: %w: %w", pending, ctx.Err(), wire.ErrNotExecuted)
 	}
+
 	a := appending{log: l, to: to, Event: e}
+
 	// An earlier Append, perhaps on another silo, may have stored the event up to Age ago.
 	if e.Age != 0 {
 		a.since = time.Now().Add(-e.Age.Abs())
 	}
+
 	var cause error
 	for try := 0; ; try++ {
 		sequence, err := a.try(ctx)
@@ -121,13 +133,16 @@ func (l *log) Append(ctx context.Context, to string, e wire.Event) (uint64, erro
 			t, _ := l.timelineOf(to).now()
 			return t.Shifts.position(sequence), nil
 		}
+
 		if cause == nil || ctx.Err() == nil { // that the time is over says less than the error before
 			cause = err
 		}
+
 		fate := wire.ErrNotExecuted
 		if a.unsure {
 			fate = wire.ErrUnknown
 		}
+
 		switch {
 		case errors.Is(err, wire.ErrTooLarge) || isPermanent(err):
 			return 0, fmt.Errorf("%w: %w", err, fate)
@@ -136,6 +151,7 @@ func (l *log) Append(ctx context.Context, to string, e wire.Event) (uint64, erro
 		case ctx.Err() != nil:
 			return 0, fmt.Errorf("NATS has not acknowledged the event: %w: %w: %w", cause, ctx.Err(), fate)
 		}
+
 		backoff.Sleep(ctx, backoff.Doubled(10*time.Millisecond, try, 500*time.Millisecond))
 	}
 }
@@ -161,16 +177,19 @@ func (a *appending) try(ctx context.Context) (uint64, error) {
 	if a.ID == "" {
 		return a.publish(ctx, nil)
 	}
+
 	// Look after a quarter of the window already. The rest covers the event's way to this silo, and on to the server.
 	if !a.since.IsZero() && time.Since(a.since) > s.window/4 {
 		if at, err := a.find(ctx, a.to, a.Event, a.since.Add(-clockSlack), time.Time{}, s.window); at != 0 || err != nil {
 			return at, err
 		}
 	}
+
 	// The framework has made the ID, and no other event has it. So the name needs no key.
 	if a.Unique {
 		return a.publish(ctx, plainHeader(a.Event))
 	}
+
 	return a.tryNamed(ctx, s.window)
 }
 
@@ -181,10 +200,12 @@ func (a *appending) tryNamed(ctx context.Context, window time.Duration) (uint64,
 		if now.Before(until) {
 			until = now
 		}
+
 		if at, err := a.find(ctx, a.to, a.Event, now.Add(-window), until, window); at != 0 || err != nil {
 			return at, err
 		}
 	}
+
 	return a.publish(ctx, nats.Header{nats.MsgIdHdr: {keyedName(a.Event)}})
 }
 
@@ -193,6 +214,7 @@ func (a *appending) publish(ctx context.Context, h nats.Header) (position uint64
 	if err := ctx.Err(); err != nil {
 		return 0, err
 	}
+
 	m := &nats.Msg{Subject: a.Prefix + "." + a.to + "." + stream.KeyToken(a.Key), Data: a.Data, Header: h}
 	if a.Origin.Client {
 		setHeader(m, originHeader, originText(a.Origin))
@@ -207,6 +229,7 @@ func (a *appending) publish(ctx context.Context, h nats.Header) (position uint64
 		a.markStale(a.to) // another server may have another max_payload
 		return 0, a.explain(err)
 	}
+
 	select {
 	case stored := <-ack.Ok():
 		return stored.Sequence, nil
@@ -214,6 +237,7 @@ func (a *appending) publish(ctx context.Context, h nats.Header) (position uint64
 	case <-ctx.Done():
 		err = ctx.Err()
 	}
+
 	a.markStale(a.to)
 	switch code := codeOf(err); {
 	case code == codeTooLarge:
@@ -221,9 +245,11 @@ func (a *appending) publish(ctx context.Context, h nats.Header) (position uint64
 	// The event may be stored: the server is still storing one of this name, or has not answered. With any other code the
 	// server has refused it, and with ErrNoStreamResponse no stream has got it.
 	case code == codeNameInProcess, code == 0 && !errors.Is(err, jetstream.ErrNoStreamResponse):
-		if a.unsure = true; a.since.IsZero() {
+		a.unsure = true
+		if a.since.IsZero() {
 			a.since = sent
 		}
 	}
+
 	return 0, a.explain(err)
 }

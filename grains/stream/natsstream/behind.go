@@ -33,11 +33,13 @@ func (r *reader) confirmationFor(stream *jetstream.StreamInfo, consumer *jetstre
 	if neverDeleted := r.deleted.To == 0; neverDeleted || atLeader {
 		return confirmation{}
 	}
+
 	d := confirmation{upTo: stream.State.LastSeq, confirmed: map[string]bool{}}
 	isCurrent := func(p *jetstream.PeerInfo) bool { return p.Name == consumer.Leader && p.Current }
 	if consumer != nil && slices.ContainsFunc(stream.Cluster.Replicas, isCurrent) {
 		d.until = time.Now().Add(ackTimeout) // it has each deletion in its log, and only needs to apply it
 	}
+
 	return d
 }
 
@@ -47,6 +49,7 @@ func (r *reader) confirm(ctx context.Context, subject string, sequence uint64) e
 	if sequence > d.upTo || d.confirmed[subject] || !d.until.IsZero() && time.Now().After(d.until) {
 		return nil
 	}
+
 	m, err := r.get(ctx, r.Stream, request{Seq: sequence})
 	if err != nil {
 		return err
@@ -54,9 +57,11 @@ func (r *reader) confirm(ctx context.Context, subject string, sequence uint64) e
 	if m == nil {
 		return errBehind
 	}
+
 	if len(d.confirmed) == mostConfirmed {
 		clear(d.confirmed)
 	}
+
 	d.confirmed[subject] = true
 	return nil
 }

@@ -30,11 +30,13 @@ func (l *log) connect(options []nats.Option) error {
 	if err != nil {
 		return fmt.Errorf("connect to NATS: %w", err)
 	}
+
 	js, err := jetstream.New(conn, jetstream.WithPublishAsyncMaxPending(2*pending), jetstream.WithPublishAsyncTimeout(ackTimeout))
 	if err != nil {
 		conn.Close()
 		return err
 	}
+
 	l.connection.Store(&connection{conn, js})
 	return nil
 }
@@ -43,6 +45,7 @@ func (l *log) connect(options []nats.Option) error {
 // after any error of the server that it does not know.
 func (l *log) keepConnected(life context.Context, options []nats.Option) {
 	defer func() { l.conn().Close() }()
+
 	for life.Err() == nil {
 		conn := l.conn()
 		if closed := conn.StatusChanged(nats.CLOSED); !conn.IsClosed() {
@@ -51,9 +54,11 @@ func (l *log) keepConnected(life context.Context, options []nats.Option) {
 			case <-life.Done():
 			}
 		}
+
 		if life.Err() != nil {
 			return
 		}
+
 		l.logger.Warn("the connection to the server of streams has closed, and is opened again", slog.Any("error", conn.LastError()))
 		for backoff.Sleep(life, reconnectWait) {
 			err := l.connect(options)

@@ -30,9 +30,11 @@ func (l *log) Delete(ctx context.Context, from, key string) (stream.Deleted, err
 		if err == nil || isPermanent(err) || codeOf(err) == codePurgeFailed {
 			return done, err
 		}
+
 		if cause == nil || ctx.Err() == nil { // that the time is over says less than the error before
 			cause = err
 		}
+
 		if !backoff.Sleep(ctx, backoff.Doubled(10*time.Millisecond, try, 500*time.Millisecond)) {
 			return done, fmt.Errorf("NATS has not confirmed the deletion: %w: %w", cause, ctx.Err())
 		}
@@ -47,14 +49,17 @@ func (l *log) purge(ctx context.Context, from, key string, sent *uint64, listed 
 	if err != nil && codeOf(err) != jetstream.JSErrCodeStreamNotFound {
 		return none, err
 	}
+
 	before, err := l.reconcile(ctx, from)
 	if err != nil {
 		return none, err
 	}
+
 	upTo := before.State.LastSeq
 	if last != nil {
 		upTo = max(upTo, last.Seq)
 	}
+
 	if !before.Config.DenyPurge {
 		announced, err := l.announce(ctx, from, subject, before.Turn, listed)
 		if err != nil {
@@ -62,6 +67,7 @@ func (l *log) purge(ctx context.Context, from, key string, sent *uint64, listed 
 		}
 		upTo = max(upTo, announced)
 	}
+
 	// Count the key's events first. If the answer to the purge is lost, the next try purges none, and reports this count.
 	var counted struct {
 		State jetstream.StreamState `json:"state"`
@@ -69,16 +75,20 @@ func (l *log) purge(ctx context.Context, from, key string, sent *uint64, listed 
 	if err := l.call(ctx, "STREAM.INFO."+l.name(from), map[string]string{"subjects_filter": subject}, &counted); err != nil {
 		return none, err
 	}
+
 	var said struct {
 		Error  *jetstream.APIError `json:"error"`
 		Purged uint64              `json:"purged"`
 	}
+
 	if err := l.call(ctx, "STREAM.PURGE."+l.name(from), jetstream.StreamPurgeRequest{Subject: subject, Sequence: upTo + 1}, &said); err != nil {
 		*sent = cmp.Or(counted.State.Subjects[subject], *sent)
 		return none, err
 	}
+
 	if said.Error != nil {
 		return none, fmt.Errorf("stream %s of NATS refuses a purge. Check its settings: %w", l.name(from), said.Error)
 	}
+
 	return stream.Deleted{UpTo: before.Shifts.position(upTo), Events: int(cmp.Or(said.Purged, *sent))}, nil
 }

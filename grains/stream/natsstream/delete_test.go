@@ -47,19 +47,26 @@ func TestLogsDeleteTheEventsOfAKey(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			log := open(t, p)
 			add := func(key, id string) uint64 {
 				at, err := log.Append(t.Context(), "s", wire.Event{Key: key, ID: id})
 				require.NoError(t, err)
 				return at
 			}
+
 			remove := func(key string) stream.Deleted {
 				done, err := log.(stream.Deleter).Delete(t.Context(), "s", key)
 				require.NoError(t, err)
 				return done
 			}
 			require.Zero(t, remove("*").Events, "there is no stream yet")
-			first, _, _, kept, last := add("*", "1"), add("*", "2"), add("", "3"), add("kept", "4"), add("*", "5")
+
+			first := add("*", "1")
+			_ = add("*", "2")
+			_ = add("", "3")
+			kept := add("kept", "4")
+			last := add("*", "5")
 			require.Equal(t, stream.Deleted{UpTo: last, Events: 3}, remove("*"))
 			require.Equal(t, stream.Deleted{UpTo: last}, remove("*"))
 			require.Equal(t, 1, remove("").Events)
@@ -86,16 +93,19 @@ func (s *stalling) Open(ctx context.Context, id wire.ID) ([]byte, func(context.C
 	if s.failed.Load() {
 		return nil, nil, errors.New("no majority")
 	}
+
 	note, write, err := s.past.Open(ctx, id)
 	return note, func(ctx context.Context, b []byte) error {
 		deletes := bytes.Contains(b, []byte(`"deleted"`))
 		if deletes {
 			s.first()
 		}
+
 		err := write(ctx, b)
 		if err == nil && deletes && !s.failed.Swap(true) {
 			s.then()
 		}
+
 		return err
 	}, err
 }
@@ -109,20 +119,28 @@ func TestDeletionsThatOverlapAreNoExpiry(t *testing.T) {
 		require.NoError(t, err)
 		at = append(at, position)
 	}
+
 	requireNoExpiry := func() {
 		got := take(t, other, wire.EventQuery{Stream: "s", Key: "kept", After: at[0], Marks: true}, 1)
 		require.Zero(t, got[0].Mark)
 	}
+
 	remove := func(log wire.EventLog, key string, events int) {
 		done, err := log.(stream.Deleter).Delete(t.Context(), "s", key)
 		require.NoError(t, err)
 		require.Equal(t, events, done.Events)
 		requireNoExpiry()
 	}
+
 	notes := &stalling{past: p, first: requireNoExpiry, then: func() { remove(other, "bob", 16) }}
-	log, err := natsstream.New(natsstream.Config{URL: p.server.ClientURL()}).Open(wire.EventSite{Cluster: "shop", Notes: notes, Logger: slog.New(slog.DiscardHandler)})
+	log, err := natsstream.New(natsstream.Config{URL: p.server.ClientURL()}).Open(wire.EventSite{
+		Cluster: "shop",
+		Notes:   notes,
+		Logger:  slog.New(slog.DiscardHandler),
+	})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, log.Close(context.Background())) }()
+
 	remove(log, "ada", 30)
 	require.True(t, notes.failed.Load())
 }
@@ -130,9 +148,14 @@ func TestDeletionsThatOverlapAreNoExpiry(t *testing.T) {
 func TestDeletedEventsDoNotExpireWithTheOneBefore(t *testing.T) {
 	const bound, large = 64 << 10, 25 << 10 // two large events fit
 	p := newPast(t)
-	noted, err := natsstream.New(natsstream.Config{URL: p.server.ClientURL(), MaxBytes: bound}).Open(wire.EventSite{Cluster: "shop", Notes: p, Logger: slog.New(slog.DiscardHandler)})
+	noted, err := natsstream.New(natsstream.Config{URL: p.server.ClientURL(), MaxBytes: bound}).Open(wire.EventSite{
+		Cluster: "shop",
+		Notes:   p,
+		Logger:  slog.New(slog.DiscardHandler),
+	})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, noted.Close(context.Background())) }()
+
 	for _, log := range []wire.EventLog{open(t, stream.NewMemoryWith(stream.Retention{MaxBytes: bound})), noted} {
 		add := func(keys ...string) {
 			for _, key := range keys {
@@ -140,15 +163,18 @@ func TestDeletedEventsDoNotExpireWithTheOneBefore(t *testing.T) {
 				require.NoError(t, err)
 			}
 		}
+
 		remove := func(key string) {
 			_, err := log.(stream.Deleter).Delete(t.Context(), "s", key)
 			require.NoError(t, err)
 		}
+
 		requireNext := func(after, position uint64, mark wire.EventMark) {
 			t.Helper()
 			got := take(t, log, wire.EventQuery{Stream: "s", After: after, Marks: true}, 1)[0]
 			require.Equal(t, []any{position, mark}, []any{got.Position, got.Mark})
 		}
+
 		first := fill(t, log, 1, large)
 		add("ada", "bob", "ada", "eve")
 		second := fill(t, log, 1, large)
@@ -171,13 +197,19 @@ func TestDeletedEventsDoNotExpireWithTheOneBefore(t *testing.T) {
 func TestALargeDeletionIsNotCalledAnExpiry(t *testing.T) {
 	const bound = 256 << 10
 	p := newPast(t)
-	log, err := natsstream.New(natsstream.Config{URL: p.server.ClientURL(), MaxBytes: bound}).Open(wire.EventSite{Cluster: "shop", Notes: p, Logger: slog.New(slog.DiscardHandler)})
+	log, err := natsstream.New(natsstream.Config{URL: p.server.ClientURL(), MaxBytes: bound}).Open(wire.EventSite{
+		Cluster: "shop",
+		Notes:   p,
+		Logger:  slog.New(slog.DiscardHandler),
+	})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, log.Close(context.Background())) }()
+
 	for _, key := range slices.Repeat([]string{"bob", "ada"}, 1100) {
 		_, err := log.Append(t.Context(), "s", wire.Event{Key: key})
 		require.NoError(t, err)
 	}
+
 	_, err = log.(stream.Deleter).Delete(t.Context(), "s", "ada")
 	require.NoError(t, err)
 	last := fill(t, log, 12, bound/4)

@@ -49,6 +49,7 @@ func (r *reader) expired(ctx context.Context, s jetstream.StreamState) (uint64, 
 		}
 		r.deleted = t.Deleted
 	}
+
 	return r.deleted.expired(s), nil
 }
 
@@ -64,24 +65,29 @@ func (l *log) announce(ctx context.Context, stream, subject string, turn int, li
 	if last == nil {
 		return 0, err
 	}
+
 	if listed.turn != turn || listed.last != last.Seq {
 		*listed = listing{turn: turn, last: last.Seq}
 		listed.holes, listed.whole = l.holesOf(ctx, stream, subject, last.Seq)
 	}
+
 	select {
 	case l.timelineOf(stream).announcing <- struct{}{}:
 		defer func() { <-l.timelineOf(stream).announcing }()
 	case <-ctx.Done():
 		return 0, ctx.Err()
 	}
+
 	before, _, err := l.openNote(ctx, stream)
 	if err != nil {
 		return 0, err
 	}
+
 	next, err := l.nextDeletionNote(ctx, stream, before.Deleted, doomed{subject: last.Seq})
 	if err != nil {
 		return 0, err
 	}
+
 	t, replace, err := l.openNote(ctx, stream) // anew: the rest of the record changes every few seconds
 	if err != nil {
 		return 0, err
@@ -89,17 +95,22 @@ func (l *log) announce(ctx context.Context, stream, subject string, turn int, li
 	if t.Turn != turn || t.Deleted.To != before.Deleted.To || !slices.Equal(t.Deleted.Pending, before.Deleted.Pending) {
 		return 0, errOvertaken
 	}
+
 	next.Holes = t.Deleted.Holes.with(listed.holes, next.To+1)
-	if next.Unlisted = t.Deleted.Unlisted; !listed.whole {
+	next.Unlisted = t.Deleted.Unlisted
+	if !listed.whole {
 		next.Unlisted = max(next.Unlisted, last.Seq)
 	}
 	if all := next.Holes.decode(); len(all) == mostHoles { // the shortest may have been left out
 		next.Unlisted = max(next.Unlisted, last.Seq, all[len(all)-1].to)
 	}
+
 	t.Deleted = next
-	if err = replace(t); err == nil {
+	err = replace(t)
+	if err == nil {
 		l.adopt(stream, t)
 	}
+
 	return last.Seq, err
 }
 
@@ -118,20 +129,28 @@ func (l *log) nextDeletionNote(ctx context.Context, stream string, h deletionNot
 			all[m.Subject] = max(all[m.Subject], seq)
 		}
 	}
+
 	next.Pending = slices.Sorted(maps.Values(all))
 	info, err := l.ask(ctx, stream)
 	if err != nil {
 		return next, err
 	}
-	if next.To = info.State.FirstSeq; h.covers(next.To) {
+
+	next.To = info.State.FirstSeq
+	if h.covers(next.To) {
 		next.To = h.To
 	}
-	if next.To, err = l.firstKept(ctx, stream, next.To, info.State.LastSeq, all); err != nil {
+
+	next.To, err = l.firstKept(ctx, stream, next.To, info.State.LastSeq, all)
+	if err != nil {
 		return next, err
 	}
-	if info, err = l.ask(ctx, stream); err != nil { // again: firstKept has also passed events that expired meanwhile
+
+	info, err = l.ask(ctx, stream)
+	if err != nil { // again: firstKept has also passed events that expired meanwhile
 		return next, err
 	}
+
 	next.From = h.expired(info.State) + 1
 	return next, nil
 }
@@ -149,7 +168,9 @@ func (l *log) firstKept(ctx context.Context, stream string, at, last uint64, all
 		if m.Seq > all[m.Subject] {
 			return m.Seq, nil
 		}
-		if at = m.Seq + 1; gets%singleGets == 0 {
+
+		at = m.Seq + 1
+		if gets%singleGets == 0 {
 			at = l.skipDoomed(ctx, stream, at, all)
 		}
 	}
@@ -164,6 +185,7 @@ func (l *log) skipDoomed(ctx context.Context, stream string, at uint64, all doom
 		at = sequence + 1
 		return true
 	})
+
 	return at
 }
 
@@ -171,6 +193,7 @@ func (l *log) skipDoomed(ctx context.Context, stream string, at uint64, all doom
 func (l *log) eachEvent(ctx context.Context, stream, subject string, at uint64, yield func(subject string, sequence uint64) bool) {
 	ctx, cancel := context.WithTimeout(ctx, ackTimeout)
 	defer cancel()
+
 	name := rand.Text()
 	c, err := l.js().CreateOrUpdateConsumer(ctx, l.name(stream), jetstream.ConsumerConfig{
 		Name: name, AckPolicy: jetstream.AckNonePolicy, Replicas: 1, MemoryStorage: true, InactiveThreshold: abandonedAfter,
@@ -180,15 +203,18 @@ func (l *log) eachEvent(ctx context.Context, stream, subject string, at uint64, 
 		return
 	}
 	defer l.remove(stream, name)
+
 	// A batch that is not full is the last.
 	for asked, got := uint64(0), uint64(0); got == asked && ctx.Err() == nil; asked += pullEvents {
 		batch, err := c.FetchNoWait(pullEvents)
 		if err != nil {
 			break
 		}
+
 		for m := range batch.Messages() {
 			about, err := m.Metadata()
-			if got++; err != nil || about.Sequence.Consumer != got || !yield(m.Subject(), about.Sequence.Stream) {
+			got++
+			if err != nil || about.Sequence.Consumer != got || !yield(m.Subject(), about.Sequence.Stream) {
 				return
 			}
 		}

@@ -19,6 +19,7 @@ func ExampleNew() {
 		Prefix:   "shop",
 		Replicas: 3,
 	})
+
 	_ = streams // the silo.Config.Streams of each silo
 }
 
@@ -29,11 +30,13 @@ func Example_otherProgram() {
 		log.Fatal(err)
 	}
 	defer conn.Close()
+
 	js, err := jetstream.New(conn)
 	if err == nil {
 		subject := "streams.notes." + stream.KeyToken("ghent, north")
 		_, err = js.Publish(context.Background(), subject, []byte("closed today"), jetstream.WithMsgID("note-17"))
 	}
+
 	if err != nil {
 		log.Print(err)
 	}

@@ -29,8 +29,10 @@ func (b holes) decode() (all []hole) {
 		if n <= 0 || m <= 0 {
 			return all
 		}
+
 		all = append(all, hole{at + gap, at + gap + length})
-		at, b = at+gap+length, b[n+m:]
+		at = at + gap + length
+		b = b[n+m:]
 	}
 }
 
@@ -46,14 +48,19 @@ func (b holes) with(more []hole, first uint64) (next holes) {
 			all = append(all, h)
 		}
 	}
-	if all = slices.DeleteFunc(all, func(h hole) bool { return h.to < first }); len(all) > mostHoles {
+
+	all = slices.DeleteFunc(all, func(h hole) bool { return h.to < first })
+	if len(all) > mostHoles {
 		slices.SortStableFunc(all, func(x, y hole) int { return cmp.Compare(y.to-y.from, x.to-x.from) })
 		all = slices.SortedFunc(slices.Values(all[:mostHoles]), inOrder)
 	}
+
 	var at uint64
 	for _, h := range all {
-		next, at = binary.AppendUvarint(binary.AppendUvarint(next, h.from-at), h.to-h.from), h.to
+		next = binary.AppendUvarint(binary.AppendUvarint(next, h.from-at), h.to-h.from)
+		at = h.to
 	}
+
 	return next
 }
 
@@ -64,6 +71,7 @@ func (b holes) start(sequence uint64) uint64 {
 			return h.from
 		}
 	}
+
 	return sequence
 }
 
@@ -82,6 +90,7 @@ func (l *log) holesOf(ctx context.Context, stream, subject string, last uint64) 
 		ctx, cancel = context.WithTimeout(ctx, time.Until(end)/2)
 		defer cancel()
 	}
+
 	l.eachEvent(ctx, stream, subject, 1, func(_ string, sequence uint64) bool {
 		if sequence < last {
 			all = append(all, hole{sequence, sequence + 1})
@@ -89,5 +98,6 @@ func (l *log) holesOf(ctx context.Context, stream, subject string, last uint64) 
 		whole = sequence >= last
 		return !whole && len(all) < mostListed
 	})
+
 	return append(all, hole{last, last + 1}), whole
 }

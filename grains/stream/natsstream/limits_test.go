@@ -22,6 +22,7 @@ func fill(t *testing.T, log wire.EventLog, events, bytes int) (last uint64) {
 		last, err = log.Append(t.Context(), "s", wire.Event{Data: make([]byte, bytes)})
 		require.NoError(t, err)
 	}
+
 	return last
 }
 
@@ -35,17 +36,21 @@ func TestReadersAreToldOfExpiry(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			log := open(t, p)
 			first := fill(t, log, 1, size)
 			fill(t, log, 15, size)
 			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 			defer cancel()
+
 			next, stop := iter.Pull2(log.Read(ctx, wire.EventQuery{Stream: "s", Marks: true}))
 			defer stop()
+
 			e, _, _ := next()
 			require.Equal(t, first, e.Position)
 			last := fill(t, log, 60, size)
-			ahead, lost := 0, uint64(0)
+			ahead := 0
+			lost := uint64(0)
 			for at := first; at < last; at = e.Position {
 				var err error
 				var ok bool
@@ -57,18 +62,21 @@ func TestReadersAreToldOfExpiry(t *testing.T) {
 					lost = e.Position
 					continue
 				}
+
 				require.Equal(t, at+1, e.Position, "events were skipped without a word")
 				if lost == 0 {
 					ahead++
 				}
 			}
+
 			require.LessOrEqual(t, ahead*size, 300<<10, "bytes that were read ahead")
 			require.InDelta(t, bound/size, last-lost, 1, "events that are kept")
 			late := take(t, log, wire.EventQuery{Stream: "s", After: first, Marks: true}, 2)
 			require.Equal(t, wire.Event{Position: lost, Mark: wire.MarkExpiredBefore}, late[0])
 			require.Equal(t, lost+1, late[1].Position)
 			require.Zero(t, take(t, log, wire.EventQuery{Stream: "s", Marks: true}, 1)[0].Mark, "the start is the oldest event that is kept")
-			require.Equal(t, wire.Event{Position: last, Mark: wire.MarkPassed}, take(t, log, wire.EventQuery{Stream: "s", After: wire.NoEvent, Marks: true}, 1)[0])
+			require.Equal(t, wire.Event{Position: last, Mark: wire.MarkPassed},
+				take(t, log, wire.EventQuery{Stream: "s", After: wire.NoEvent, Marks: true}, 1)[0])
 			require.Equal(t, wire.Event{Position: last, Mark: wire.MarkPassed}, take(t, log, wire.EventQuery{Stream: "s", Key: "quiet", Marks: true}, 1)[0])
 
 			_, err := log.Append(ctx, "s", wire.Event{Data: make([]byte, bound/2+1)})
@@ -79,6 +87,7 @@ func TestReadersAreToldOfExpiry(t *testing.T) {
 
 func TestAReaderGetsEventsOfAllSizes(t *testing.T) {
 	t.Parallel()
+
 	log := open(t, natsstream.New(natsstream.Config{URL: broker(t).ClientURL()}))
 	fill(t, log, 600, 0)
 	fill(t, log, 3, 1<<20-100)
@@ -91,10 +100,12 @@ func TestAReaderGetsEventsOfAllSizes(t *testing.T) {
 
 func TestMaxBytesBoundsAStreamThatExists(t *testing.T) {
 	t.Parallel()
+
 	url := broker(t).ClientURL()
 	last := fill(t, open(t, natsstream.New(natsstream.Config{URL: url})), 20, 10<<10)
 	bounded := open(t, natsstream.New(natsstream.Config{URL: url, MaxBytes: 64 << 10}))
 	require.Equal(t, last-5, take(t, bounded, wire.EventQuery{Stream: "s"}, 1)[0].Position)
+
 	refused := open(t, natsstream.New(natsstream.Config{URL: url, MaxBytes: 1 << 60}))
 	fill(t, refused, 1, 1)
 	var found wire.Findings
@@ -105,14 +116,17 @@ func TestMaxBytesBoundsAStreamThatExists(t *testing.T) {
 // A setting works, or is refused at the start, or the first event says at once why no stream can be made.
 func TestSettingsWithWhichNoStreamCanBeMade(t *testing.T) {
 	t.Parallel()
+
 	url := brokerWith(t, func(o *server.Options) { o.JetStreamMaxStore = 1 << 30 }).ClientURL()
 	for field, c := range map[string]natsstream.Config{"MaxAge": {MaxAge: time.Millisecond}, "MaxBytes": {MaxBytes: 1000}, "Replicas": {Replicas: 7}} {
 		c.URL = url
 		_, err := natsstream.New(c).Open(wire.EventSite{})
 		require.ErrorContains(t, err, field)
 	}
+
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
+
 	for cause, c := range map[string]natsstream.Config{"replicas > 1 not supported": {Replicas: 3}, "insufficient storage": {MaxBytes: 1 << 40}} {
 		c.URL = url
 		_, err := open(t, natsstream.New(c)).Append(ctx, "s", wire.Event{})
@@ -120,11 +134,13 @@ func TestSettingsWithWhichNoStreamCanBeMade(t *testing.T) {
 		require.ErrorIs(t, err, grains.ErrNotExecuted)
 		require.NoError(t, ctx.Err())
 	}
+
 	fill(t, open(t, natsstream.New(natsstream.Config{URL: url, MaxAge: time.Minute})), 1, 1)
 }
 
 func TestPingSaysWhyNATSDoesNotAnswer(t *testing.T) {
 	t.Parallel()
+
 	url := brokerWith(t, func(o *server.Options) { o.Authorization = "word" }).ClientURL()
 	require.NoError(t, open(t, natsstream.New(natsstream.Config{URL: "nats://word@" + url[len("nats://"):]})).(wire.Pinger).Ping(t.Context()))
 	refused := open(t, natsstream.New(natsstream.Config{URL: url})).(wire.Pinger)
@@ -137,6 +153,7 @@ func TestPingSaysWhyNATSDoesNotAnswer(t *testing.T) {
 
 func TestAnAccountMayLimitItsConsumers(t *testing.T) {
 	t.Parallel()
+
 	s := broker(t)
 	limits := server.JetStreamAccountLimits{MaxMemory: -1, MaxStore: -1, MaxStreams: -1, MaxConsumers: 10_000}
 	require.NoError(t, s.GlobalAccount().UpdateJetStreamLimits(map[string]server.JetStreamAccountLimits{"": limits}))

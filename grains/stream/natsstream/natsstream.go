@@ -65,6 +65,7 @@ func New(c Config) grains.EventProvider {
 	if replicas := max(c.Replicas, 1); c.Count == nil {
 		c.Count = func() int { return replicas }
 	}
+
 	return provider{c}
 }
 
@@ -73,11 +74,23 @@ type provider struct{ Config }
 // check says what is wrong with a Config.
 func (c Config) check() error {
 	if strings.Trim(c.Prefix, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_") != "" {
-		return &grains.Invalid{What: "the Prefix of natsstream", Value: strconv.Quote(c.Prefix), Reason: "it has something else than letters, digits, hyphens and underscores", Example: `"shop"`}
+		return &grains.Invalid{
+			What:    "the Prefix of natsstream",
+			Value:   strconv.Quote(c.Prefix),
+			Reason:  "it has something else than letters, digits, hyphens and underscores",
+			Example: `"shop"`,
+		}
 	}
+
 	if c.Replicas > mostReplicas {
-		return &grains.Invalid{What: "the Replicas of natsstream", Value: strconv.Itoa(c.Replicas), Reason: "NATS stores a stream on 5 servers at most", Example: "3"}
+		return &grains.Invalid{
+			What:    "the Replicas of natsstream",
+			Value:   strconv.Itoa(c.Replicas),
+			Reason:  "NATS stores a stream on 5 servers at most",
+			Example: "3",
+		}
 	}
+
 	return stream.Retention{MaxAge: c.MaxAge, MaxBytes: c.MaxBytes}.Check()
 }
 
@@ -86,10 +99,12 @@ func (p provider) Open(at wire.EventSite) (_ wire.EventLog, err error) {
 	if err := p.check(); err != nil {
 		return nil, err
 	}
+
 	l := &log{
 		Config: p.Config, room: make(chan struct{}, pending), logger: at.Logger, site: at, timelines: map[string]*timelineCache{},
 		known: map[string]*settings{}, waiting: map[*reader]bool{}, scans: map[string]*scan{},
 	}
+
 	options := append([]nats.Option{
 		nats.Name("martinelli " + at.Addr), nats.RetryOnFailedConnect(true), nats.MaxReconnects(-1), nats.ReconnectWait(reconnectWait),
 		nats.IgnoreAuthErrorAbort(), // who is let in again later goes on
@@ -105,13 +120,17 @@ func (p provider) Open(at wire.EventSite) (_ wire.EventLog, err error) {
 		}),
 		nats.ReconnectErrHandler(func(_ *nats.Conn, err error) { l.connErrors.NoteFor(err, 2*ackTimeout) }),
 	}, p.Options...)
-	if err = l.connect(options); err != nil {
+
+	err = l.connect(options)
+	if err != nil {
 		return nil, err
 	}
+
 	l.payload.Store(cmp.Or(l.conn().MaxPayload(), usualPayload))
 	l.life, l.end = context.WithCancel(context.Background())
 	l.background.Go(func() { l.keepNotes(l.life) })
 	l.background.Go(func() { l.keepConnected(l.life, options) })
+
 	return l, nil
 }
 
@@ -162,6 +181,7 @@ func (l *log) Ping(ctx context.Context) error {
 	if _, err := l.js().AccountInfo(ctx); err != nil {
 		return fmt.Errorf("NATS JetStream does not answer: %w", l.explain(err))
 	}
+
 	l.payload.Store(l.conn().MaxPayload())
 	l.plainUntil() // so that a silo that publishes seldom notices when it began to serve
 	return nil
@@ -169,12 +189,25 @@ func (l *log) Ping(ctx context.Context) error {
 
 // Examine reports streams that have lost events, the readers that wait for the server, and a MaxBytes that it has refused.
 func (l *log) Examine(f *wire.Findings) {
-	l.unbounded.Report(f, wire.Trouble{Area: wire.AreaProvider, Name: "streams", What: "NATS refuses MaxBytes, and a stream keeps its old bound", Next: "Lower MaxBytes or give NATS more room, and restart the silo"})
+	l.unbounded.Report(f, wire.Trouble{
+		Area: wire.AreaProvider,
+		Name: "streams",
+		What: "NATS refuses MaxBytes, and a stream keeps its old bound",
+		Next: "Lower MaxBytes or give NATS more room, and restart the silo",
+	})
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	l.examineLosses(f)
 	for r := range l.waiting {
-		r.failing.Report(f, wire.Trouble{Area: wire.AreaStream, Name: r.Stream, Count: 1, What: "readers wait for NATS", Next: "Check the servers of NATS that have the stream"})
+		r.failing.Report(f, wire.Trouble{
+			Area:  wire.AreaStream,
+			Name:  r.Stream,
+			Count: 1,
+			What:  "readers wait for NATS",
+			Next:  "Check the servers of NATS that have the stream",
+		})
 	}
 }
 
@@ -183,9 +216,11 @@ func (l *log) explain(err error) error {
 	if errors.Is(err, nats.ErrReconnectBufExceeded) { // there is no such buffer
 		err = errors.New("there is no connection")
 	}
+
 	if said := l.connErrors.Err(); said != nil {
 		return fmt.Errorf("%w (%v)", err, said)
 	}
+
 	return err
 }
 
@@ -236,6 +271,7 @@ func isPermanent(err error) bool {
 		codeMaxBytesRequired, codeNoTier, codeMaxBytesTooHigh:
 		return true
 	}
+
 	return errors.Is(err, errForeign) || errors.Is(err, errOtherCluster) || errors.Is(err, nats.ErrConnectionClosed)
 }
 
@@ -250,6 +286,7 @@ func (l *log) ensure(ctx context.Context, stream string) (*settings, error) {
 	default:
 		return s, nil
 	}
+
 	return l.settingsOf(stream), err
 }
 
@@ -272,16 +309,21 @@ func (l *log) ask(ctx context.Context, stream string) (*jetstream.StreamInfo, er
 			Source: subject + "*", Destination: l.destination(stream, false),
 		},
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, ackTimeout) // a server that has no leader yet does not answer
 	defer cancel()
+
 	s, err := l.js().Stream(ctx, wanted.Name)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		// The id of this cluster lets silos notice a stream that another cluster has made: see isOfOtherCluster.
-		wanted.Replicas, wanted.Metadata = l.Count(), map[string]string{makerKey: l.site.Cluster}
-		if s, err = l.js().CreateStream(ctx, wanted); codeOf(err) == codeTooManyConsumers { // the account's own limit is lower, and counts then
+		wanted.Replicas = l.Count()
+		wanted.Metadata = map[string]string{makerKey: l.site.Cluster}
+		s, err = l.js().CreateStream(ctx, wanted)
+		if codeOf(err) == codeTooManyConsumers { // the account's own limit is lower, and counts then
 			wanted.MaxConsumers = -1
 			s, err = l.js().CreateStream(ctx, wanted)
 		}
+
 		// Another silo has made it meanwhile.
 		if errors.Is(err, jetstream.ErrStreamNameAlreadyInUse) {
 			s, err = l.js().Stream(ctx, wanted.Name)
@@ -289,24 +331,29 @@ func (l *log) ask(ctx context.Context, stream string) (*jetstream.StreamInfo, er
 			err = fmt.Errorf("it cannot be made: %w. Change Replicas, MaxAge or MaxBytes, or the limits of NATS", err)
 		}
 	}
+
 	if err != nil {
 		return nil, fmt.Errorf("stream %s of NATS: %w", wanted.Name, l.explain(err))
 	}
+
 	info := s.CachedInfo()
 	if as := info.Config.SubjectTransform; as == nil || as.Source != wanted.SubjectTransform.Source ||
 		as.Destination != l.destination(stream, false) && as.Destination != l.destination(stream, true) {
 		return nil, fmt.Errorf("stream %s of NATS: %w", wanted.Name, errForeign)
 	}
+
 	if k := l.timelineOf(stream); k != nil {
 		if t, _ := k.now(); l.isOfOtherCluster(t, info) {
 			l.markStale(stream)
 			return nil, fmt.Errorf("stream %s of NATS: %w", wanted.Name, errOtherCluster)
 		}
 	}
+
 	// Only once: silos with different settings, as in a rolling upgrade, do not change it to and fro.
 	if config := info.Config; l.MaxBytes != 0 && config.MaxBytes != wanted.MaxBytes && l.settingsOf(stream) == nil {
 		config.MaxBytes = wanted.MaxBytes
-		switch s, err = l.js().UpdateStream(ctx, config); {
+		s, err = l.js().UpdateStream(ctx, config)
+		switch {
 		case err == nil:
 			info = s.CachedInfo()
 		case isPermanent(err): // the stream works as it did
@@ -315,9 +362,11 @@ func (l *log) ask(ctx context.Context, stream string) (*jetstream.StreamInfo, er
 			return nil, fmt.Errorf("stream %s of NATS: MaxBytes cannot be set: %w", wanted.Name, l.explain(err))
 		}
 	}
+
 	l.payload.Store(l.conn().MaxPayload())
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	l.known[stream] = &settings{window: info.Config.Duplicates, maxBytes: info.Config.MaxBytes, largest: int64(info.Config.MaxMsgSize)}
 	return info, nil
 }
@@ -327,6 +376,7 @@ func (l *log) ask(ctx context.Context, stream string) (*jetstream.StreamInfo, er
 func (l *log) markStale(stream string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if s := l.known[stream]; s != nil && !s.stale {
 		again := *s
 		again.stale = true

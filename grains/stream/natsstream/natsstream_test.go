@@ -27,7 +27,11 @@ func brokerWith(t *testing.T, set func(*server.Options)) *server.Server {
 	s, err := server.NewServer(o)
 	require.NoError(t, err)
 	go s.Start()
-	t.Cleanup(func() { s.Shutdown(); s.WaitForShutdown() })
+	t.Cleanup(func() {
+		s.Shutdown()
+		s.WaitForShutdown()
+	})
+
 	require.True(t, s.ReadyForConnections(10*time.Second))
 	return s
 }
@@ -43,21 +47,28 @@ func open(t *testing.T, p grains.EventProvider) wire.EventLog {
 func take(t *testing.T, log wire.EventLog, q wire.EventQuery, n int) (all []wire.Event) {
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
+
 	for e, err := range log.Read(ctx, q) {
 		require.NoError(t, err)
-		if all = append(all, e); len(all) == n {
+		all = append(all, e)
+		if len(all) == n {
 			break
 		}
 	}
+
 	return all
 }
 
 // Each log keeps order, drops duplicates, and finds events by key, part and position.
 func TestLogs(t *testing.T) {
 	t.Parallel()
-	for name, p := range map[string]grains.EventProvider{"memory": stream.NewMemory(), "JetStream": natsstream.New(natsstream.Config{URL: broker(t).ClientURL()})} {
+	for name, p := range map[string]grains.EventProvider{
+		"memory":    stream.NewMemory(),
+		"JetStream": natsstream.New(natsstream.Config{URL: broker(t).ClientURL()}),
+	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			log := open(t, p)
 			keys := []string{"", "a", "b.c", "*", ">", "Sint-Niklaas", "Ōsaka", "%41", "two words\r\n", "\x00\xff"}
 			ctx := t.Context()
@@ -70,17 +81,21 @@ func TestLogs(t *testing.T) {
 					last = at
 				}
 			}
+
 			again, err := log.Append(ctx, "s", wire.Event{Key: keys[len(keys)-1], ID: fmt.Sprintf("%q 4", keys[len(keys)-1]), Data: []byte("other")})
 			require.NoError(t, err)
 			require.Equal(t, last, again)
+
 			origins := []wire.Origin{{}, {Client: true}, {Principal: "Åsa\r\n", Client: true, Session: true, Direct: true}}
 			for i, o := range origins {
 				_, err := log.Append(ctx, "origins", wire.Event{ID: strings.Repeat("x", i), Unique: true, Origin: o})
 				require.NoError(t, err)
 			}
+
 			for i, e := range take(t, log, wire.EventQuery{Stream: "origins"}, len(origins)) {
 				require.Equal(t, origins[i], e.Origin)
 			}
+
 			parts := map[int]int{}
 			for _, key := range keys {
 				all := take(t, log, wire.EventQuery{Stream: "s", Key: key}, 5)
@@ -88,10 +103,12 @@ func TestLogs(t *testing.T) {
 					require.Equal(t, key, e.Key)
 					require.Equal(t, fmt.Sprint(i), string(e.Data))
 				}
+
 				rest := take(t, log, wire.EventQuery{Stream: "s", Key: key, After: all[2].Position}, 2)
 				require.Equal(t, all[3].Position, rest[0].Position)
 				parts[stream.Part(key)] += 5
 			}
+
 			for part, n := range parts {
 				for _, e := range take(t, log, wire.EventQuery{Stream: "s", Part: part}, n) {
 					require.Equal(t, part, stream.Part(e.Key))
@@ -104,6 +121,7 @@ func TestLogs(t *testing.T) {
 // A server that is away is waited for, and who gives up knows that the event was not sent.
 func TestServerThatIsAway(t *testing.T) {
 	t.Parallel()
+
 	s := broker(t)
 	url := s.ClientURL()
 	s.Shutdown()
@@ -111,17 +129,20 @@ func TestServerThatIsAway(t *testing.T) {
 	log := open(t, natsstream.New(natsstream.Config{URL: url}))
 	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer cancel()
+
 	_, err := log.Append(ctx, "s", wire.Event{Data: []byte("b")})
 	require.ErrorIs(t, err, grains.ErrNotExecuted)
 }
 
 func TestWhatCannotBe(t *testing.T) {
 	t.Parallel()
+
 	s := broker(t)
 	site := wire.EventSite{Logger: slog.New(slog.DiscardHandler)}
 	_, err := natsstream.New(natsstream.Config{URL: s.ClientURL(), Prefix: "a.b"}).Open(site)
 	var invalid *grains.Invalid
 	require.ErrorAs(t, err, &invalid)
+
 	log := open(t, natsstream.New(natsstream.Config{URL: s.ClientURL()}))
 	_, err = log.Append(t.Context(), "s", wire.Event{Data: make([]byte, 2<<20)})
 	require.ErrorIs(t, err, grains.ErrTooLarge)
@@ -134,8 +155,10 @@ func TestWhatCannotBe(t *testing.T) {
 	require.NoError(t, err)
 	_, err = js.AddStream(&nats.StreamConfig{Name: "streams_own", Subjects: []string{"streams.own.*"}})
 	require.NoError(t, err)
+
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
+
 	_, err = log.Append(ctx, "own", wire.Event{})
 	require.ErrorContains(t, err, "was not made by natsstream")
 }

@@ -54,6 +54,7 @@ func plainHeader(e wire.Event) nats.Header {
 	if strings.Contains(name, "%") {
 		h.Set(keyedHeader, keyedName(e))
 	}
+
 	return h
 }
 
@@ -68,12 +69,15 @@ func (l *log) plainUntil() time.Time {
 	if l.site.Upgraded != nil {
 		serves, _ = l.site.Upgraded()
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	l.sweep()
 	if !serves || l.serving.IsZero() {
 		l.serving = time.Now()
 	}
+
 	return l.serving.Add(switchWithin)
 }
 
@@ -123,28 +127,33 @@ func (l *log) find(ctx context.Context, to string, e wire.Event, from, until tim
 	}
 	s.used = time.Now()
 	l.mu.Unlock()
+
 	select {
 	case s.lock <- struct{}{}:
 		defer func() { <-s.lock }()
 	case <-ctx.Done():
 		return 0, ctx.Err()
 	}
+
 	// Begin the scan anew if it does not reach back to from, or has grown old.
 	if s.names == nil || from.Before(s.from) || time.Since(s.begun) > 2*rememberFor {
 		s.begun = time.Now()
 		s.from, s.to, s.upTo, s.names, s.ahead = from.Add(-time.Minute), time.Time{}, 0, map[string]named{}, nil
 	}
+
 	// Extend the scan until it reaches until, and ends so recently that the server still remembers the names after it.
 	for fresh := window / 4; s.to.Before(until) || time.Since(s.to) > fresh; fresh = max(fresh, ackTimeout) { // again if it took long
 		if err := l.extend(ctx, s, to, e.Key); err != nil {
 			return 0, fmt.Errorf("look for an earlier copy of the event: %w", err)
 		}
 	}
+
 	for _, name := range []string{keyedName(e), plainName(e)} {
 		if n, ok := s.names[name]; ok && !n.stored.Before(from) {
 			return n.position, nil
 		}
 	}
+
 	return 0, nil
 }
 
@@ -158,6 +167,7 @@ func (l *log) extend(ctx context.Context, s *scan, to, key string) error {
 	if err == nil {
 		s.to = began
 	}
+
 	return err
 }
 
@@ -170,33 +180,40 @@ func (l *log) readNames(ctx context.Context, s *scan, to, key string, last *stor
 		}
 		s.ahead = new(time.Until(info.TimeStamp))
 	}
+
 	from := s.from.Add(*s.ahead)
 	// All events of the key are older than the scan's beginning.
 	if last.Time.Before(from) {
 		s.upTo = last.Seq
 		return nil
 	}
+
 	add := func(e wire.Event, _ error) (more bool) {
-		if s.upTo = e.Position; e.ID != "" {
+		s.upTo = e.Position
+		if e.ID != "" {
 			s.names[e.ID] = named{e.Position, e.Time.Add(-*s.ahead)}
 		}
 		return s.upTo < last.Seq
 	}
+
 	for n := 0; n < fewEvents && s.upTo != 0; n++ {
 		m, err := l.get(ctx, to, request{Seq: s.upTo + 1, NextFor: l.subject(to, key)})
 		if m == nil {
 			return err
 		}
+
 		h, _ := nats.DecodeHeadersMsg(m.Header) // an event without them has no name
 		if !add(wire.Event{Position: m.Seq, ID: nameIn(h), Time: m.Time}, nil) {
 			return nil
 		}
 	}
+
 	// The consumer may be on a server that lags, so it has to reach what the leader has named.
 	r := &reader{log: l, EventQuery: wire.EventQuery{Stream: to, Key: key, After: s.upTo, Marks: true}, namesSince: from, yield: add}
 	if err := r.run(ctx); err != errStopped {
 		return err
 	}
+
 	return nil
 }
 
@@ -221,12 +238,14 @@ func (l *log) get(ctx context.Context, to string, r request) (*stored, error) {
 		Error   *jetstream.APIError `json:"error"`
 		Message *stored             `json:"message"`
 	}
+
 	if err := l.call(ctx, "STREAM.MSG.GET."+l.name(to), r, &said); err != nil {
 		return nil, err
 	}
 	if said.Error != nil && said.Error.ErrorCode != jetstream.JSErrCodeMessageNotFound {
 		return nil, said.Error
 	}
+
 	return said.Message, nil
 }
 
@@ -236,11 +255,14 @@ func (l *log) call(ctx context.Context, subject string, r, answer any) error {
 	if err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, ackTimeout)
 	defer cancel()
+
 	reply, err := l.conn().RequestWithContext(ctx, jetstream.DefaultAPIPrefix+subject, b)
 	if err != nil {
 		return l.explain(err)
 	}
+
 	return json.Unmarshal(reply.Data, answer)
 }

@@ -36,6 +36,7 @@ func TestNoTwoEventsAreTakenForOne(t *testing.T) {
 						require.Empty(t, seen[at], "%s: %q of %q", name, id, key)
 						seen[at] = key + "/" + id
 					}
+
 					require.Equal(t, key+"/"+id, seen[at], name)
 				}
 			}
@@ -55,6 +56,7 @@ func siloAt(t *testing.T, s *server.Server, serves bool) wire.EventLog {
 // The repeating silo has not seen the first copy.
 func TestANameCountsOnAllSilos(t *testing.T) {
 	t.Parallel()
+
 	s := broker(t)
 	silos := []wire.EventLog{siloAt(t, s, false), siloAt(t, s, false), siloAt(t, s, true), siloAt(t, s, true)}
 	seen := map[uint64]bool{}
@@ -64,6 +66,7 @@ func TestANameCountsOnAllSilos(t *testing.T) {
 			at, err := first.Append(t.Context(), "s", e)
 			require.NoError(t, err)
 			require.False(t, seen[at])
+
 			seen[at] = true
 			for j, other := range silos {
 				again, err := other.Append(t.Context(), "s", e)
@@ -77,6 +80,7 @@ func TestANameCountsOnAllSilos(t *testing.T) {
 // Silos of an earlier release have stored an event, and have all stopped. It is repeated.
 func TestANameCountsBetweenReleases(t *testing.T) {
 	t.Parallel()
+
 	s := broker(t)
 	starting, serving := siloAt(t, s, false), siloAt(t, s, true)
 	_, err := starting.Append(t.Context(), "s", wire.Event{Key: "k"}) // it makes the stream
@@ -84,11 +88,14 @@ func TestANameCountsBetweenReleases(t *testing.T) {
 	conn, err := nats.Connect(s.ClientURL())
 	require.NoError(t, err)
 	defer conn.Close()
+
 	js, err := conn.JetStream()
 	require.NoError(t, err)
+
 	for id, header := range map[string]string{"17": "17", "a%2Fb": "a%2Fb", "a b": "a%20b", "50%": "50%"} { // as earlier releases write them
 		old, err := js.Publish("streams.s.k", nil, nats.MsgId("old"+header))
 		require.NoError(t, err)
+
 		for _, log := range []wire.EventLog{starting, serving} {
 			at, err := log.Append(t.Context(), "s", wire.Event{Key: "k", ID: "old" + id})
 			require.NoError(t, err)
@@ -156,10 +163,12 @@ func (l line) Read(b []byte) (int, error) {
 
 func TestAnEventIsStoredOnceHoweverLongAnOutageLasts(t *testing.T) {
 	t.Parallel()
+
 	url := brokerWith(t, func(o *server.Options) { o.JetStreamLimits.Duplicates = forgetful }).ClientURL()
 	log := open(t, natsstream.New(natsstream.Config{URL: url, Options: []nats.Option{nats.SetCustomDialer(&outage{text: "order 1"})}}))
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
+
 	began := time.Now()
 	var want []uint64
 	order := func(n int, age time.Duration) wire.Event {
@@ -170,6 +179,7 @@ func TestAnEventIsStoredOnceHoweverLongAnOutageLasts(t *testing.T) {
 		require.NoError(t, err)
 		want = append(want, at)
 	}
+
 	// Another silo repeats what one has left behind, and goes on.
 	successor := open(t, natsstream.New(natsstream.Config{URL: url}))
 	for n := range 4 {
@@ -179,6 +189,7 @@ func TestAnEventIsStoredOnceHoweverLongAnOutageLasts(t *testing.T) {
 			require.Equal(t, want[n], at)
 		}
 	}
+
 	for n, e := range take(t, log, wire.EventQuery{Stream: "s", Key: "ghent"}, 4) {
 		require.Equal(t, fmt.Sprint("order ", n), string(e.Data))
 	}

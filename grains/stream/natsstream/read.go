@@ -77,16 +77,20 @@ type reader struct {
 // run reads until ctx ends, the loop is left or the log is closed. It returns earlier if it cannot begin.
 func (r *reader) run(ctx context.Context) error {
 	defer r.note(nil)
+
 	for {
 		err := r.follow(ctx)
 		if err == errStopped || ctx.Err() != nil || r.life.Err() != nil || !r.begun {
 			return err
 		}
+
 		r.note(r.explain(err))
+
 		// Log after 8, 16, 32, … failures.
 		if r.fails >= 8 && r.fails&(r.fails-1) == 0 {
 			r.logger.Warn("a reader waits for the server of streams", slog.String("stream", r.Stream), slog.Any("error", err))
 		}
+
 		backoff.Sleep(ctx, backoff.Doubled(5*time.Millisecond, r.fails, time.Second))
 	}
 }
@@ -96,13 +100,17 @@ func (r *reader) note(err error) {
 	if err == nil && r.fails == 0 {
 		return
 	}
+
 	r.failing.Note(err)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.fails++; err != nil {
+
+	r.fails++
+	if err != nil {
 		r.waiting[r] = true
 		return
 	}
+
 	r.fails = 0
 	delete(r.waiting, r)
 }
@@ -111,9 +119,11 @@ func (r *reader) note(err error) {
 // deleted.Unlisted the deletion note may lack holes, so there an expiry may really be a deletion (OrDeleted).
 func (r *reader) mark(m wire.EventMark, upTo uint64) error {
 	e := wire.Event{Position: r.shifts.position(upTo), Mark: m, OrDeleted: m != wire.MarkPassed && r.After < r.deleted.Unlisted}
-	if r.After = upTo; r.Marks && !r.yield(e, nil) {
+	r.After = upTo
+	if r.Marks && !r.yield(e, nil) {
 		return errStopped
 	}
+
 	return nil
 }
 
@@ -122,6 +132,7 @@ func (r *reader) locate(ctx context.Context) (*jetstream.StreamInfo, error) {
 	if !r.namesSince.IsZero() {
 		return r.ask(ctx, r.Stream)
 	}
+
 	var after, delivered uint64
 	if r.After != wire.NoEvent {
 		after = r.shifts.position(r.After)
@@ -129,13 +140,19 @@ func (r *reader) locate(ctx context.Context) (*jetstream.StreamInfo, error) {
 	if r.Part != 0 { // a part's position comes from the stream, which must still have it. Other readers may be given any
 		delivered = after
 	}
+
 	c, err := r.reconcile(ctx, r.Stream, reached{r.Newest, r.NewestTime}, reached{Seq: delivered})
 	if err != nil {
 		return nil, err
 	}
-	if r.timelineCache, r.turn, r.shifts = r.timelineOf(r.Stream), c.Turn, c.Shifts; after != 0 {
+
+	r.timelineCache = r.timelineOf(r.Stream)
+	r.turn = c.Turn
+	r.shifts = c.Shifts
+	if after != 0 {
 		r.After = r.shifts.sequence(after)
 	}
+
 	r.deleted = c.Deleted
 	return c.StreamInfo, nil
 }
@@ -146,13 +163,16 @@ func (r *reader) open(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	config := jetstream.ConsumerConfig{
 		Name: rand.Text(), AckPolicy: jetstream.AckNonePolicy, Replicas: 1, MemoryStorage: true, InactiveThreshold: abandonedAfter,
 		FilterSubject: r.subject(r.Stream, r.Key), HeadersOnly: !r.namesSince.IsZero(),
 	}
+
 	if r.Part != 0 {
 		config.FilterSubject = r.Prefix + "." + r.Stream + "." + strconv.Itoa(r.Part-1) + ".*"
 	}
+
 	expired, err := r.expired(ctx, info.State)
 	switch {
 	case err != nil:
@@ -161,7 +181,8 @@ func (r *reader) open(ctx context.Context) (string, error) {
 		r.begun = true
 		err = r.mark(wire.MarkPassed, info.State.LastSeq)
 	case r.After == 0 && config.HeadersOnly:
-		config.DeliverPolicy, config.OptStartTime = jetstream.DeliverByStartTimePolicy, &r.namesSince
+		config.DeliverPolicy = jetstream.DeliverByStartTimePolicy
+		config.OptStartTime = &r.namesSince
 	// From the start: begin at the oldest event that is kept, without a mark.
 	case r.After == 0:
 		r.After = expired
@@ -170,18 +191,24 @@ func (r *reader) open(ctx context.Context) (string, error) {
 	case r.After < expired:
 		err = r.mark(wire.MarkExpiredBefore, expired)
 	}
+
 	if err != nil {
 		return "", err
 	}
+
 	if config.OptStartTime == nil {
-		config.DeliverPolicy, config.OptStartSeq = jetstream.DeliverByStartSequencePolicy, r.After+1
+		config.DeliverPolicy = jetstream.DeliverByStartSequencePolicy
+		config.OptStartSeq = r.After + 1
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, ackTimeout)
 	defer cancel()
+
 	made, err := r.js().CreateOrUpdateConsumer(ctx, r.name(r.Stream), config)
 	if err != nil {
 		return "", fmt.Errorf("stream %s of NATS: %w", r.name(r.Stream), r.explain(err))
 	}
+
 	r.confirmation = r.confirmationFor(info, made.CachedInfo().Cluster)
 	return config.Name, nil
 }
@@ -212,19 +239,23 @@ func (r *reader) follow(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	r.begun = true
 	defer func() { go r.remove(r.Stream, name) }()
+
 	c := &consumer{
 		reader: r, next: jetstream.DefaultAPIPrefix + "CONSUMER.MSG.NEXT." + r.name(r.Stream) + "." + name, inbox: r.conn().NewInbox() + ".",
 		answers: make(chan *nats.Msg, pullEvents+16), // all of one pull, with its heartbeats and its end
 		silent:  time.NewTimer(silence), room: pullBytes,
 	}
 	defer c.silent.Stop()
+
 	sub, err := r.conn().ChanSubscribe(c.inbox+"*", c.answers)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = sub.Unsubscribe() }() // it fails only without a connection
+
 	for {
 		if err := c.pull(ctx); err != nil {
 			return err
@@ -242,50 +273,65 @@ func (c *consumer) pull(ctx context.Context) error {
 	if err := c.conn().PublishRequest(c.next, reply, request); err != nil {
 		return err
 	}
+
 	check := c.behind
 	c.behind = false
 	var busy time.Duration
-	got, bytes, largest := 0, 0, 0
+	got := 0
+	bytes := 0
+
+	largest := 0
 	defer func() {
 		c.behind = c.behind || check || busy > busyLimit
 		if got > 0 && largest < c.room/4 {
 			c.room = max(c.room/2, pullBytes)
 		}
 	}()
+
 	for room := c.room; got < pullEvents && bytes < room; {
 		m, err := c.answer(ctx, reply)
 		if err != nil {
 			return err
 		}
+
 		e, more, err := c.decode(m)
 		if err == errFull && got == 0 {
-			c.room, c.behind = 2*c.room, true
+			c.room = 2 * c.room
+			c.behind = true
 		}
+
 		if err == errFull || err == errOver {
 			return nil
 		}
+
 		began := time.Now()
 		if err == nil && e.Mark == 0 {
 			err = c.confirm(ctx, m.Subject, e.Position)
 		}
+
 		if err != nil {
 			return err
 		}
+
 		c.note(nil)
 		if m.Reply != "" {
 			got, bytes, largest, c.behind = got+1, bytes+m.Size(), max(largest, m.Size()), more
 		}
+
 		if check {
 			if err := c.expiredBefore(ctx, e); err != nil {
 				return err
 			}
 			check = false
 		}
+
 		if err := c.take(e); err != nil {
 			return err
 		}
+
 		busy += time.Since(began)
 	}
+
 	return nil
 }
 
@@ -303,6 +349,7 @@ func (c *consumer) answer(ctx context.Context, reply string) (*nats.Msg, error) 
 		case <-ctx.Done():
 		}
 	}
+
 	return nil, ctx.Err()
 }
 
@@ -316,20 +363,27 @@ func (c *consumer) decode(m *nats.Msg) (e wire.Event, more bool, err error) {
 		e.Mark = wire.MarkPassed
 		return e, false, err
 	}
+
 	about, err := m.Metadata()
 	if err != nil {
 		return e, false, err
 	}
-	if c.delivered++; about.Sequence.Consumer != c.delivered {
+
+	c.delivered++
+	if about.Sequence.Consumer != c.delivered {
 		return e, false, errGap
 	}
+
 	key, err := stream.ParseKeyToken(m.Subject[strings.LastIndexByte(m.Subject, '.')+1:])
 	e = wire.Event{Position: about.Sequence.Stream, Key: key, ID: nameIn(m.Header), Data: m.Data, Time: about.Timestamp, Origin: originIn(m.Header)}
 	e.Values = valuesIn(m.Header)
+
 	if err != nil {
-		c.logger.Error("an event is left out: somebody else has published it on a subject that names no key", slog.String("subject", m.Subject), slog.Any("error", err))
+		c.logger.Error("an event is left out: somebody else has published it on a subject that names no key",
+			slog.String("subject", m.Subject), slog.Any("error", err))
 		e = wire.Event{Position: e.Position, Mark: wire.MarkPassed}
 	}
+
 	return e, about.NumPending > 0, nil
 }
 
@@ -346,6 +400,7 @@ func (c *consumer) status(h nats.Header) (upTo uint64, err error) {
 	case h.Get("Nats-Last-Consumer") != strconv.FormatUint(c.delivered, 10):
 		return 0, errGap
 	}
+
 	return strconv.ParseUint(h.Get("Nats-Last-Stream"), 10, 64)
 }
 
@@ -355,19 +410,23 @@ func (c *consumer) expiredBefore(ctx context.Context, e wire.Event) error {
 	if e.Mark == 0 {
 		skipped--
 	}
+
 	if !c.Marks || skipped <= c.After {
 		return nil
 	}
+
 	info, err := c.ask(ctx, c.Stream)
 	if err != nil {
 		return err
 	}
+
 	// The reader has got e, so an expiry of e or later events is no loss yet.
 	info.State.FirstSeq = min(info.State.FirstSeq, skipped+1)
 	expired, err := c.expired(ctx, info.State)
 	if expired > c.After {
 		return c.mark(wire.MarkExpired, expired)
 	}
+
 	return err
 }
 
@@ -377,15 +436,18 @@ func (c *consumer) take(e wire.Event) error {
 	if e.Mark == 0 {
 		got = reached{e.Position, e.Time}
 	}
+
 	switch {
 	case c.timelineCache != nil && !c.timelineCache.saw(c.turn, got):
 		return errShifted
 	case e.Mark == 0:
-		if c.After, e.Position = e.Position, c.shifts.position(e.Position); !c.yield(e, nil) {
+		c.After, e.Position = e.Position, c.shifts.position(e.Position)
+		if !c.yield(e, nil) {
 			return errStopped
 		}
 	case e.Position > c.After:
 		return c.mark(e.Mark, e.Position)
 	}
+
 	return nil
 }

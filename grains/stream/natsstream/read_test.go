@@ -28,6 +28,7 @@ func watch(t *testing.T) watched {
 	t.Cleanup(conn.Close)
 	js, err := jetstream.New(conn)
 	require.NoError(t, err)
+
 	w := watched{t, open(t, natsstream.New(natsstream.Config{URL: url})), js}
 	w.publish("first")
 	return w
@@ -49,9 +50,11 @@ func (w watched) awaitConsumers(n int) {
 
 func TestManyReadersLeaveNothingBehind(t *testing.T) {
 	t.Parallel()
+
 	w := watch(t)
 	take(t, w, wire.EventQuery{Stream: "s"}, 1)
 	w.awaitConsumers(0)
+
 	began := make(chan error)
 	for range 1010 { // more than a server allows by default
 		go func() {
@@ -59,6 +62,7 @@ func TestManyReadersLeaveNothingBehind(t *testing.T) {
 				began <- err
 			}
 		}()
+
 		require.NoError(t, <-began)
 	}
 }
@@ -66,18 +70,22 @@ func TestManyReadersLeaveNothingBehind(t *testing.T) {
 // The stream is lost, with the consumer of a reader that has had no event yet. Publisher and reader go on.
 func TestAReaderFromNowOnMissesNothing(t *testing.T) {
 	t.Parallel()
+
 	w := watch(t)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
+
 	got := make(chan string)
 	go func() {
 		defer close(got)
+
 		for e, err := range w.Read(ctx, wire.EventQuery{Stream: "s", After: wire.NoEvent}) {
 			assert.NoError(t, err)
 			got <- string(e.Data)
 			return
 		}
 	}()
+
 	w.awaitConsumers(1)
 	require.NoError(t, w.js.DeleteStream(ctx, "streams_s"))
 	w.publish("second")

@@ -56,6 +56,7 @@ func (all shifts) position(sequence uint64) uint64 {
 			return sequence + s.By
 		}
 	}
+
 	return sequence
 }
 
@@ -68,6 +69,7 @@ func (all shifts) sequence(position uint64) uint64 {
 		}
 		most = s.From - 1
 	}
+
 	return min(position, most)
 }
 
@@ -94,7 +96,8 @@ type timeline struct {
 	Shared time.Time `json:"shared,omitzero"`
 }
 
-var errOtherCluster = errors.New("another cluster has made it, and it is not the one that this cluster has used. Check that Config.URL leads to the right servers, or set another Config.Prefix")
+var errOtherCluster = errors.New("another cluster has made it, and it is not the one that this cluster has used. " +
+	"Check that Config.URL leads to the right servers, or set another Config.Prefix")
 
 // isOfOtherCluster says whether a stream that another cluster has made has replaced the stream that t describes.
 func (l *log) isOfOtherCluster(t timeline, info *jetstream.StreamInfo) bool {
@@ -122,9 +125,11 @@ func (k *timelineCache) now() (timeline, reached) {
 func (k *timelineCache) saw(turn int, r reached) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
+
 	if turn == k.Turn && r.Seq > k.seen.Seq {
 		k.seen = r
 	}
+
 	return turn == k.Turn
 }
 
@@ -145,17 +150,21 @@ func (l *log) used() []string {
 func (l *log) adopt(stream string, t timeline) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	k := l.timelines[stream]
 	if k == nil {
 		k = &timelineCache{announcing: make(chan struct{}, 1)}
 		l.timelines[stream] = k
 	}
+
 	k.mu.Lock()
 	defer k.mu.Unlock()
+
 	if t.Turn > k.Turn {
 		k.seen = reached{}
 		clear(l.scans)
 	}
+
 	if t.Turn >= k.Turn {
 		k.timeline = t
 	}
@@ -169,22 +178,28 @@ func (l *log) openNote(ctx context.Context, stream string) (t timeline, replace 
 		}
 		return t, func(timeline) error { return nil }, nil
 	}
+
 	asking, cancel := context.WithTimeout(ctx, ackTimeout)
 	defer cancel()
+
 	b, write, err := l.site.Notes.Open(asking, wire.NewID("martinelli.streams", "timeline/"+l.name(stream)))
 	if err == nil && b != nil {
 		err = json.Unmarshal(b, &t)
 	}
+
 	if err != nil {
 		return t, nil, fmt.Errorf("read how far stream %s has come: %w", l.name(stream), err)
 	}
+
 	return t, func(t timeline) error {
 		b, err := json.Marshal(t)
 		if err != nil {
 			return err
 		}
+
 		ctx, cancel := context.WithTimeout(ctx, ackTimeout)
 		defer cancel()
+
 		return write(ctx, b)
 	}, nil
 }
@@ -213,59 +228,75 @@ func (l *log) reconcile(ctx context.Context, stream string, had ...reached) (c c
 		if k := l.timelineOf(stream); k != nil {
 			own, seen = k.now()
 		}
-		if c.timeline, c.replace, err = l.openNote(ctx, stream); err != nil { // before the server is asked, as seen is
+
+		c.timeline, c.replace, err = l.openNote(ctx, stream)
+		if err != nil { // before the server is asked, as seen is
 			return c, err
 		}
-		if c.StreamInfo, err = l.ask(ctx, stream); err != nil {
+
+		c.StreamInfo, err = l.ask(ctx, stream)
+		if err != nil {
 			return c, err
 		}
 		if l.isOfOtherCluster(c.timeline, c.StreamInfo) {
 			return c, fmt.Errorf("stream %s of NATS: %w", l.name(stream), errOtherCluster)
 		}
+
 		if own.Turn != c.Turn {
 			seen = reached{}
 		}
+
 		all := []reached{seen, c.Reached}
 		for _, position := range had {
 			all = append(all, reached{c.Shifts.sequence(position.Seq), position.Time})
 		}
+
 		lacks, err := l.lacks(ctx, stream, c.StreamInfo, all...)
 		if err != nil {
 			return c, err
 		}
+
 		if lacks.Seq > c.State.LastSeq && c.Config.Replicas > 1 { // the server that has answered may be behind
 			if doubted.IsZero() || c.StreamInfo.Cluster == nil || c.StreamInfo.Cluster.Leader == "" {
 				doubted = time.Now()
 			}
+
 			if time.Since(doubted) < deposedFor {
 				backoff.Sleep(ctx, backoff.Doubled(5*time.Millisecond, try, time.Second))
 				continue
 			}
 		}
+
 		if lacks.Seq != 0 && lacks.Time.IsZero() && !waited { // the reader of another part may know from where on the events are new
 			waited = backoff.Sleep(ctx, time.Second)
 			continue
 		}
+
 		next, err := l.nextTimeline(ctx, stream, c, lacks)
 		if err != nil {
 			return c, err
 		}
+
 		if len(next.Shifts) > 0 { // before the ledger has them
 			if err := l.fence(ctx, stream, c.Config); err != nil {
 				return c, err
 			}
 		}
+
 		if next.Turn != c.Turn {
 			if err := c.replace(next); err != nil {
-				if refused++; refused < 3 { // another silo has been faster
+				refused++
+				if refused < 3 { // another silo has been faster
 					continue
 				}
 				return c, fmt.Errorf("note that stream %s has gone back: %w", l.name(stream), err)
 			}
+
 			if next.Found.After(c.Found) {
 				l.logger.Error("a stream has lost events. New ones are delivered", slog.String("stream", stream), slog.String("loss", next.Loss))
 			}
 		}
+
 		c.timeline = next
 		l.adopt(stream, next)
 		return c, nil
@@ -279,15 +310,19 @@ func (l *log) reconcile(ctx context.Context, stream string, had ...reached) (c c
 // format.
 func (l *log) fence(ctx context.Context, stream string, config jetstream.StreamConfig) error {
 	as := *config.SubjectTransform
-	if as.Destination = l.destination(stream, true); as == *config.SubjectTransform {
+	as.Destination = l.destination(stream, true)
+	if as == *config.SubjectTransform {
 		return nil
 	}
+
 	config.SubjectTransform = &as
 	ctx, cancel := context.WithTimeout(ctx, ackTimeout)
 	defer cancel()
+
 	if _, err := l.js().UpdateStream(ctx, config); err != nil {
 		return fmt.Errorf("stream %s of NATS has to be updated, because its positions skip: %w", config.Name, l.explain(err))
 	}
+
 	return nil
 }
 
@@ -306,6 +341,7 @@ func (l *log) lacks(ctx context.Context, stream string, info *jetstream.StreamIn
 			}
 		}
 	}
+
 	return reached{}, nil
 }
 
@@ -315,46 +351,60 @@ func (l *log) lacks(ctx context.Context, stream string, info *jetstream.StreamIn
 // A new shift begins at from, the first sequence that may name another event than before. It replaces the shifts from there
 // on, and lifts from above every position that can have been given out.
 func (l *log) nextTimeline(ctx context.Context, stream string, c compared, lacks reached) (next timeline, err error) {
-	next, from := c.timeline, c.State.LastSeq+1
+	next = c.timeline
+	from := c.State.LastSeq + 1
+
 	// The original of a restored cluster has gone on after the backup, and others may remember its positions.
 	restored := next.Cluster != l.site.Cluster && (next.Cluster != "" || c.Config.Metadata[restoredKey] != "")
+
 	// The stream was made anew. Its first sequence is the time of its making (see ask), so it needs no shift.
 	lost := c.Reached.Seq != 0 && c.Config.FirstSeq > c.Reached.Seq+1
 	if maker := c.Config.Metadata[makerKey]; next.Cluster != l.site.Cluster {
-		if next.Maker = maker; !restored && maker != "" && maker != l.site.Cluster {
+		next.Maker = maker
+		if !restored && maker != "" && maker != l.site.Cluster {
 			next.Shared = time.Now()
 		}
 	}
+
 	switch {
 	case lacks.Seq != 0:
 		if !lacks.Time.IsZero() { // it may have taken new events already
-			if from, err = l.firstAfter(ctx, stream, c.State, lacks.Time); err != nil {
+			from, err = l.firstAfter(ctx, stream, c.State, lacks.Time)
+			if err != nil {
 				return next, err
 			}
 		} else if c.Reached.Seq != 0 { // all after that may be new
 			from = min(from, c.Reached.Seq+1)
 		}
-		next.Loss, next.Found = fmt.Sprintf("it lacks the events after position %d, up to %d at least", c.Shifts.position(from-1), c.Shifts.position(lacks.Seq)), time.Now()
+
+		next.Loss = fmt.Sprintf("it lacks the events after position %d, up to %d at least", c.Shifts.position(from-1), c.Shifts.position(lacks.Seq))
+		next.Found = time.Now()
 	case lost:
-		next.Loss, next.Found = fmt.Sprintf("it was made anew, without the events up to position %d", c.Shifts.position(c.Reached.Seq)), time.Now()
+		next.Loss = fmt.Sprintf("it was made anew, without the events up to position %d", c.Shifts.position(c.Reached.Seq))
+		next.Found = time.Now()
 	case !restored && next.Shared.Equal(c.Shared):
 		return next, nil
 	}
+
 	if lacks.Seq != 0 || restored {
 		// Positions grow by less than one in a microsecond. So nobody has been given one beyond these.
 		top := uint64(c.TimeStamp.UnixMicro())
 		for _, r := range []reached{lacks, c.Reached, {c.State.LastSeq, c.State.LastTime}} {
-			if top = max(top, c.Shifts.position(r.Seq)); !r.Time.IsZero() {
+			top = max(top, c.Shifts.position(r.Seq))
+			if !r.Time.IsZero() {
 				top = max(top, c.Shifts.position(r.Seq)+uint64(max(c.TimeStamp.Sub(r.Time), 0).Microseconds()))
 			}
 		}
+
 		earlier := slices.DeleteFunc(slices.Clone(c.Shifts), func(s shift) bool { return s.From >= from })
 		next.Shifts = append(earlier, shift{from, top + shiftSlack - from})
 	}
+
 	if lacks.Seq != 0 || lost {
 		// The note names sequences of events that the stream no longer has.
 		next.Deleted = deletionNote{}
 	}
+
 	next.Cluster, next.Turn, next.Reached = l.site.Cluster, next.Turn+1, reached{from - 1, c.TimeStamp}
 	return next, nil
 }
@@ -373,6 +423,7 @@ func (l *log) firstAfter(ctx context.Context, stream string, has jetstream.Strea
 			low = m.Seq + 1
 		}
 	}
+
 	return low, nil
 }
 
@@ -392,19 +443,25 @@ func (l *log) keepNote(ctx context.Context, stream string) error {
 	if err != nil || c.State.LastSeq <= c.Reached.Seq || c.TimeStamp.Sub(c.Reached.Time) < noteEvery/2 {
 		return err
 	}
+
 	next := c.timeline
-	next.Cluster, next.Reached = l.site.Cluster, reached{c.State.LastSeq, c.TimeStamp}
+	next.Cluster = l.site.Cluster
+	next.Reached = reached{c.State.LastSeq, c.TimeStamp}
 	next.Deleted.Holes = next.Deleted.Holes.with(nil, c.State.FirstSeq)
 	last, err := l.get(ctx, stream, request{Seq: c.State.LastSeq})
 	if err != nil {
 		return err
 	}
+
 	if last != nil {
 		next.Reached.Time = last.Time
 	}
-	if err = c.replace(next); err == nil {
+
+	err = c.replace(next)
+	if err == nil {
 		l.adopt(stream, next)
 	}
+
 	return err
 }
 
@@ -416,10 +473,12 @@ func (l *log) examineLosses(f *wire.Findings) {
 		t, _ := k.now()
 		if time.Since(t.Shared) < showLoss {
 			f.Trouble(wire.Trouble{
-				Area: wire.AreaStream, Name: stream, What: "another cluster has made the stream, and its events are delivered here too", Cause: "cluster " + t.Maker,
+				Area: wire.AreaStream, Name: stream,
+				What: "another cluster has made the stream, and its events are delivered here too", Cause: "cluster " + t.Maker,
 				Since: t.Shared, Next: "Give each cluster its own Prefix, unless the other one is gone",
 			})
 		}
+
 		if time.Since(t.Found) < showLoss {
 			f.Trouble(wire.Trouble{
 				Area: wire.AreaStream, Name: stream, What: "NATS has an older copy of the stream than the cluster expects", Cause: t.Loss, Since: t.Found,

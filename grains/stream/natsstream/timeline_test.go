@@ -37,11 +37,13 @@ type past struct {
 
 func newPast(t *testing.T) *past {
 	t.Parallel()
+
 	port, release, err := porttest.Reserve(1)
 	require.NoError(t, err)
 	t.Cleanup(release)
 	p := &past{t: t, port: port, dir: t.TempDir(), copied: filepath.Join(t.TempDir(), "copy")}
 	p.restart(func() {})
+
 	return p
 }
 
@@ -50,8 +52,12 @@ func (p *past) restart(between func()) {
 		p.server.Shutdown()
 		p.server.WaitForShutdown()
 	}
+
 	between()
-	p.server = brokerWith(p.t, func(o *server.Options) { o.Port, o.StoreDir = p.port, p.dir })
+	p.server = brokerWith(p.t, func(o *server.Options) {
+		o.Port = p.port
+		o.StoreDir = p.dir
+	})
 }
 
 func (p *past) copy() {
@@ -63,15 +69,20 @@ func (p *past) putBack() { p.restart(func() { p.dir = p.copied }) }
 func (p *past) Open(context.Context, wire.ID) ([]byte, func(context.Context, []byte) error, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	seen := p.writes
 	return p.note, func(_ context.Context, b []byte) error {
 		p.mu.Lock()
 		defer p.mu.Unlock()
+
 		if p.writes != seen {
 			return errors.New("somebody else was faster")
 		}
+
 		p.writes++
-		seen, p.note = p.writes, b
+		seen = p.writes
+		p.note = b
+
 		return nil
 	}, nil
 }
@@ -90,6 +101,7 @@ func (p *past) silo(cluster string) wire.EventLog {
 	})
 	require.NoError(p.t, err)
 	p.t.Cleanup(func() { require.NoError(p.t, log.Close(context.Background())) })
+
 	return log
 }
 
@@ -98,6 +110,7 @@ func (p *past) foreign(events int) {
 	conn, err := nats.Connect(p.server.ClientURL())
 	require.NoError(p.t, err)
 	defer conn.Close()
+
 	for range events {
 		_, err := conn.Request("streams.s.%", []byte("new"), 20*time.Second)
 		require.NoError(p.t, err)
@@ -107,9 +120,11 @@ func (p *past) foreign(events int) {
 func troubles(log wire.EventLog) (all string) {
 	var f wire.Findings
 	log.(interface{ Examine(*wire.Findings) }).Examine(&f)
+
 	for _, t := range f.Troubles {
 		all += t.What + ": " + t.Cause + "\n"
 	}
+
 	return all
 }
 
@@ -123,6 +138,7 @@ func TestAStreamThatHasGoneBackSkipsNoEvent(t *testing.T) {
 	p.noted(lost)
 	require.Empty(t, troubles(before), "a restart is no loss")
 	require.NoError(t, before.Close(t.Context()))
+
 	p.putBack()
 	p.foreign(5)
 
@@ -130,6 +146,7 @@ func TestAStreamThatHasGoneBackSkipsNoEvent(t *testing.T) {
 	fresh := take(t, one, wire.EventQuery{Stream: "s", After: lost}, 5)
 	require.Len(t, fresh, 5)
 	require.Greater(t, fresh[0].Position, lost)
+
 	all := take(t, other, wire.EventQuery{Stream: "s"}, 8)
 	require.Equal(t, kept, all[2].Position)
 	require.Equal(t, fresh, all[3:])
@@ -147,11 +164,14 @@ func TestAReaderOutlastsAStreamThatGoesBack(t *testing.T) {
 	lost := fill(t, log, 2, 2)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
+
 	next, stop := iter.Pull2(log.Read(ctx, wire.EventQuery{Stream: "s", After: kept}))
 	defer stop()
+
 	next()
 	e, _, _ := next()
 	require.Equal(t, lost, e.Position)
+
 	p.putBack()
 	p.foreign(1)
 	e, _, _ = next()
@@ -166,12 +186,14 @@ func TestDeliveryFromBeyondAStreamsEnd(t *testing.T) {
 	delivered := fill(t, log, 1, 1) + 10
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
+
 	go func() {
 		for ctx.Err() == nil && troubles(log) == "" {
 			<-time.After(10 * time.Millisecond)
 		}
 		_, _ = log.Append(ctx, "s", wire.Event{Data: []byte("new")})
 	}()
+
 	all := take(t, log, wire.EventQuery{Stream: "s", Part: stream.Part(""), After: delivered}, 1)
 	require.Len(t, all, 1)
 	require.Equal(t, "new", string(all[0].Data))
@@ -243,6 +265,7 @@ func (p *past) earlierReleasesRead() bool {
 	conn, err := nats.Connect(p.server.ClientURL())
 	require.NoError(p.t, err)
 	defer conn.Close()
+
 	js, err := conn.JetStream()
 	require.NoError(p.t, err)
 	info, err := js.StreamInfo("streams_s")
@@ -279,6 +302,7 @@ func TestAReaderKnowsFromWhereOnEventsAreNew(t *testing.T) {
 	fill(t, before, 2, 2)
 	newest := take(t, before, wire.EventQuery{Stream: "s"}, 3)[2]
 	require.NoError(t, before.Close(t.Context()))
+
 	p.putBack()
 	p.note = note
 	p.foreign(3)

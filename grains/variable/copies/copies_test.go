@@ -44,20 +44,25 @@ func (e encoded) State() []byte { return []byte(e.state) }
 func (p *replica) read(ctx context.Context, _ wire.ID, use func(wire.Object)) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	how := wire.ConsistencyOf(ctx)
 	at := how.Tail
 	for !at.Now && p.err == nil && ctx.Err() == nil && (p.mute || at.Trail == p.trail && int(at.Number) == len(p.words)) {
 		changed := p.changed
 		p.mu.Unlock()
+
 		select {
 		case <-changed:
 		case <-ctx.Done():
 		}
+
 		p.mu.Lock()
 	}
+
 	if p.err != nil || ctx.Err() != nil {
 		return errors.Join(p.err, ctx.Err())
 	}
+
 	next := wire.Tail{Trail: p.trail, Number: uint64(len(p.words))}
 	if state := strings.Join(p.words, " "); at.Trail == p.trail {
 		for _, word := range p.words[at.Number:] {
@@ -69,6 +74,7 @@ func (p *replica) read(ctx context.Context, _ wire.ID, use func(wire.Object)) er
 		p.states++
 		use(encoded{state: state})
 	}
+
 	*at = next
 	return nil
 }
@@ -80,6 +86,7 @@ func (p *replica) change(f func()) {
 	close(p.changed)
 	p.changed = make(chan struct{})
 	p.mu.Unlock()
+
 	synctest.Wait()
 }
 
@@ -97,6 +104,7 @@ func (f *wordForm) Bytes() int                          { return 10 * len(string
 func (f *wordForm) Join(delta []byte, _ bool) error {
 	f.of.mu.Lock()
 	defer f.of.mu.Unlock()
+
 	f.of.joins++
 	for word := range strings.FieldsSeq(string(delta)) {
 		if word == "panic" {
@@ -106,14 +114,17 @@ func (f *wordForm) Join(delta []byte, _ bool) error {
 			f.all, f.added = append(f.all, word), append(f.added, word)
 		}
 	}
+
 	return nil
 }
 
 func (f *wordForm) Flush() (any, int) {
 	added := strings.Join(f.added, " ")
-	if f.added = nil; added == "" {
+	f.added = nil
+	if added == "" {
 		return nil, 0
 	}
+
 	return added, len(added)
 }
 
@@ -141,9 +152,11 @@ func (f fixture) try(name, payer string) (*Reader, error) {
 		Hold: func(bytes int) (func(), error) {
 			f.mu.Lock()
 			defer f.mu.Unlock()
+
 			if payer == "poor" || f.held[payer]+bytes > quota {
 				return nil, errQuota
 			}
+
 			f.held[payer] += bytes
 			return func() {
 				f.mu.Lock()
@@ -152,6 +165,7 @@ func (f fixture) try(name, payer string) (*Reader, error) {
 			}, nil
 		},
 	})
+
 	return r, err
 }
 
@@ -164,12 +178,14 @@ func (f fixture) open(name, payer string) *Reader {
 // next prints the changes of a reader, or the whole form after "=".
 func next(r *Reader) (got string) {
 	if err := r.Next(func(f Form, changes []any, complete bool) {
-		if got = fmt.Sprint(changes); !complete {
+		got = fmt.Sprint(changes)
+		if !complete {
 			got = "=" + strings.Join(f.(*wordForm).all, " ")
 		}
 	}); err != nil {
 		return err.Error()
 	}
+
 	return got
 }
 
@@ -179,10 +195,12 @@ func TestReadersShareTheWorkAndEachPayerPaysOnce(t *testing.T) {
 		for _, r := range readers {
 			require.Equal(f, "=tea", next(r))
 		}
+
 		f.add("milk")
 		for _, r := range readers {
 			require.Equal(f, "[milk]", next(r))
 		}
+
 		require.Equal(f, []int{1, 2}, []int{f.states, f.joins})
 		require.Equal(f, map[string]int{"ada": 80, "bob": 80}, f.held)
 		readers[0].Close()
@@ -196,6 +214,7 @@ func TestOpeningCatchesTheCopyUp(t *testing.T) {
 		f.mute = true
 		watcher := f.open("a", "ada")
 		require.Equal(f, "=tea", next(watcher))
+
 		f.add("milk")
 		require.Equal(f, "[]", next(watcher))
 		require.Equal(f, "=tea milk", next(f.open("a", "bob")))
@@ -212,6 +231,7 @@ func TestWithoutAReplicaAReadFailsAndAWatchGoesOn(t *testing.T) {
 		_, err := f.try("a", "bob")
 		require.ErrorIs(f, err, wire.ErrNotExecuted)
 		require.Equal(f, "[]", next(watcher))
+
 		time.Sleep(Patience + time.Second)
 		require.Equal(f, wire.ErrNotExecuted.Error(), next(watcher))
 	})
@@ -221,12 +241,14 @@ func TestASlowReaderStartsAgainAndDelaysNobody(t *testing.T) {
 	run(t, 0, func(f fixture) {
 		slow, fast := f.open("a", "ada"), f.open("a", "bob")
 		require.Equal(f, next(slow), next(fast))
+
 		for _, letter := range []string{"x", "y", "z"} {
 			word := strings.Repeat(letter, maxLogBytes/2)
 			f.add(word)
 			require.True(f, next(fast) == "["+word+"]")
 			require.LessOrEqual(f, slow.of.logBytes, maxLogBytes)
 		}
+
 		require.True(f, next(slow) == "="+strings.Join(f.words, " "))
 	})
 }
@@ -265,6 +287,7 @@ func TestAllCopiesAreBoundedTogether(t *testing.T) {
 		_, err := f.try("c", "cy")
 		require.ErrorIs(f, err, wire.ErrOverloaded)
 		require.Equal(f, 2, f.joins)
+
 		a.Close()
 		f.open("c", "cy")
 		require.False(f, f.set.Has(keyOf("a")), "an idle copy makes room")
@@ -279,6 +302,7 @@ func TestOnePayerGetsHalfOfTheSet(t *testing.T) {
 		require.ErrorIs(f, err, wire.ErrOverloaded)
 		require.ErrorContains(f, err, "of one principal")
 		require.Equal(f, 2, f.joins)
+
 		f.open("c", "bob")
 		a.Close()
 		again.Close()
@@ -294,6 +318,7 @@ func TestAReaderThatStallsPaysForGrowth(t *testing.T) {
 		f.add("lemonade")
 		require.Zero(f, f.set.bytes, "the copy has ended")
 		require.Contains(f, next(stalled), "of one principal")
+
 		stalled.Close()
 		require.Empty(f, f.set.used)
 	})
@@ -323,6 +348,7 @@ func TestANewReaderDoesNotSeeAWriteThatWasLost(t *testing.T) {
 		f.mute = true
 		watcher := f.open("a", "ada")
 		require.Equal(f, "=tea", next(watcher))
+
 		f.change(func() { f.trail, f.words = 2, []string{"milk"} })
 		require.Equal(f, "=milk", next(f.open("a", "bob")))
 		require.Equal(f, "[milk]", next(watcher), "a watch never goes back")
@@ -358,8 +384,12 @@ func TestNoReaderSeesAPartOfAnAnswer(t *testing.T) {
 
 func TestEntriesAreCountedWithoutDecoding(t *testing.T) {
 	t.Parallel()
+
 	text := crdt.StringCodec[string]()
-	m, set, rw, as := crdt.NewRegisterMap(text, text), crdt.NewSet[string](), crdt.NewRWSet[string](), crdt.NewDraft()
+	m := crdt.NewRegisterMap(text, text)
+	set := crdt.NewSet[string]()
+	rw := crdt.NewRWSet[string]()
+	as := crdt.NewDraft()
 	m.Set(1, 1, "a", "")
 	m.Set(1, 1, "b", "x")
 	m.Remove(1, 1, "gone")
@@ -367,6 +397,7 @@ func TestEntriesAreCountedWithoutDecoding(t *testing.T) {
 	set.Remove("gone")
 	rw.Add(as, "a", "b")
 	rw.Remove(as, "gone")
+
 	for lattice, c := range map[string]struct {
 		state   []byte
 		removed int

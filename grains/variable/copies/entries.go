@@ -22,6 +22,7 @@ func Count(lattice string, state []byte) (live, removed int) {
 			live++
 		}
 	})
+
 	return live, removed
 }
 
@@ -37,15 +38,18 @@ func (t *Tombstones) Note(lattice string, delta []byte) {
 		if !removed && len(t.sizes) == 0 {
 			return
 		}
+
 		hash := xxh3.Hash(key)
 		t.bytes -= int(t.sizes[hash])
 		if !removed {
 			delete(t.sizes, hash)
 			return
 		}
+
 		if t.sizes == nil {
 			t.sizes = map[uint64]int32{}
 		}
+
 		t.sizes[hash] = int32(len(key))
 		t.bytes += len(key)
 	})
@@ -87,9 +91,11 @@ func eachField(message []byte, number int, visit func(content []byte)) {
 	var f wire.Field
 	for at := 0; at < len(message); {
 		var err error
-		if at, err = f.Read(message, at); err != nil {
+		at, err = f.Read(message, at)
+		if err != nil {
 			return
 		}
+
 		if int(f.Number) == number {
 			_, content := f.Raw()
 			visit(content)

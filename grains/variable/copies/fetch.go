@@ -34,10 +34,12 @@ type Answer struct {
 func Ask(ctx context.Context, read ReadFunc, id wire.ID, after *wire.Tail, most int) (a Answer) {
 	raw := wire.RawRead{Max: most}
 	ctx = wire.WithConsistency(ctx, func(c *wire.Consistency) {
-		if c.Raw = &raw; after != nil {
+		c.Raw = &raw
+		if after != nil {
 			a.At, c.Tail = *after, &a.At
 		}
 	})
+
 	a.Err = read(ctx, id, func(o wire.Object) { a.State = o.State() })
 	a.Withheld = raw.Withheld
 	return a
@@ -63,8 +65,10 @@ func Await(ctx context.Context, read ReadFunc, id wire.ID, after wire.Tail) Answ
 		} else if ctx.Err() == nil && (!IsTransient(a.Err) || time.Since(answered) > Patience) {
 			return a
 		}
+
 		backoff.Sleep(ctx, RetryPause-time.Since(asked))
 	}
+
 	return Answer{Err: ctx.Err()}
 }
 

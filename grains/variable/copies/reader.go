@@ -32,10 +32,13 @@ type payer struct {
 func (c *shared) add(r *Reader, name string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if r.payer = c.payers[name]; r.payer == nil {
+
+	r.payer = c.payers[name]
+	if r.payer == nil {
 		r.payer = &payer{name: name, release: func() {}}
 		c.payers[name] = r.payer
 	}
+
 	r.payer.readers++
 	c.readers[r] = struct{}{}
 }
@@ -49,6 +52,7 @@ func (r *Reader) charge(bytes int) error {
 			return err
 		}
 	}
+
 	return r.pay(bytes)
 }
 
@@ -58,12 +62,16 @@ func (r *Reader) pay(bytes int) error {
 	if r.hold == nil || isClose(p.bytes, bytes) {
 		return nil
 	}
+
 	p.release()
-	p.bytes, p.release = 0, func() {}
+	p.bytes = 0
+	p.release = func() {}
 	release, err := r.hold(bytes)
 	if err == nil {
-		p.bytes, p.release = bytes, release
+		p.bytes = bytes
+		p.release = release
 	}
+
 	return err
 }
 
@@ -85,6 +93,7 @@ func (r *Reader) catchUp(ctx context.Context) (asked bool, err error) {
 	}
 	mine := c.round
 	c.mu.Unlock()
+
 	signal(c.wanted)
 	select {
 	case <-mine.done:
@@ -92,14 +101,17 @@ func (r *Reader) catchUp(ctx context.Context) (asked bool, err error) {
 	case <-ctx.Done():
 		return true, ctx.Err()
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	switch {
 	case r.err != nil:
 		return true, r.err
 	case c.round == mine: // It has never begun.
 		return false, c.ended
 	}
+
 	return true, mine.err
 }
 
@@ -111,12 +123,16 @@ func (r *Reader) Next(use func(f Form, changes []any, complete bool)) error {
 	c := r.of
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if err := cmp.Or(r.err, c.ended); err != nil || !c.loaded {
 		return err
 	}
-	if r.err = r.charge(c.form.Bytes()); r.err != nil {
+
+	r.err = r.charge(c.form.Bytes())
+	if r.err != nil {
 		return r.err
 	}
+
 	var changes []any
 	complete := r.begun && r.next >= c.first
 	if complete {
@@ -124,8 +140,11 @@ func (r *Reader) Next(use func(f Form, changes []any, complete bool)) error {
 			changes = append(changes, e.change)
 		}
 	}
-	r.begun, r.next = true, c.first+uint64(len(c.log))
+
+	r.begun = true
+	r.next = c.first + uint64(len(c.log))
 	use(c.form, changes, complete)
+
 	return nil
 }
 
@@ -134,11 +153,13 @@ func (r *Reader) Close() {
 	c := r.of
 	c.mu.Lock()
 	delete(c.readers, r)
-	if r.payer.readers--; r.payer.readers == 0 {
+	r.payer.readers--
+	if r.payer.readers == 0 {
 		r.payer.release()
 		_ = c.set.allot(r.payer, c.key.Variable, 0) // Only growth is refused.
 		delete(c.payers, r.payer.name)
 	}
 	c.mu.Unlock()
+
 	c.set.detach(c)
 }

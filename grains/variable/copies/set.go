@@ -54,7 +54,8 @@ type Request struct {
 // Decode returns the form of a state for one read, outside any set. Like a copy, it weighs and charges the state first. The payer
 // is charged until release.
 func (req Request) Decode(state []byte) (_ Form, release func(), _ error) {
-	form, r := req.New(), Reader{hold: req.Hold, payer: &payer{release: func() {}}}
+	form := req.New()
+	r := Reader{hold: req.Hold, payer: &payer{release: func() {}}}
 	bytes, err := form.Weigh(len(state), state)
 	if err == nil {
 		err = r.pay(bytes)
@@ -65,10 +66,12 @@ func (req Request) Decode(state []byte) (_ Form, release func(), _ error) {
 	if err == nil {
 		err = r.pay(form.Bytes())
 	}
+
 	if err != nil {
 		r.payer.release()
 		return nil, nil, err
 	}
+
 	return form, r.payer.release, nil
 }
 
@@ -131,18 +134,23 @@ func (s *Set) Open(ctx context.Context, req Request) (_ *Reader, fetched int, _ 
 		if err := cmp.Or(ctx.Err(), context.Cause(s.life)); err != nil {
 			return nil, fetched, err
 		}
+
 		r := s.attach(req, false)
 		asked, err := r.catchUp(ctx)
 		r.of.mu.Lock()
 		retired := r.of.retired && mayRetire
 		fetched += r.fetched
 		r.of.mu.Unlock()
+
 		if err == nil && !retired {
 			return r, fetched, nil
 		}
-		if r.Close(); err != nil && asked {
+
+		r.Close()
+		if err != nil && asked {
 			return nil, fetched, err
 		}
+
 		mayRetire = mayRetire && !retired // Once is enough: replicas may keep changing.
 	}
 }
@@ -176,13 +184,17 @@ func (s *Set) attach(req Request, patient bool) *Reader {
 func (s *Set) detach(c *shared) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if c.users--; c.users > 0 {
+
+	c.users--
+	if c.users > 0 {
 		return
 	}
+
 	if s.private || s.all[c.key] != c {
 		s.drop(c)
 		return
 	}
+
 	var expiry *time.Timer
 	expiry = time.AfterFunc(IdleTime, func() {
 		s.mu.Lock()
@@ -191,6 +203,7 @@ func (s *Set) detach(c *shared) {
 			s.drop(c)
 		}
 	})
+
 	c.expiry, s.idle = expiry, append(s.idle, c)
 	s.trimIdle()
 }
@@ -201,6 +214,7 @@ func (s *Set) trimIdle() {
 	for _, c := range s.idle {
 		bytes += c.counted
 	}
+
 	for len(s.idle) > maxIdle || len(s.idle) > 1 && bytes > maxIdleBytes {
 		bytes -= s.idle[0].counted
 		s.drop(s.idle[0])
@@ -219,8 +233,10 @@ func (s *Set) drop(c *shared) {
 	if s.all[c.key] == c {
 		delete(s.all, c.key)
 	}
+
 	s.notIdle(c)
-	s.bytes, c.counted = s.bytes-c.counted, 0
+	s.bytes = s.bytes - c.counted
+	c.counted = 0
 	c.stop()
 }
 
@@ -228,6 +244,7 @@ func (s *Set) drop(c *shared) {
 func (s *Set) retire(c *shared) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if c.users == 0 {
 		s.drop(c)
 	} else if s.all[c.key] == c {
@@ -239,10 +256,12 @@ func (s *Set) retire(c *shared) {
 func (s *Set) count(c *shared, bytes int) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	growth := int64(bytes) - c.counted
 	for growth > 0 && s.bytes+growth > s.limit && len(s.idle) > 0 && c.ctx.Err() == nil {
 		s.drop(s.idle[0])
 	}
+
 	if c.ctx.Err() != nil {
 		return context.Cause(c.ctx)
 	}
@@ -250,7 +269,9 @@ func (s *Set) count(c *shared, bytes int) error {
 		return fmt.Errorf("variable %.300v does not fit into the %d MiB that this node has for watches and queries. "+
 			"Try again later, or at another silo: %w: %w", c.key.Variable, s.limit>>20, wire.ErrOverloaded, wire.ErrNotExecuted)
 	}
-	s.bytes, c.counted = s.bytes+growth, int64(bytes)
+
+	s.bytes = s.bytes + growth
+	c.counted = int64(bytes)
 	return nil
 }
 
@@ -260,15 +281,21 @@ func (s *Set) allot(p *payer, id wire.ID, bytes int) error {
 	if isClose(p.allotted, bytes) {
 		return nil
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	used := s.used[p.name] + int64(bytes-p.allotted)
 	if bytes > p.allotted && used > s.limit/2 {
 		return fmt.Errorf("variable %.300v does not fit into the %d MiB that this node has for the watches and queries of one principal. "+
 			"Close some of them, or raise the silo's MemoryLimit: %w: %w", id, s.limit/2>>20, wire.ErrOverloaded, wire.ErrNotExecuted)
 	}
-	if p.allotted, s.used[p.name] = bytes, used; used == 0 {
+
+	p.allotted = bytes
+	s.used[p.name] = used
+	if used == 0 {
 		delete(s.used, p.name)
 	}
+
 	return nil
 }

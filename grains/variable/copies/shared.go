@@ -73,6 +73,7 @@ func newShared(s *Set, req Request) *shared {
 		set: s, key: req.Key, form: req.New(), wanted: make(chan struct{}, 1), over: make(chan struct{}),
 		readers: map[*Reader]struct{}{}, payers: map[string]*payer{},
 	}
+
 	c.ctx, c.stop = context.WithCancel(s.life)
 	return c
 }
@@ -89,19 +90,23 @@ func (c *shared) run(patient bool) {
 	var err error
 	defer func() { c.end(err) }()
 	defer recoverPanic(c.key.Variable, &err)
+
 	var polled <-chan Answer // nil while no poll is under way
 	cancelPoll := func() {}
 	for err == nil {
 		if polled == nil && (patient || c.loaded) {
 			polled, cancelPoll = c.poll()
 		}
+
 		from := c.at
 		select {
 		case a := <-polled:
 			cancelPoll()
-			polled, err = nil, c.take(a)
+			polled = nil
+			err = c.take(a)
 		case <-c.wanted:
-			if err = c.serveRound(); c.at.Trail != from.Trail || c.at.Number != from.Number {
+			err = c.serveRound()
+			if c.at.Trail != from.Trail || c.at.Number != from.Number {
 				cancelPoll() // Its answer would repeat what the round has brought.
 				polled = nil
 			}
@@ -121,6 +126,7 @@ func (c *shared) poll() (<-chan Answer, context.CancelFunc) {
 		defer recoverPanic(c.key.Variable, &a.Err)
 		a = Await(ctx, c.set.read, c.key.Variable, at)
 	}()
+
 	return polled, cancel
 }
 
@@ -131,9 +137,11 @@ func (c *shared) serveRound() (err error) {
 	r := c.round
 	c.round = nil
 	c.mu.Unlock()
+
 	if r == nil {
 		return nil
 	}
+
 	defer func() {
 		if err != nil {
 			c.set.retire(c) // before a reader can come back
@@ -142,23 +150,33 @@ func (c *shared) serveRound() (err error) {
 		close(r.done)
 	}()
 	defer recoverPanic(c.key.Variable, &err)
-	at, most := c.at, 0
-	if at.Now = true; !c.loaded {
+
+	at := c.at
+	most := 0
+	at.Now = true
+
+	if !c.loaded {
 		most = uncheckedBytes
 	}
+
 	a := Ask(c.ctx, c.set.read, c.key.Variable, &at, most)
 	if a.Err == nil && a.Withheld > 0 {
 		c.mu.Lock()
 		err = c.admit(a.Withheld, nil)
-		if c.mu.Unlock(); err != nil {
+		c.mu.Unlock()
+
+		if err != nil {
 			return err
 		}
+
 		a = Ask(c.ctx, c.set.read, c.key.Variable, &at, 0)
 	}
+
 	if c.loaded && IsTransient(a.Err) && c.ctx.Err() == nil {
 		r.err = a.Err
 		return nil
 	}
+
 	return c.take(a)
 }
 
@@ -167,12 +185,15 @@ func (c *shared) serveRound() (err error) {
 func (c *shared) admit(size int, state []byte) error {
 	bytes, refusal := c.form.Weigh(size, state)
 	bytes = max(bytes, c.form.Bytes())
+
 	for r := range c.readers {
 		r.fetched, r.err = r.fetched+size, cmp.Or(r.err, refusal)
 	}
+
 	if err := c.chargeAll(bytes); err != nil {
 		return err
 	}
+
 	return c.set.count(c, bytes)
 }
 
@@ -184,12 +205,14 @@ func (c *shared) chargeAll(bytes int) error {
 		if r.err == nil {
 			r.err = r.charge(bytes)
 		}
+
 		if r.err == nil {
 			err = nil
 		} else {
 			signal(r.woken)
 		}
 	}
+
 	return err
 }
 
@@ -198,16 +221,19 @@ func (c *shared) take(a Answer) (err error) {
 	if err := cmp.Or(context.Cause(c.ctx), a.Err); err != nil {
 		return err
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	defer func() { c.ended = err }() // at once, because the form may have a part of the answer
 	defer recoverPanic(c.key.Variable, &err)
+
 	if a.State != nil {
 		// A device's state replaces the copy. That of another replica is joined, and may lack a write that the last one had.
 		if c.loaded && !a.At.Reset && a.At.Trail != c.at.Trail {
 			c.retired = true
 			c.set.retire(c)
 		}
+
 		if err := c.admit(len(a.State), a.State); err != nil {
 			return err
 		}
@@ -215,19 +241,24 @@ func (c *shared) take(a Answer) (err error) {
 			return err
 		}
 	}
+
 	for _, delta := range a.At.Novelties {
 		if err := c.form.Join(delta, false); err != nil {
 			return err
 		}
 	}
+
 	c.at = wire.Tail{Trail: a.At.Trail, Number: a.At.Number}
 	change, bytes := c.form.Flush()
 	if change != nil && c.loaded {
-		c.log, c.logBytes = append(c.log, entry{change, entryBytes + bytes}), c.logBytes+entryBytes+bytes
+		c.log = append(c.log, entry{change, entryBytes + bytes})
+		c.logBytes = c.logBytes + entryBytes + bytes
 	}
+
 	if change != nil || !c.loaded {
 		c.announce()
 	}
+
 	c.loaded, bytes = true, c.form.Bytes()
 	if size := bytes + c.chargedLog(); len(c.readers) > 0 && !isClose(c.charged, size) { // A reader that has stalled pays too.
 		c.charged = size
@@ -235,6 +266,7 @@ func (c *shared) take(a Answer) (err error) {
 			return err
 		}
 	}
+
 	return c.set.count(c, bytes+c.logBytes)
 }
 
@@ -242,10 +274,12 @@ func (c *shared) take(a Answer) (err error) {
 func (c *shared) announce() {
 	needed := c.first + uint64(len(c.log))
 	for r := range c.readers {
-		if signal(r.woken); r.begun && r.next >= c.first {
+		signal(r.woken)
+		if r.begun && r.next >= c.first {
 			needed = min(needed, r.next)
 		}
 	}
+
 	for ; c.first < needed || c.logBytes > maxLogBytes && len(c.log) > 1; c.first++ {
 		c.logBytes -= c.log[0].bytes
 		c.log[0], c.log = entry{}, c.log[1:]
@@ -259,7 +293,10 @@ func (c *shared) end(why error) {
 	c.set.mu.Lock()
 	c.set.drop(c)
 	c.set.mu.Unlock()
-	c.ended, c.form, c.log = why, nil, nil
+
+	c.ended = why
+	c.form = nil
+	c.log = nil
 	close(c.over)
 	c.announce()
 }

@@ -24,9 +24,11 @@ func (k *Kind) Error(encoded []byte) (name string, value []byte) {
 	if err != nil || known == nil {
 		return "", nil
 	}
+
 	if known.Type != nil {
 		value, _ = known.Type.ToJSON(nil, payload) // the name alone is still true
 	}
+
 	return known.Name, value
 }
 
@@ -38,12 +40,15 @@ func knownError(all []Field, encoded []byte) (known *Field, payload []byte, err 
 		if err != nil || at < 0 {
 			return err
 		}
+
 		if known == nil || known.Type == nil && all[at].Type != nil {
 			known = &all[at]
 			_, payload, err = last(entry, entryPayload, protowire.BytesType)
 		}
+
 		return err
 	})
+
 	return known, payload, err
 }
 
@@ -61,30 +66,36 @@ func (d *decoder) errorValue(all []Field, encoded []byte) *Error {
 	if err != nil {
 		return err
 	}
+
 	known, payload, err := knownError(all, encoded)
 	if err != nil {
 		return err
 	}
+
 	d.out = appendString(append(d.out, `{"message":`...), text)
 	untold := -1 // counts the fields of the encoding that the JSON does not show; -1 allows for the text
 	_ = wire.EachField(encoded, func(wire.Field) error {
 		untold++
 		return nil
 	})
+
 	if known != nil {
 		d.out = AppendText(append(d.out, `,"name":`...), known.Name)
 		if known.Type != nil {
 			d.write(`,"value":`)
 			err = d.alone(known.Type, payload).in("value")
 		}
+
 		// The name stands for this field only if the encoder would find the same error by it.
 		if errorNamed(all, known.Name) == known {
 			untold--
 		}
 	}
+
 	if err == nil && untold > 0 {
 		d.out = appendBlob(append(d.out, `,"encoded":`...), encoded)
 	}
+
 	d.write("}")
 	return err
 }
@@ -108,6 +119,7 @@ func (e *encoder) errorValue(number uint32, all []Field) *Error {
 		default:
 			err = e.fail("unknown field. Expected: message, name, value, encoded")
 		}
+
 		return err
 	})
 	if err != nil || len(encoded) > 0 {
@@ -115,22 +127,29 @@ func (e *encoder) errorValue(number uint32, all []Field) *Error {
 		return err
 	}
 	defer e.seal(e.open(number))
-	if e.putBytes(errorText, text); len(name) == 0 {
+
+	e.putBytes(errorText, text)
+	if len(name) == 0 {
 		return nil
 	}
+
 	known := errorNamed(all, string(name))
 	if known == nil {
 		return e.fail("the package has no error " + shown(name)).in("name")
 	}
 	defer e.seal(e.open(errorEntry))
-	if e.out = wire.AppendUint(e.out, entryNumber, known.Number); known.Type == nil {
+
+	e.out = wire.AppendUint(e.out, entryNumber, known.Number)
+	if known.Type == nil {
 		e.putBytes(entryPayload, nil)
 		return nil
 	}
+
 	// Go back to the member "value", now that its type is known, and then on behind the object.
 	rest := e.scanner
 	e.scanner = value
 	err = e.wrapped(entryPayload, known.Type).in("value")
 	e.scanner = rest
+
 	return err
 }

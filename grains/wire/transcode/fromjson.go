@@ -43,16 +43,20 @@ func (t *Type) FromJSON(dst, json []byte, o Options) ([]byte, error) {
 	if len(json) > maxSize {
 		return dst, tooLarge("JSON", maxSize).in(o.Path)
 	}
+
 	// The value names an element or a key of a variable. Without its hidden field it would name another one.
 	if t.ambiguous {
 		return dst, e.fail(t.Name + ` has a field with json:"-", so JSON cannot tell its values apart. Remove the tag, or call a grain`).in(o.Path)
 	}
+
 	if t.Class == Arguments && (e.atEnd() || string(json) == "null") {
 		e.scanner = scan([]byte("{}"), 1)
 	}
+
 	if err := e.finish(e.alone(t)); err != nil {
 		return dst, err.in(o.Path)
 	}
+
 	switch encoded := e.out[len(dst):]; {
 	case t.bare: // an event that is a string or bytes is stored without a message around it
 		text, err := wire.TakeString[string](encoded)
@@ -64,6 +68,7 @@ func (t *Type) FromJSON(dst, json []byte, o Options) ([]byte, error) {
 		}
 		return append(dst, stored...), nil
 	}
+
 	return e.out, nil
 }
 
@@ -114,6 +119,7 @@ func (e *encoder) alone(t *Type) *Error {
 	case Observer:
 		return e.observerRef(t)
 	}
+
 	return e.field(1, t)
 }
 
@@ -131,6 +137,7 @@ func (e *encoder) field(number uint32, t *Type) *Error {
 	if canBeNil && e.literal("null") {
 		return nil
 	}
+
 	switch t.Class {
 	case Bool, Int, Uint, Float:
 		bits, err := e.number(t)
@@ -169,6 +176,7 @@ func (e *encoder) field(number uint32, t *Type) *Error {
 	case Nothing:
 		return e.expected("null")
 	}
+
 	return e.fail(t.Name + " has no JSON form")
 }
 
@@ -182,6 +190,7 @@ func (e *encoder) binary(number uint32, t *Type) *Error {
 	case t.Class == ByteArray && bytes.Count(b, []byte{0}) == len(b), t.Class == Bytes && len(b) == 0:
 		return nil
 	}
+
 	e.putBytes(number, b)
 	return nil
 }
@@ -191,10 +200,12 @@ func wrongLength(want int, what string, found int) string {
 }
 
 func (e *encoder) list(number uint32, t *Type) *Error {
-	elem, count := t.Of[0], 0
+	elem := t.Of[0]
+	count := 0
 	if elem.isPacked() {
 		defer e.sealUnlessEmpty(number, e.open(number))
 	}
+
 	err := e.array(func(n int) *Error {
 		count++
 		switch {
@@ -207,11 +218,13 @@ func (e *encoder) list(number uint32, t *Type) *Error {
 			e.putBytes(number, text)
 			return err.at(n)
 		}
+
 		return e.wrapped(number, elem).at(n)
 	})
 	if err == nil && t.Class == Array && count != t.Len {
 		return e.fail(wrongLength(t.Len, "elements", count))
 	}
+
 	return err
 }
 
@@ -223,11 +236,15 @@ func (e *encoder) fields(t *Type) *Error {
 		if spans[n].present {
 			return e.fail("the field is there twice")
 		}
+
 		from := len(e.out)
 		err := e.member(t, &t.Fields[n])
-		spans[n], next = span{from, len(e.out), true}, n+1
+		spans[n] = span{from, len(e.out), true}
+		next = n + 1
+
 		return err
 	}
+
 	var err *Error
 	if t.Class == Arguments && e.peek() == '[' {
 		err = e.array(func(n int) *Error {
@@ -244,9 +261,11 @@ func (e *encoder) fields(t *Type) *Error {
 			return e.fail("unknown field. " + expectedFields(t))
 		})
 	}
+
 	if err != nil {
 		return err
 	}
+
 	return e.complete(t, begin, spans)
 }
 
@@ -257,6 +276,7 @@ func expectedFields(t *Type) string {
 			names = append(names, f.Name)
 		}
 	}
+
 	return "Expected: " + cmp.Or(strings.Join(names, ", "), "none")
 }
 
@@ -270,6 +290,7 @@ func (e *encoder) member(of *Type, f *Field) *Error {
 		e.zero(f.Number, f.Type)
 		return nil
 	}
+
 	return e.field(f.Number, f.Type)
 }
 
@@ -279,16 +300,21 @@ func (e *encoder) complete(t *Type, begin int, spans []span) *Error {
 		if spans[n].present {
 			continue
 		}
-		f, from := &t.Fields[n], len(e.out)
+
+		f := &t.Fields[n]
+		from := len(e.out)
 		if t.Requires(*f) {
 			return e.fail("the value is missing").in(f.Name)
 		}
+
 		e.zero(f.Number, f.Type)
 		spans[n] = span{from, len(e.out), true}
 	}
+
 	if (len(e.out)-e.begin)/maxGrowth > e.maxSize {
 		return tooLarge("encoded value", maxGrowth*e.maxSize)
 	}
+
 	e.arrange(begin, spans)
 	return nil
 }
@@ -306,12 +332,15 @@ func (e *encoder) arrange(begin int, spans []span) {
 			at = s.to
 		}
 	}
+
 	if at == end {
 		return
 	}
+
 	for _, s := range spans {
 		e.out = append(e.out, e.out[s.from:s.to]...)
 	}
+
 	e.out = append(e.out[:begin], e.out[end:]...)
 }
 
@@ -342,6 +371,7 @@ func (e *encoder) zeroAlone(t *Type) {
 		e.zero(1, t)
 		return
 	}
+
 	for _, f := range t.Fields {
 		e.zero(f.Number, f.Type)
 	}
@@ -363,11 +393,14 @@ func (e *encoder) entries(number uint32, t *Type) (err *Error) {
 			return e.wrapped(number, t.entry).at(n)
 		})
 	}
+
 	if err != nil {
 		return err
 	}
+
 	// A span is the field of one entry. Its content is the entry, whose first field has the key.
 	key := func(s span) []byte { return content(content(e.out[s.from:s.to])) }
+
 	// slices.SortFunc would add a copy of the sort to each program in WebAssembly.
 	sort.Slice(spans, func(i, j int) bool { return bytes.Compare(key(spans[i]), key(spans[j])) < 0 })
 	for n := 1; n < len(spans); n++ {
@@ -375,6 +408,7 @@ func (e *encoder) entries(number uint32, t *Type) (err *Error) {
 			return e.fail("a key is there twice")
 		}
 	}
+
 	e.arrange(begin, spans)
 	return nil
 }
@@ -388,6 +422,7 @@ func content(message []byte) []byte {
 
 func (e *encoder) namedEntry(number uint32, t *Type, name []byte) *Error {
 	defer e.seal(e.open(number))
+
 	key := e.open(1)
 	if t.Of[0].Class == String {
 		e.out = wire.PutBytes(e.out, name)
@@ -398,6 +433,7 @@ func (e *encoder) namedEntry(number uint32, t *Type, name []byte) *Error {
 		}
 		e.out = wire.PutUint(e.out, bits)
 	}
+
 	e.seal(key)
 	return e.wrapped(2, t.Of[1])
 }
@@ -409,10 +445,12 @@ func (e *encoder) reference(t *Type) *Error {
 	if t.withKind && e.peek() == '{' {
 		return e.referenceWithKind()
 	}
+
 	key, err := e.numeral("the key of a grain")
 	if err == nil && t.To != nil {
 		err = e.wrap(t.To.CheckKey(string(key)))
 	}
+
 	e.putBytes(1, key)
 	return err
 }
@@ -424,11 +462,14 @@ func (e *encoder) observerRef(t *Type) *Error {
 	if e.observer == nil || t.To == nil {
 		return e.fail("an observer cannot be passed here. Pass null, or call over a WebSocket")
 	}
+
 	id, err := e.numeral("the id of an observer")
 	if err != nil {
 		return err
 	}
+
 	ref, refused := e.observer(t.To, string(id))
+
 	// An observer's type embeds a wire.ObserverRef, whose fields are Node, Run and Number.
 	embedded := t.Fields[0]
 	number := func(field int) protowire.Number { return protowire.Number(embedded.Type.Fields[field].Number) }
@@ -437,5 +478,6 @@ func (e *encoder) observerRef(t *Type) *Error {
 	e.out = wire.AppendUint(e.out, number(1), ref.Run)
 	e.out = wire.AppendUint(e.out, number(2), ref.Number)
 	e.sealUnlessEmpty(embedded.Number, at)
+
 	return e.wrap(refused)
 }

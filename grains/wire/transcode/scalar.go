@@ -32,17 +32,22 @@ func cutDigits(b []byte) (digits, rest []byte) {
 
 func parseDecimal(b []byte) (d decimal, ok bool) {
 	b, d.negative = bytes.CutPrefix(b, []byte("-"))
-	if d.whole, b = cutDigits(b); len(d.whole) == 0 || len(d.whole) > 1 && d.whole[0] == '0' {
+	d.whole, b = cutDigits(b)
+	if len(d.whole) == 0 || len(d.whole) > 1 && d.whole[0] == '0' {
 		return d, false
 	}
+
 	if len(b) > 0 && b[0] == '.' {
-		if d.fraction, b = cutDigits(b[1:]); len(d.fraction) == 0 {
+		d.fraction, b = cutDigits(b[1:])
+		if len(d.fraction) == 0 {
 			return d, false
 		}
 	}
+
 	if len(b) == 0 {
 		return d, true
 	}
+
 	exponent, err := strconv.ParseInt(string(b[1:]), 10, 16)
 	d.exponent = int(exponent)
 	return d, err == nil && (b[0] == 'e' || b[0] == 'E')
@@ -55,18 +60,21 @@ func (d decimal) magnitude() (n uint64, ok bool) {
 		for _, c := range digits {
 			switch digit := uint64(c - '0'); {
 			case places > 0 && n <= (math.MaxUint64-digit)/10:
-				n, places = n*10+digit, places-1
+				n = n*10 + digit
+				places = places - 1
 			case places > 0 || digit != 0: // too large, or a digit behind the point that is not 0
 				return 0, false
 			}
 		}
 	}
+
 	for ; places > 0 && n != 0; places-- {
 		if n > math.MaxUint64/10 {
 			return 0, false
 		}
 		n *= 10
 	}
+
 	return n, true
 }
 
@@ -79,8 +87,10 @@ func (s *scanner) number(t *Type) (uint64, *Error) {
 		case s.literal("false"):
 			return 0, nil
 		}
+
 		return 0, s.expected("true or false")
 	}
+
 	text, err := s.numeral("a number")
 	switch {
 	case err != nil:
@@ -88,6 +98,7 @@ func (s *scanner) number(t *Type) (uint64, *Error) {
 	case t.Class == Float:
 		return s.float(t, text)
 	}
+
 	return s.integer(t, text)
 }
 
@@ -105,14 +116,17 @@ func (s *scanner) integer(t *Type, text []byte) (uint64, *Error) {
 	least, greatest := t.Range()
 	fits := n <= greatest
 	if d.negative {
-		fits, n = n <= -uint64(least), -n
+		fits = n <= -uint64(least)
+		n = -n
 	}
+
 	switch {
 	case !isNumber || !isInteger || !fits:
 		return 0, s.fail(strconv.Quote(shown(text)) + " is no integer from " + strconv.FormatInt(least, 10) + " to " + strconv.FormatUint(greatest, 10))
 	case t.Class == Int:
 		return protowire.EncodeZigZag(int64(n)), nil
 	}
+
 	return n, nil
 }
 
@@ -126,6 +140,7 @@ func (s *scanner) float(t *Type, text []byte) (uint64, *Error) {
 	case t.Len == 32:
 		return uint64(math.Float32bits(float32(f))), nil
 	}
+
 	return math.Float64bits(f), nil
 }
 
@@ -137,6 +152,7 @@ func appendBits(dst []byte, t *Type, bits uint64) []byte {
 	case protowire.Fixed64Type:
 		return protowire.AppendFixed64(dst, bits)
 	}
+
 	return protowire.AppendVarint(dst, bits)
 }
 
@@ -149,6 +165,7 @@ func consumeBits(b []byte, t *Type) (bits uint64, size int) {
 	case protowire.Fixed64Type:
 		return protowire.ConsumeFixed64(b)
 	}
+
 	return protowire.ConsumeVarint(b)
 }
 
@@ -164,6 +181,7 @@ func appendNumber(dst []byte, t *Type, bits uint64) []byte {
 	case t.Len == 32:
 		return appendFloat(dst, float64(math.Float32frombits(uint32(bits))), 32)
 	}
+
 	return appendFloat(dst, math.Float64frombits(bits), 64)
 }
 
@@ -185,6 +203,7 @@ func appendFloat(dst []byte, f float64, bits int) []byte {
 	case size >= 1e21 || 0 < size && size < 1e-6:
 		return strconv.AppendFloat(dst, f, 'e', -1, bits)
 	}
+
 	return strconv.AppendFloat(dst, f, 'f', -1, bits)
 }
 
@@ -194,14 +213,17 @@ func (s *scanner) blob() ([]byte, *Error) {
 	if err != nil {
 		return nil, err
 	}
+
 	alphabet := base64.RawStdEncoding
 	if bytes.ContainsAny(text, "-_") {
 		alphabet = base64.RawURLEncoding
 	}
+
 	b, bad := alphabet.AppendDecode(nil, bytes.TrimRight(text, "=\r\n"))
 	if bad != nil {
 		return nil, s.fail("the string is not base64")
 	}
+
 	return b, nil
 }
 
@@ -218,26 +240,37 @@ func (s *scanner) moment() (time.Time, *Error) {
 	if err != nil {
 		return time.Time{}, err
 	}
+
 	t, ok := parseTime(text)
 	if !ok {
 		return t, s.fail("expected " + what + ", found " + strconv.Quote(shown(text)))
 	}
+
 	return t, nil
 }
 
 func parseTime(b []byte) (_ time.Time, ok bool) {
-	text, cycles := string(b), int64(0)
+	text := string(b)
+	cycles := int64(0)
 	if len(b) > 0 && (b[0] == '+' || b[0] == '-') {
 		digits, rest := cutDigits(b[1:])
 		year, err := strconv.ParseInt(text[:1+len(digits)], 10, 40)
 		if err != nil {
 			return time.Time{}, false
 		}
+
 		cycles = (year - 2000) / cycleYears
 		text = strconv.FormatInt(year-cycles*cycleYears, 10) + string(rest)
 	}
+
 	text = strings.ToUpper(strings.Replace(text, " ", "T", 1))
-	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04:05Z0700", "2006-01-02T15:04:05Z07", "2006-01-02T15:04Z07:00", "2006-01-02T15:04:05Z07:00:00"} {
+	for _, layout := range []string{
+		time.RFC3339,
+		"2006-01-02T15:04:05Z0700",
+		"2006-01-02T15:04:05Z07",
+		"2006-01-02T15:04Z07:00",
+		"2006-01-02T15:04:05Z07:00:00",
+	} {
 		if t, err := time.ParseInLocation(layout, text, time.UTC); err == nil {
 			seconds := t.Unix() + cycles*cycleSeconds
 			// The sum has wrapped around if its sign is not that of a year so far from 2000.
@@ -245,6 +278,7 @@ func parseTime(b []byte) (_ time.Time, ok bool) {
 			return time.Unix(seconds, int64(t.Nanosecond())), !overflows
 		}
 	}
+
 	return time.Time{}, false
 }
 
@@ -255,14 +289,17 @@ func appendTime(dst []byte, t time.Time) []byte {
 	dst = append(dst, '"')
 	switch {
 	case year < 0:
-		dst, year = append(dst, '-'), -year
+		dst = append(dst, '-')
+		year = -year
 	case year > 9999:
 		dst = append(dst, '+')
 	default:
 		return append(t.UTC().AppendFormat(dst, time.RFC3339Nano), '"')
 	}
+
 	for limit := int64(100_000); year < limit; limit /= 10 {
 		dst = append(dst, '0')
 	}
+
 	return append(moved.AppendFormat(strconv.AppendInt(dst, year, 10), strings.TrimPrefix(time.RFC3339Nano, "2006")), '"')
 }

@@ -36,12 +36,16 @@ func (e *Error) in(step string) *Error {
 	if e == nil || step == "" {
 		return e
 	}
+
 	if e.Field != "" && e.Field[0] != '[' {
 		step += "."
 	}
-	if e.Field = step + e.Field; len(e.Field) > maxPath {
+
+	e.Field = step + e.Field
+	if len(e.Field) > maxPath {
 		e.Field = strings.ToValidUTF8(e.Field[:maxPath], "") + "…"
 	}
+
 	return e
 }
 
@@ -104,6 +108,7 @@ func (s *scanner) expected(what string) *Error {
 	default:
 		found = strconv.Quote(shown(s.json[s.at:max(s.at+1, s.endOfWord())]))
 	}
+
 	return s.fail("expected " + what + ", found " + found)
 }
 
@@ -114,6 +119,7 @@ func (s *scanner) peek() byte {
 			return c
 		}
 	}
+
 	return 0
 }
 
@@ -143,6 +149,7 @@ func (s *scanner) endOfWord() int {
 			return s.at + i
 		}
 	}
+
 	return len(s.json)
 }
 
@@ -162,9 +169,12 @@ func (s *scanner) sequence(what string, opening, closing byte, each func(index i
 	if !s.take(opening) {
 		return s.expected(what)
 	}
-	if s.depth++; s.depth > s.maxDepth {
+
+	s.depth++
+	if s.depth > s.maxDepth {
 		return s.fail("the value is nested more than " + strconv.Itoa(s.maxDepth) + " levels deep")
 	}
+
 	for n := 0; !s.take(closing); n++ {
 		if n > 0 && !s.take(',') {
 			return s.expected("a comma or " + string(rune(closing)))
@@ -173,6 +183,7 @@ func (s *scanner) sequence(what string, opening, closing byte, each func(index i
 			return err
 		}
 	}
+
 	s.depth--
 	return nil
 }
@@ -194,6 +205,7 @@ func (s *scanner) object(each func(name []byte) *Error) *Error {
 		if err := each(name); err != nil {
 			return err.in(shown(name))
 		}
+
 		return nil
 	})
 }
@@ -204,8 +216,10 @@ func (s *scanner) skip() (value []byte, err *Error) {
 		_, err := s.skip()
 		return err
 	}
+
 	first := s.peek()
 	from := s.at
+
 	switch {
 	case first == '{':
 		err = s.object(func([]byte) *Error { return inner() })
@@ -214,6 +228,7 @@ func (s *scanner) skip() (value []byte, err *Error) {
 	case !s.literal("null") && !s.literal("true") && !s.literal("false"):
 		_, err = s.numeral("a value")
 	}
+
 	return s.json[from:s.at], err
 }
 
@@ -222,10 +237,12 @@ func (s *scanner) numeral(what string) ([]byte, *Error) {
 	if s.peek() == '"' {
 		return s.text(what)
 	}
+
 	word := s.json[s.at:s.endOfWord()]
 	if _, ok := parseDecimal(word); !ok {
 		return nil, s.expected(what)
 	}
+
 	s.at += len(word)
 	return word, nil
 }
@@ -235,17 +252,21 @@ func (s *scanner) text(what string) ([]byte, *Error) {
 	if !s.take('"') {
 		return nil, s.expected(what)
 	}
+
 	var unescaped []byte
 	for from := s.at; s.at < len(s.json); {
 		switch c := s.json[s.at]; {
 		case c == '"':
 			rest := s.json[from:s.at]
-			if s.at++; unescaped == nil {
+			s.at++
+			if unescaped == nil {
 				return rest, nil
 			}
+
 			return append(unescaped, rest...), nil
 		case c == '\\':
-			if unescaped = s.escape(append(unescaped, s.json[from:s.at]...)); unescaped == nil {
+			unescaped = s.escape(append(unescaped, s.json[from:s.at]...))
+			if unescaped == nil {
 				return nil, s.fail(`the string has a bad escape. Write a backslash as \\`)
 			}
 			from = s.at
@@ -261,6 +282,7 @@ func (s *scanner) text(what string) ([]byte, *Error) {
 			s.at += size
 		}
 	}
+
 	return nil, s.fail("the string has no end")
 }
 
@@ -278,17 +300,22 @@ func (s *scanner) escape(dst []byte) []byte {
 			return append(dst, escaped[n])
 		}
 	}
+
 	r := s.codeUnit()
 	if r < 0 {
 		return nil
 	}
+
 	s.at += len(`\u0000`)
 	if strayBytes+0x80 <= r && r <= strayBytes+0xff {
 		return append(dst, byte(r))
 	}
+
 	if pair := utf16.DecodeRune(r, s.codeUnit()); pair != utf8.RuneError {
-		r, s.at = pair, s.at+len(`\u0000`)
+		r = pair
+		s.at = s.at + len(`\u0000`)
 	}
+
 	return utf8.AppendRune(dst, r)
 }
 
@@ -299,6 +326,7 @@ func (s *scanner) codeUnit() rune {
 			return rune(n)
 		}
 	}
+
 	return -1
 }
 
@@ -316,7 +344,10 @@ func appendString(dst, text []byte) []byte {
 		} else if c >= ' ' && c != '"' && c != '\\' {
 			continue
 		}
-		dst, from = append(dst, text[from:i]...), i+1
+
+		dst = append(dst, text[from:i]...)
+		from = i + 1
+
 		switch n := bytes.IndexByte([]byte(escaped), c); {
 		case n >= 0:
 			dst = append(dst, '\\', escapes[n])
@@ -326,5 +357,6 @@ func appendString(dst, text []byte) []byte {
 			dst = append(append(dst, `\udc`...), hex[c>>4], hex[c&15])
 		}
 	}
+
 	return append(append(dst, text[from:]...), '"')
 }

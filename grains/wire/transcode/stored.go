@@ -30,16 +30,21 @@ func (t *Type) withValues(change func(*Type)) *Type {
 // error, unless the type comes from [Type.Through].
 func (t *Type) Present(stored []byte) (plain []byte, err error) {
 	if t.recode != nil {
-		if stored, err = t.recode(stored); err != nil {
+		stored, err = t.recode(stored)
+		if err != nil {
 			return nil, &Error{Reason: "cannot decode: " + err.Error(), Cause: err}
 		}
 	}
+
 	if t.version <= 1 {
 		return stored, nil
 	}
-	if plain, err = t.layer().Decode(stored); err != nil {
+
+	plain, err = t.layer().Decode(stored)
+	if err != nil {
 		return nil, damaged(err.Error())
 	}
+
 	return plain, nil
 }
 
@@ -58,6 +63,7 @@ func (t *Type) Stored(plain []byte) ([]byte, error) {
 	case t.version > 1:
 		return t.layer().Append(nil, plain), nil
 	}
+
 	return plain, nil
 }
 

@@ -67,11 +67,13 @@ func Base64Of(kinds []wire.Kind) *Table { return tableOf(kinds, true) }
 func tableOf(kinds []wire.Kind, base64 bool) *Table {
 	t := New()
 	t.base64 = base64
+
 	for _, k := range kinds {
 		if s := k.Table(); s != nil && s.Package != "" {
 			t.add(s)
 		}
 	}
+
 	return t
 }
 
@@ -82,23 +84,29 @@ func (t *Table) add(s *wire.Schema) {
 	if s.Package != "" && slices.Contains(t.added, s.Package) {
 		return
 	}
+
 	t.added = append(t.added, s.Package)
 	for _, imported := range s.Imports {
 		t.add(imported)
 	}
+
 	r := resolver{t, s, map[string]*Type{}, make([]Field, len(s.Errors))}
 	declare := func(k *Kind) *Kind {
 		k.Errors, t.byName[k.Name], t.Kinds = r.errors, k, append(t.Kinds, k)
 		return k
 	}
+
 	for _, i := range s.Interfaces { // first, because types refer to them
 		t.byRef[s.Package+"."+i.Ref] = declare(&Kind{Name: i.Name, Is: i.Is, Key: i.Key, KeyFields: i.KeyFields})
 	}
+
 	for n, e := range s.Errors {
-		if r.errors[n] = (Field{Number: e.Number, Name: e.Name}); e.Type != "" {
+		r.errors[n] = (Field{Number: e.Number, Name: e.Name})
+		if e.Type != "" {
 			r.errors[n].Type = r.typ(e.Type)
 		}
 	}
+
 	for _, i := range s.Interfaces {
 		k := r.referred(i.Ref)
 		for _, m := range i.Methods {
@@ -106,10 +114,12 @@ func (t *Table) add(s *wire.Schema) {
 			k.Methods = append(k.Methods, &Method{m.Number, m.Name, m.Traits, args, r.typ(m.Result), m.Was})
 		}
 	}
+
 	for _, of := range s.Kinds {
 		if of.Is == wire.IsGrain || of.Is == wire.IsProcess {
 			continue
 		}
+
 		k := declare(&Kind{Name: of.Name, Is: of.Is, Key: of.Key, KeyFields: of.KeyFields, Paged: of.Paged})
 		for _, p := range of.Parts {
 			if p.Is == wire.IsSignal {
@@ -128,15 +138,18 @@ func (k *Kind) Method(name string) *Method {
 			return m
 		}
 	}
+
 	var renamed *Method
 	for _, m := range k.Methods {
 		if resembles(name, m.Name) {
 			return m
 		}
+
 		if resembles(name, m.was...) {
 			renamed = m
 		}
 	}
+
 	return renamed
 }
 
@@ -147,6 +160,7 @@ func (k *Kind) Signal(name string) *Type {
 			return s.Type
 		}
 	}
+
 	return nil
 }
 
@@ -158,18 +172,23 @@ func (k *Kind) CheckKey(text string) error {
 	case !strings.HasPrefix(k.Key, "("):
 		return checkKeyPart(k.Key, text)
 	}
-	forms, rest := strings.Split(k.Key, " "), text
+
+	forms := strings.Split(k.Key, " ")
+	rest := text
 	for n, form := range forms {
 		end := endOfKeyPart(rest)
 		if last := n == len(forms)-1; end < 0 || last != (end == len(rest)) {
 			reason := "it must have " + strconv.Itoa(len(forms)) + ` parts, joined by commas. Write \ before a comma or a \ inside a part`
 			return &wire.KeyError{Type: k.Key, Text: text, Reason: reason}
 		}
+
 		if err := checkKeyPart(strings.Trim(form, "()"), rest[:end]); err != nil {
 			return err
 		}
+
 		rest = strings.TrimPrefix(rest[end:], ",")
 	}
+
 	return nil
 }
 
@@ -180,6 +199,7 @@ func checkKeyPart(form, text string) (err error) {
 	case "bytes":
 		_, err = wire.ParseBytesKey(text)
 	}
+
 	return err
 }
 
@@ -190,10 +210,12 @@ func endOfKeyPart(text string) int {
 		case ',':
 			return i
 		case '\\':
-			if i++; i == len(text) || text[i] != ',' && text[i] != '\\' {
+			i++
+			if i == len(text) || text[i] != ',' && text[i] != '\\' {
 				return -1
 			}
 		}
 	}
+
 	return len(text)
 }

@@ -42,13 +42,18 @@ func (d *decoder) stored(t *Type, encoded []byte) (err error) {
 	// layer.
 	if t.bare {
 		encoded = wire.PutBytes(nil, encoded)
-	} else if encoded, err = t.Present(encoded); err != nil {
-		return err
+	} else {
+		encoded, err = t.Present(encoded)
+		if err != nil {
+			return err
+		}
 	}
+
 	d.joinable = len(encoded) + 64<<10
 	if err := d.alone(t, encoded); err != nil {
 		return err
 	}
+
 	return nil
 }
 
@@ -81,9 +86,11 @@ func each(message []byte, number uint32, do func(typ protowire.Type, bits uint64
 	var f wire.Field
 	for at := 0; at < len(message); {
 		var err error
-		if at, err = f.Read(message, at); err != nil {
+		at, err = f.Read(message, at)
+		if err != nil {
 			return damaged(err.Error())
 		}
+
 		if uint32(f.Number) == number {
 			bits, b := f.Raw()
 			if err := do(f.Type, bits, b); err != nil {
@@ -91,17 +98,22 @@ func each(message []byte, number uint32, do func(typ protowire.Type, bits uint64
 			}
 		}
 	}
+
 	return nil
 }
 
 // last returns a number, a string or bytes. If the field is repeated, the last counts. The bytes are nil if it is absent.
 func last(message []byte, number uint32, want protowire.Type) (bits uint64, b []byte, err *Error) {
 	err = each(message, number, func(typ protowire.Type, n uint64, content []byte) *Error {
-		if bits, b = n, content; typ != want {
+		bits = n
+		b = content
+		if typ != want {
 			return wrongWireType()
 		}
+
 		return nil
 	})
+
 	return bits, b, err
 }
 
@@ -109,7 +121,8 @@ func last(message []byte, number uint32, want protowire.Type) (bits uint64, b []
 func (d *decoder) inner(message []byte, number uint32) (joined []byte, err *Error) {
 	parts := 0
 	err = each(message, number, func(typ protowire.Type, _ uint64, b []byte) *Error {
-		switch parts++; {
+		parts++
+		switch {
 		case typ != protowire.BytesType:
 			return wrongWireType()
 		case parts == 1:
@@ -117,21 +130,27 @@ func (d *decoder) inner(message []byte, number uint32) (joined []byte, err *Erro
 		default:
 			joined = append(joined, b...)
 		}
+
 		return nil
 	})
+
 	if parts > 1 {
-		if d.joinable -= len(joined); d.joinable < 0 {
+		d.joinable -= len(joined)
+		if d.joinable < 0 {
 			return nil, damaged("too many messages come in parts")
 		}
 	}
+
 	return joined, err
 }
 
 // alone decodes a value that fills a message.
 func (d *decoder) alone(t *Type, message []byte) (err *Error) {
-	if d.depth++; d.depth > deepest {
+	d.depth++
+	if d.depth > deepest {
 		return damaged("the value is nested too deeply")
 	}
+
 	switch t.Class {
 	case Nothing, Observer:
 		d.write("null")
@@ -142,9 +161,12 @@ func (d *decoder) alone(t *Type, message []byte) (err *Error) {
 	default:
 		err = d.field(1, t, message)
 	}
-	if d.depth--; err == nil && len(d.out) > d.maxSize {
+
+	d.depth--
+	if err == nil && len(d.out) > d.maxSize {
 		return tooLarge("value in JSON", d.maxSize)
 	}
+
 	return err
 }
 
@@ -163,6 +185,7 @@ func (d *decoder) reference(t *Type, message []byte) *Error {
 	default:
 		d.out = appendString(d.out, key)
 	}
+
 	return nil
 }
 
@@ -180,12 +203,15 @@ func (d *decoder) fields(t *Type, message []byte) *Error {
 	if err := d.locate(t, message, spans); err != nil {
 		return err
 	}
+
 	d.write("{")
 	for n := range t.Fields {
-		f, part := &t.Fields[n], message[spans[n].from:spans[n].to]
+		f := &t.Fields[n]
+		part := message[spans[n].from:spans[n].to]
 		if f.Name == Hidden {
 			continue
 		}
+
 		d.comma()
 		d.out = append(AppendText(d.out, f.Name), ':')
 		var err *Error
@@ -197,10 +223,12 @@ func (d *decoder) fields(t *Type, message []byte) *Error {
 		default:
 			err = d.field(f.Number, f.Type, part)
 		}
+
 		if err != nil {
 			return err.in(f.Name)
 		}
 	}
+
 	d.write("}")
 	return nil
 }
@@ -210,9 +238,11 @@ func (d *decoder) locate(t *Type, message []byte, spans []span) *Error {
 	var f wire.Field
 	for at, n := 0, 0; at < len(message); {
 		var err error
-		if at, err = f.Read(message, at); err != nil {
+		at, err = f.Read(message, at)
+		if err != nil {
 			return damaged(err.Error())
 		}
+
 		// Only the unknown fields of structs count as left out.
 		known := t.Class != Struct
 		for range t.Fields { // from the previous one on, because most writers keep the order
@@ -220,13 +250,18 @@ func (d *decoder) locate(t *Type, message []byte, spans []span) *Error {
 				if !spans[n].present {
 					spans[n] = span{from: f.Offset, present: true}
 				}
-				spans[n].to, known = at, true
+
+				spans[n].to = at
+				known = true
 				break
 			}
+
 			n = (n + 1) % len(t.Fields)
 		}
+
 		d.leftOut = d.leftOut || !known
 	}
+
 	return nil
 }
 
@@ -255,6 +290,7 @@ func (d *decoder) field(number uint32, t *Type, message []byte) *Error {
 		}
 		return d.list(number, &Type{Class: Slice, Of: []*Type{t.entry}}, message)
 	}
+
 	return damaged(t.Name + " has no JSON form")
 }
 
@@ -271,6 +307,7 @@ func (d *decoder) scalar(t *Type, bits uint64, b []byte) *Error {
 	default:
 		return damaged(wrongLength(t.Len, "bytes", len(b)))
 	}
+
 	return nil
 }
 
@@ -281,10 +318,12 @@ func (d *decoder) optional(t *Type, b []byte) *Error {
 		if b != nil {
 			b = protowire.AppendBytes(protowire.AppendTag(make([]byte, 0, 24), 1, protowire.BytesType), b)
 		}
+
 		moment, err := wire.TakeTime(b)
 		if err != nil {
 			return damaged(err.Error())
 		}
+
 		d.out = appendTime(d.out, moment)
 	case b == nil:
 		d.write("null")
@@ -299,18 +338,23 @@ func (d *decoder) optional(t *Type, b []byte) *Error {
 		}
 		return d.alone(t.Of[0], b)
 	}
+
 	return nil
 }
 
 func (d *decoder) list(number uint32, t *Type, message []byte) *Error {
-	elem, count := t.Of[0], 0
+	elem := t.Of[0]
+	count := 0
 	one := func(bits uint64, b []byte) *Error {
 		d.comma()
-		if count++; elem.isPacked() || elem.Class == String {
+		count++
+		if elem.isPacked() || elem.Class == String {
 			return d.scalar(elem, bits, b)
 		}
+
 		return d.alone(elem, b).at(count - 1)
 	}
+
 	d.write("[")
 	err := each(message, number, func(typ protowire.Type, bits uint64, b []byte) (err *Error) {
 		// The field is one element, or else many packed numbers. Decoders accept both forms of numbers.
@@ -320,21 +364,27 @@ func (d *decoder) list(number uint32, t *Type, message []byte) *Error {
 		if typ != protowire.BytesType {
 			return wrongWireType()
 		}
+
 		for len(b) > 0 && err == nil {
 			bits, size := consumeBits(b, elem)
 			if size < 0 {
 				return damaged("a packed number is cut off")
 			}
-			b, err = b[size:], one(bits, nil)
+
+			b = b[size:]
+			err = one(bits, nil)
 		}
+
 		return err
 	})
 	if err == nil && t.Class == Array && count != 0 && count != t.Len {
 		return damaged(wrongLength(t.Len, "elements", count))
 	}
+
 	for err == nil && count < t.Len { // its writer did not have the array
 		err = one(0, nil)
 	}
+
 	d.write("]")
 	return err
 }
@@ -343,19 +393,23 @@ func (d *decoder) list(number uint32, t *Type, message []byte) *Error {
 func (d *decoder) members(number uint32, t *Type, message []byte) *Error {
 	d.write("{")
 	defer d.write("}")
+
 	return each(message, number, func(typ protowire.Type, _ uint64, entry []byte) *Error {
 		if typ != protowire.BytesType {
 			return wrongWireType()
 		}
+
 		d.comma()
 		key := len(d.out)
 		if err := d.wrapped(1, t.Of[0], entry); err != nil {
 			return err
 		}
+
 		// The name of a member must be a string, also for an integer key.
 		if d.out[key] != '"' {
 			d.out = append(slices.Insert(d.out, key, '"'), '"')
 		}
+
 		d.write(":")
 		return d.wrapped(2, t.Of[1], entry)
 	})

@@ -115,13 +115,16 @@ func refusal(typ *transcode.Type, text string) error {
 
 func TestForms(t *testing.T) {
 	t.Parallel()
+
 	for members, v := range written {
 		require.Contains(t, decode(t, everything, echo.Args.Append(nil, v)), members)
 		require.Equal(t, echo.Args.Append(nil, v), encode(t, everything, "{"+members+"}"), members)
 	}
+
 	for text, v := range accepted {
 		require.Equal(t, echo.Args.Append(nil, v), encode(t, everything, text), text)
 	}
+
 	for text, want := range refused {
 		require.EqualError(t, refusal(everything, text), want, text)
 	}
@@ -129,11 +132,13 @@ func TestForms(t *testing.T) {
 
 func TestArguments(t *testing.T) {
 	t.Parallel()
+
 	many := kind.Method("many").Args
 	require.Equal(t, encode(t, many, `{"when":"2026-03-01T12:00:00Z","b":[],"a":1}`), encode(t, many, `[1,[],null,null,"2026-03-01T12:00:00Z"]`))
 	require.EqualError(t, refusal(many, ``), "a: the value is missing")
 	require.EqualError(t, refusal(many, `{"a":null}`), `a: expected a number, found "null"`)
 	require.EqualError(t, refusal(kind.Method("Scalar").Args, `[1,2]`), "there are too many arguments. Expected: n")
+
 	for _, none := range []string{"", " \n", "{}", "[]", "null"} {
 		require.Empty(t, encode(t, kind.Method("Plain").Args, none))
 	}
@@ -147,12 +152,14 @@ func stored(is wire.Sort, types map[string]wire.TypeSchema, versions ...string) 
 
 func TestLimits(t *testing.T) {
 	t.Parallel()
+
 	nested := func(depth int) string {
 		return `{"forest":` + strings.Repeat("[", depth-1) + strings.Repeat("]", depth-1) + "}"
 	}
 	encode(t, everything, nested(100))
 	require.ErrorContains(t, refusal(everything, nested(101)), "nested more than 100 levels")
 	require.ErrorContains(t, transcode.Members([]byte(nested(1e5)), nil), "nested more than")
+
 	full := "{}" + strings.Repeat(" ", 1<<20-2)
 	encode(t, everything, full)
 	require.ErrorIs(t, refusal(everything, full+" "), wire.ErrTooLarge)
@@ -164,13 +171,15 @@ func TestLimits(t *testing.T) {
 		"Cells":  {Class: "array", Len: 1000, Of: []string{"float64"}},
 	}, "Boards")
 	require.ErrorIs(t, refusal(boards, "["+strings.Repeat("{},", 2000)+"{}]"), wire.ErrTooLarge)
+
 	_, err := boards.ToJSONUpTo(nil, bytes.Repeat([]byte{0x0a, 0}, 2000), 10_000)
 	require.ErrorIs(t, err, wire.ErrTooLarge)
 }
 
 func TestStoredForms(t *testing.T) {
 	t.Parallel()
-	text, number := wire.StringCodec[string](), wire.IntCodec[int]()
+	text := wire.StringCodec[string]()
+	number := wire.IntCodec[int]()
 	both := func(typ *transcode.Type, json string, encoded []byte) {
 		require.Equal(t, encoded, encode(t, typ, json))
 		require.Equal(t, json, decode(t, typ, encoded))
@@ -188,19 +197,38 @@ func TestStoredForms(t *testing.T) {
 
 func TestNames(t *testing.T) {
 	t.Parallel()
-	for name, want := range map[string]string{"A": "a", "ID": "id", "IDs": "ids", "URLsByID": "urlsByID", "HTTPPort": "httpPort", "IPAssigned": "ipAssigned", "SHA256": "sha256", "Äpfel": "äpfel"} {
+
+	for name, want := range map[string]string{
+		"A":          "a",
+		"ID":         "id",
+		"IDs":        "ids",
+		"URLsByID":   "urlsByID",
+		"HTTPPort":   "httpPort",
+		"IPAssigned": "ipAssigned",
+		"SHA256":     "sha256",
+		"Äpfel":      "äpfel",
+	} {
 		require.Equal(t, want, transcode.LowerCamel(name))
 	}
+
 	types := map[string]wire.TypeSchema{"User": {Class: "struct", Fields: []wire.FieldSchema{
-		{Number: 1, Name: "Title", Was: []string{"Name"}, Type: "int8"}, {Number: 2, Name: "Mail", JSON: "e-mail", Type: "int8"}, {Number: 3, Name: "Hash", JSON: "-", Type: "int8"},
+		{
+			Number: 1,
+			Name:   "Title",
+			Was:    []string{"Name"},
+			Type:   "int8",
+		}, {Number: 2, Name: "Mail", JSON: "e-mail", Type: "int8"}, {Number: 3, Name: "Hash", JSON: "-", Type: "int8"},
 	}}}
+
 	for _, class := range []string{"Set", "List", "MovableList"} {
 		types["Users"] = wire.TypeSchema{Class: class, Of: []string{"User"}}
 		require.ErrorContains(t, refusal(stored(wire.IsValue, types, "Users").Of[0], `{}`), "cannot tell its values apart")
 	}
+
 	user := stored(wire.IsValue, types, "User")
 	b := wire.AppendInt(wire.AppendInt(encode(t, user, `{"title":1,"mail":2}`), 3, 3), 99, 4)
 	require.Equal(t, `{"name":1,"e-mail":2}`, decode(t, user, b))
+
 	for _, hidden := range []string{"hash", "-"} {
 		require.EqualError(t, refusal(user, `{"`+hidden+`":1}`), hidden+": unknown field. Expected: name, e-mail")
 	}
@@ -216,17 +244,25 @@ func TestErrorsOfAMethod(t *testing.T) {
 
 func TestAnObserversAddressIsNeitherShownNorSet(t *testing.T) {
 	t.Parallel()
+
 	const ref = "github.com/martinelli-go/martinelli/grains/wire.ObserverRef"
 	guest := transcode.New(&wire.Schema{
-		Interfaces: []wire.InterfaceSchema{{Name: "x.Guest", Is: wire.IsObserver, Ref: "GuestRef", Methods: []wire.MethodSchema{{Result: "GuestRef"}, {Result: ref}}}},
+		Interfaces: []wire.InterfaceSchema{{
+			Name:    "x.Guest",
+			Is:      wire.IsObserver,
+			Ref:     "GuestRef",
+			Methods: []wire.MethodSchema{{Result: "GuestRef"}, {Result: ref}},
+		}},
 		Types: map[string]wire.TypeSchema{
 			"GuestRef": {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "ObserverRef", Type: ref}}},
 			ref:        {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "Node", Type: "string"}, {Number: 2}, {Number: 3}}},
 		},
 	}).Kind("x.Guest")
+
 	typ := guest.Methods[0].Result
 	require.ErrorContains(t, refusal(typ, `{"observerRef":{"node":"n"}}`), "cannot be passed here")
 	require.ErrorContains(t, refusal(guest.Methods[1].Result, `{"node":"n"}`), "cannot be passed here")
+
 	b, err := typ.FromJSON(nil, []byte(`7`), transcode.Options{Observer: func(of *transcode.Kind, id string) (wire.ObserverRef, error) {
 		return wire.ObserverRef{Node: of.Name + id, Run: 1, Number: 2}, nil
 	}})
@@ -240,22 +276,27 @@ func FuzzJSON(f *testing.F) {
 	for members := range written {
 		f.Add([]byte("{" + members + "}"))
 	}
+
 	for text := range accepted {
 		f.Add([]byte(text))
 	}
+
 	for text := range refused {
 		f.Add([]byte(text))
 	}
+
 	f.Fuzz(func(t *testing.T, text []byte) {
 		b, err := everything.FromJSON(nil, text, transcode.Options{})
 		if err != nil {
 			require.ErrorAs(t, err, new(*transcode.Error))
 			return
 		}
+
 		require.True(t, json.Valid(bytes.TrimPrefix(text, []byte("\ufeff"))))
 		if lower := bytes.ToLower(text); bytes.Contains(lower, []byte("proto")) || bytes.Contains(lower, []byte("err")) {
 			return // these may hold any bytes, which only the generated code checks
 		}
+
 		v, err := echo.Args.Decode(b)
 		require.NoError(t, err)
 		require.Equal(t, echo.Args.Append(nil, v), b)
@@ -268,9 +309,11 @@ func FuzzEncoding(f *testing.F) {
 	for _, v := range written {
 		f.Add(echo.Args.Append(nil, v))
 	}
+
 	for _, key := range []string{`a\,b,7`, `,7`, `a,07`, `a`, `a,7,`, `a\x,7`, `a\`} {
 		f.Add([]byte(key))
 	}
+
 	keys := wire.MustKeyCodec[flow.Pair[string, int64]]()
 	f.Fuzz(func(t *testing.T, b []byte) {
 		text, err := everything.ToJSON(nil, b)
@@ -283,12 +326,15 @@ func FuzzEncoding(f *testing.F) {
 func BenchmarkThereAndBack(b *testing.B) {
 	text := []byte(`{"a":12,"b":[{"a":1,"b":["Barolo","Rioja"]},{"a":2,"b":[]}],"when":"2026-03-01T12:00:00Z"}`)
 	b.Run("transcode", func(b *testing.B) {
-		args, encoded, out := kind.Method("Many").Args, []byte(nil), []byte(nil)
+		args := kind.Method("Many").Args
+		var encoded []byte
+		var out []byte
 		for b.Loop() {
 			encoded, _ = args.FromJSON(encoded[:0], text, transcode.Options{})
 			out, _ = args.ToJSON(out[:0], encoded)
 		}
 	})
+
 	b.Run("encoding/json", func(b *testing.B) {
 		for b.Loop() {
 			var args struct {
@@ -296,6 +342,7 @@ func BenchmarkThereAndBack(b *testing.B) {
 				B    []rich.Inner
 				When time.Time
 			}
+
 			_ = json.Unmarshal(text, &args)
 			_, _ = json.Marshal(&args)
 		}

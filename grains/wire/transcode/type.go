@@ -110,6 +110,7 @@ func (t *Type) wireType() protowire.Type {
 	case t.Class == Float:
 		return protowire.Fixed64Type
 	}
+
 	return protowire.BytesType
 }
 
@@ -124,12 +125,15 @@ func (t *Type) field(name []byte, likely int) int {
 	if string(name) == Hidden {
 		return -1
 	}
+
 	for n := range t.Fields {
 		if at := (likely + n) % len(t.Fields); t.Fields[at].Name == string(name) {
 			return at
 		}
 	}
-	alias, text := -1, string(name)
+
+	alias := -1
+	text := string(name)
 	for at, f := range t.Fields {
 		switch {
 		case f.Name == Hidden:
@@ -139,6 +143,7 @@ func (t *Type) field(name []byte, likely int) int {
 			alias = at
 		}
 	}
+
 	return alias
 }
 
@@ -151,16 +156,19 @@ func resembles(name string, others ...string) bool {
 // LowerCamel returns a name of Go in lower camel case: ID is id, IDs is ids, HTTPPort is httpPort, and UserID is userID.
 // JSON names depend on it, so it never changes.
 func LowerCamel(name string) string {
-	runes, capitals := []rune(name), 0
+	runes := []rune(name)
+	capitals := 0
 	for capitals < len(runes) && unicode.IsUpper(runes[capitals]) {
 		capitals++
 	}
+
 	isLower := func(at int) bool { return at < len(runes) && unicode.IsLower(runes[at]) }
 	if capitals > 1 && isLower(capitals) {
 		if plural := runes[capitals] == 's' && !isLower(capitals+1); !plural {
 			capitals-- // the last one begins the next word
 		}
 	}
+
 	return strings.ToLower(string(runes[:capitals])) + string(runes[capitals:])
 }
 
@@ -188,6 +196,7 @@ func (r resolver) typ(name string) *Type {
 	if t := r.types[name]; t != nil {
 		return t
 	}
+
 	t := &Type{Name: name}
 	r.types[name] = t
 	s, composed := r.schema.Types[name]
@@ -195,20 +204,24 @@ func (r resolver) typ(name string) *Type {
 		r.basic(t)
 		return t
 	}
+
 	for _, part := range s.Of {
 		t.Of = append(t.Of, r.typ(part))
 	}
+
 	t.Len, t.Fields = int(s.Len), r.fields(s.Fields)
 	switch s.Class {
 	case "struct":
 		t.Class = Struct
 		if to := r.referred(name); to != nil || name == observerRef {
-			t.Class, t.To = Observer, to
+			t.Class = Observer
+			t.To = to
 		}
 	case "reference":
 		t.Class, t.To = Reference, r.referred(strings.TrimPrefix(name, "&"))
 	case ReferenceWithKind:
-		t.Class, t.withKind = Reference, true
+		t.Class = Reference
+		t.withKind = true
 	case "proto":
 		t.Class = Proto
 		if !r.table.base64 {
@@ -229,10 +242,14 @@ func (r resolver) typ(name string) *Type {
 	case "pair":
 		t.Class, t.Fields = Entry, halves("a", "b", t.Of)
 	default:
-		if t.MergesFields = s.Class == "MergingMap"; t.MergesFields {
+		t.MergesFields = s.Class == "MergingMap"
+		if t.MergesFields {
 			s.Class = "Map"
 		}
-		t.Class, t.Lattice = Lattice, s.Class
+
+		t.Class = Lattice
+		t.Lattice = s.Class
+
 		// Elements and keys of these lattices come back as JSON to be removed or inserted again. With a hidden field they
 		// would come back as other values. So the lattice gets a copy of their type that FromJSON refuses.
 		canRemove := slices.Contains([]string{"Set", "RWSet", "SetStore", "Map", "RegisterMap", "ORMap", "MapStore"}, s.Class)
@@ -242,6 +259,7 @@ func (r resolver) typ(name string) *Type {
 			t.Of[0].ambiguous = true
 		}
 	}
+
 	return t
 }
 
@@ -252,6 +270,7 @@ func (t *Type) hidesFields(seen map[*Type]bool) bool {
 	if t == nil || seen[t] {
 		return false
 	}
+
 	seen[t] = true
 	hides := func(part *Type) bool { return part.hidesFields(seen) }
 	return slices.ContainsFunc(t.Of, hides) || slices.ContainsFunc(t.Fields, func(f Field) bool { return f.Name == Hidden || hides(f.Type) })
@@ -260,6 +279,7 @@ func (t *Type) hidesFields(seen map[*Type]bool) bool {
 func (r resolver) basic(t *Type) {
 	word := strings.TrimRight(t.Name, "0123456789")
 	t.Len, _ = strconv.Atoi(t.Name[len(word):])
+
 	switch word {
 	case "bool":
 		t.Class = Bool
@@ -276,7 +296,8 @@ func (r resolver) basic(t *Type) {
 	case "time":
 		t.Class = Time
 	case "error":
-		t.Class, t.Fields = ErrorValue, r.errors
+		t.Class = ErrorValue
+		t.Fields = r.errors
 	}
 }
 
@@ -291,6 +312,7 @@ func (r resolver) fields(all []wire.FieldSchema) (fields []Field) {
 		}
 		fields = append(fields, Field{f.Number, f.JSON, r.typ(f.Type), f.Constants, append([]string{f.Name}, f.Was...)})
 	}
+
 	return fields
 }
 
@@ -310,5 +332,6 @@ func (r resolver) part(p wire.PartSchema) *Type {
 	if t.Class == Lattice && t.version > 1 { // each value has layers of its own
 		return t.withValues(func(value *Type) { value.version = t.version })
 	}
+
 	return &t
 }

@@ -27,10 +27,12 @@ type Cluster struct {
 // takes more than allowance at once.
 func withCluster(ctx context.Context, allowance int, use func(Cluster) error) error {
 	addrs := []string{"silo-0:7000", "silo-1:7010", "silo-2:7020"}
-	join, network := strings.Join(addrs, ","), silo.NewNetwork()
+	join := strings.Join(addrs, ",")
+	network := silo.NewNetwork()
 	logger := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError}))
 	silos := make([]*silo.Silo, len(addrs))
 	defer stop(silos)
+
 	founders, founding := errgroup.WithContext(ctx)
 	for i, addr := range addrs {
 		founders.Go(func() (err error) {
@@ -41,13 +43,16 @@ func withCluster(ctx context.Context, allowance int, use func(Cluster) error) er
 			return err
 		})
 	}
+
 	if err := founders.Wait(); err != nil {
 		return err
 	}
+
 	client, err := cluster.Connect(ctx, cluster.Config{Grains: adcounter.Shared(), Silos: join, Network: network.Messages, Logger: logger})
 	if err != nil {
 		return err
 	}
+
 	return errors.Join(use(Cluster{client, silos}), client.Close())
 }
 
@@ -55,6 +60,7 @@ func withCluster(ctx context.Context, allowance int, use func(Cluster) error) er
 func stop(silos []*silo.Silo) {
 	over, cancel := context.WithCancel(context.Background())
 	cancel()
+
 	for _, s := range silos {
 		if s != nil {
 			_ = s.Stop(over) // it says that it was cut short

@@ -39,9 +39,11 @@ type loss struct {
 func (r *radio) dial(context.Context, string) (session.Conn, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if !r.on {
 		return nil, errNoSignal
 	}
+
 	r.conn = &channel{r.silo.EdgePipe(r.principal), r}
 	return r.conn, nil
 }
@@ -50,7 +52,8 @@ func (r *radio) dial(context.Context, string) (session.Conn, error) {
 func (r *radio) turnOn(l *loss) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.on, r.loss = true, l
+	r.on = true
+	r.loss = l
 }
 
 // turnOff cuts the connection.
@@ -61,9 +64,12 @@ func (r *radio) turnOff() {
 }
 
 func (r *radio) cut() {
-	if r.on, r.loss = false, nil; r.conn != nil {
+	r.on = false
+	r.loss = nil
+	if r.conn != nil {
 		_ = r.conn.Close() // a pipe has no error
 	}
+
 	r.conn = nil
 }
 
@@ -80,6 +86,7 @@ func (c *channel) Write(ctx context.Context, frame []byte) error {
 		r.loss.requests--
 	}
 	r.mu.Unlock()
+
 	return c.Conn.Write(ctx, frame)
 }
 
@@ -88,6 +95,7 @@ func (c *channel) Read(ctx context.Context) ([]byte, error) {
 	r := c.radio
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	switch {
 	case r.conn != c:
 		return nil, errNoSignal
@@ -96,5 +104,6 @@ func (c *channel) Read(ctx context.Context) ([]byte, error) {
 		r.cut()
 		return nil, errLostReply
 	}
+
 	return frame, err
 }

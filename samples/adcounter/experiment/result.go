@@ -39,6 +39,7 @@ func resultOf(s Setting, campaigns []*campaign, lostReplies int) Result {
 		r.WorstOver = max(r.WorstOver, c.shown-c.ordered)
 		r.Under += max(c.ordered-c.shownInTime, 0)
 	}
+
 	percent := func(n int) float64 { return 100 * float64(n) / float64(r.Ordered) }
 	r.OverPercent, r.BoundPercent, r.UnderPercent = percent(r.Over), percent(len(campaigns)*s.Bound()), percent(r.Under)
 	return r
@@ -54,9 +55,11 @@ func (r Result) Check() (err error) {
 			err = errors.Join(err, fmt.Errorf("%d impressions were %s, with %+v", n, what, r.Setting))
 		}
 	}
+
 	none(r.Lost, "lost")
 	none(r.Twice, "counted twice")
 	none(r.WorstOver-r.Setting.Bound(), "shown beyond the bound")
 	none(r.NeverShown(), "never shown")
+
 	return err
 }

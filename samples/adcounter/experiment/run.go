@@ -47,19 +47,23 @@ func Run(ctx context.Context, cluster Cluster, s Setting) (_ Result, err error) 
 			err = errors.Join(err, u.node.Close())
 		}
 	}()
+
 	for i := range s.Phones {
 		u, err := newUser(ctx, fmt.Sprint("phone-", i), cluster.Silos[i%len(cluster.Silos)], s.Allowance)
 		if err != nil {
 			return Result{}, err
 		}
+
 		u.phase, u.next = r.random.IntN(s.Online+s.Offline), 1+r.random.IntN(s.Period)
 		r.users = append(r.users, u)
 	}
+
 	for _, step := range []func(context.Context) error{r.book, r.play, r.finish} {
 		if err := step(ctx); err != nil {
 			return Result{}, fmt.Errorf("run with %+v: %w", s, err)
 		}
 	}
+
 	return resultOf(s, r.campaigns, r.lost), nil
 }
 
@@ -71,19 +75,23 @@ func (r *run) book(ctx context.Context) error {
 		if err := adcounter.Book(ctx, r.cluster, o, uint64(n)); err != nil {
 			return err
 		}
+
 		r.campaigns = append(r.campaigns, &campaign{offer: o, ordered: n})
 	}
+
 	for _, u := range r.users {
 		if err := r.install(ctx, u); err != nil {
 			return fmt.Errorf("waiting for a phone's first copy: %w", err)
 		}
 	}
+
 	return r.synchronise(ctx, r.users)
 }
 
 func (r *run) install(ctx context.Context, u *user) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
+
 	return u.online(ctx, nil, func(ctx context.Context) error {
 		err := u.node.Hold(ctx, adcounter.Ads.On(u.node), adcounter.Contracts.On(u.node))
 		for _, c := range r.campaigns {
@@ -91,6 +99,7 @@ func (r *run) install(ctx context.Context, u *user) error {
 				err = u.await(ctx, c.offer, true)
 			}
 		}
+
 		return err
 	})
 }
@@ -101,6 +110,7 @@ func (r *run) play(ctx context.Context) error {
 		if err := r.synchronise(ctx, r.due(tick)); err != nil {
 			return fmt.Errorf("tick %d: %w", tick, err)
 		}
+
 		switch shown, err := r.show(ctx, tick); {
 		case err != nil:
 			return fmt.Errorf("tick %d: %w", tick, err)
@@ -108,6 +118,7 @@ func (r *run) play(ctx context.Context) error {
 			lastShown = tick
 		}
 	}
+
 	return nil
 }
 
@@ -115,9 +126,11 @@ func (r *run) play(ctx context.Context) error {
 func (r *run) due(tick int) (due []*user) {
 	for _, u := range r.users {
 		if online := (tick+u.phase)%(r.Online+r.Offline) < r.Online; online && tick >= u.next {
-			due, u.next = append(due, u), tick+r.Period
+			due = append(due, u)
+			u.next = tick + r.Period
 		}
 	}
+
 	return due
 }
 
@@ -129,16 +142,20 @@ func (r *run) show(ctx context.Context, tick int) (shown bool, err error) {
 		if err != nil {
 			return false, err
 		}
+
 		for _, c := range r.campaigns {
 			if slices.Contains(page, c.offer) {
 				shown = shown || c.shown <= c.ordered+r.Bound()
 				u.unsent[c]++
-				if c.shown++; tick*r.Phones < c.ordered {
+				c.shown++
+
+				if tick*r.Phones < c.ordered {
 					c.shownInTime++
 				}
 			}
 		}
 	}
+
 	return shown, nil
 }
 
@@ -148,19 +165,23 @@ func (r *run) synchronise(ctx context.Context, users []*user) error {
 			return fmt.Errorf("handing in: %w", err)
 		}
 	}
+
 	for _, c := range r.campaigns {
 		if c.sent >= c.ordered && c.counted < c.ordered {
 			r.arrive(ctx, c)
 		}
+
 		if err := r.settle(ctx, c); err != nil {
 			return fmt.Errorf("waiting for the offers to follow %d of %d impressions: %w", c.counted, c.ordered, err)
 		}
 	}
+
 	for _, u := range users {
 		if err := r.refresh(ctx, u); err != nil {
 			return fmt.Errorf("refreshing: %w", err)
 		}
 	}
+
 	return ctx.Err()
 }
 
@@ -168,9 +189,11 @@ func (r *run) synchronise(ctx context.Context, users []*user) error {
 func (r *run) handIn(ctx context.Context, u *user) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
+
 	for c, n := range u.unsent {
 		c.sent += n
 	}
+
 	clear(u.unsent)
 	return r.overRadio(ctx, u, adcounter.Counted.Name, 1, u.node.Flush)
 }
@@ -179,6 +202,7 @@ func (r *run) handIn(ctx context.Context, u *user) error {
 func (r *run) refresh(ctx context.Context, u *user) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
+
 	for _, c := range r.campaigns {
 		if c.counted < c.ordered {
 			continue
@@ -187,10 +211,12 @@ func (r *run) refresh(ctx context.Context, u *user) error {
 			return err
 		}
 	}
+
 	// For each budget, a phone reads it, asks for a replica, and takes from that.
 	if err := r.overRadio(ctx, u, adcounter.Budget.Name, 3*len(r.campaigns), u.Refill); err != nil {
 		return err
 	}
+
 	return u.offline(ctx)
 }
 
@@ -201,6 +227,7 @@ func (r *run) overRadio(ctx context.Context, u *user, about string, requests int
 		if r.random.IntN(100) < r.Loss {
 			l = &loss{variable: []byte(about), requests: 1 + r.random.IntN(requests)}
 		}
+
 		if err := u.online(ctx, l, call); !errors.Is(err, errLostReply) {
 			return err
 		}
@@ -213,8 +240,10 @@ func (r *run) arrive(ctx context.Context, c *campaign) {
 	if c.short {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
+
 	c.short = adcounter.Counted.At(r.cluster, c.offer.Contract.Ad).Await(ctx, variable.AtLeast(uint64(c.sent))) != nil
 }
 
@@ -222,15 +251,18 @@ func (r *run) arrive(ctx context.Context, c *campaign) {
 func (r *run) settle(ctx context.Context, c *campaign) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
+
 	for ; ctx.Err() == nil; time.Sleep(time.Millisecond) {
 		offered, err := dataflow.On(r.cluster, adcounter.Offers).Contains(ctx, c.offer)
 		if mayHaveCrossed := !offered || c.shown >= c.ordered; err == nil && mayHaveCrossed && c.counted < c.ordered {
 			err = r.count(ctx, c)
 		}
+
 		if err != nil || offered == (c.counted < c.ordered) {
 			return err
 		}
 	}
+
 	return ctx.Err()
 }
 

@@ -29,7 +29,8 @@ func mustRun(t *testing.T, c *graintest.Cluster, s Setting) Result {
 func TestRunsKeepTheirPromisesAndRepeat(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c, s := graintest.Start(t, 3, adcounter.Grains()), small()
+		c := graintest.Start(t, 3, adcounter.Grains())
+		s := small()
 		for s.Seed = range uint64(6) {
 			s.Bounded = s.Seed%2 == 1
 			r := mustRun(t, c, s)
@@ -71,8 +72,10 @@ func TestCheckFindsPlantedFaults(t *testing.T) {
 				case fault.refusal != nil:
 					return fault.refusal
 				}
+
 				return adcounter.Counted.At(c, adcounter.AdID(call.Variable.Key())).Add(variable.WithLevel(ctx, variable.All), fault.extra)
 			}})
+
 			err := mustRun(t, c, small()).Check()
 			for _, finding := range fault.findings {
 				require.ErrorContains(t, err, "impressions were "+finding)

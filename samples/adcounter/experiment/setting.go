@@ -38,16 +38,19 @@ func (s Setting) Validate() (err error) {
 			err = errors.Join(err, fmt.Errorf("%s is %d: it must be from %d to %d", name, n, least, most))
 		}
 	}
+
 	within("the number of advertisements", len(s.Impressions), 1, 100)
 	for _, n := range s.Impressions {
 		within("impressions", n, 1, 10_000_000)
 	}
+
 	within("phones", s.Phones, 1, 10_000)
 	within("period", s.Period, 1, 10_000)
 	within("online", s.Online, 1, 10_000)
 	within("offline", s.Offline, 0, 10_000)
 	within("allowance", s.Allowance, 1, 10_000_000)
 	within("loss", s.Loss, 0, 90)
+
 	return err
 }
 

@@ -26,16 +26,20 @@ type Sweep []Series
 // Around plans a sweep. Each series goes from a quarter of the value in base to four times that value.
 func Around(base Setting) Sweep {
 	series := func(name, label string, least int, number func(*Setting) *int) Series {
-		all, n := Series{Name: name, Label: label}, *number(&base)
+		all := Series{Name: name, Label: label}
+		n := *number(&base)
 		for _, value := range slices.Compact([]int{max(n/4, least), max(n/2, least), n, 2 * n, 4 * n}) {
 			s := base
 			*number(&s) = value
 			p := Point{value, Result{Setting: s}, Result{Setting: s}}
-			p.Plain.Setting.Bounded, p.Bounded.Setting.Bounded = false, true
+			p.Plain.Setting.Bounded = false
+			p.Bounded.Setting.Bounded = true
 			all.Points = append(all.Points, p)
 		}
+
 		return all
 	}
+
 	return Sweep{
 		series("period", "synchronisation period, ticks", 1, func(s *Setting) *int { return &s.Period }),
 		series("phones", "number of phones", 1, func(s *Setting) *int { return &s.Phones }),
@@ -50,6 +54,7 @@ func (s Sweep) Results() (all []*Result) {
 			all = append(all, &series.Points[i].Plain, &series.Points[i].Bounded)
 		}
 	}
+
 	return all
 }
 
@@ -59,13 +64,16 @@ func (s Sweep) Measure(ctx context.Context, progress func(done int)) error {
 	for _, r := range s.Results() {
 		allowance = max(allowance, r.Setting.Allowance)
 	}
+
 	return withCluster(ctx, allowance, func(cluster Cluster) (err error) {
 		for i, r := range s.Results() {
-			if *r, err = Run(ctx, cluster, r.Setting); err != nil {
+			*r, err = Run(ctx, cluster, r.Setting)
+			if err != nil {
 				return err
 			}
 			progress(i + 1)
 		}
+
 		return nil
 	})
 }

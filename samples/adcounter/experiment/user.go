@@ -28,6 +28,7 @@ func newUser(ctx context.Context, name string, at *silo.Silo, allowance int) (*u
 	if err != nil {
 		return nil, err
 	}
+
 	return &user{Phone: adcounter.NewPhone(n, uint64(allowance)), node: n, radio: r, unsent: map[*campaign]int{}}, nil
 }
 
@@ -35,17 +36,21 @@ func newUser(ctx context.Context, name string, at *silo.Silo, allowance int) (*u
 func (u *user) online(ctx context.Context, l *loss, call func(context.Context) error) error {
 	try, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	if l != nil {
 		l.tell = cancel
 	}
+
 	u.radio.turnOn(l)
 	_, err := u.node.Online(try)
 	if err == nil {
 		err = call(try)
 	}
+
 	if errors.Is(context.Cause(try), errLostReply) {
 		return cmp.Or(u.offline(ctx), errLostReply)
 	}
+
 	return err
 }
 
@@ -57,6 +62,7 @@ func (u *user) offline(ctx context.Context) error {
 			return nil
 		}
 	}
+
 	return ctx.Err()
 }
 
@@ -71,5 +77,6 @@ func (u *user) await(ctx context.Context, o adcounter.Offer, offered bool) error
 			return err
 		}
 	}
+
 	return ctx.Err()
 }

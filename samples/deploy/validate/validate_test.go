@@ -43,6 +43,7 @@ type manifest struct {
 // read checks that every document has only fields that Kubernetes knows, all that it requires, and values that it takes.
 func read(t *testing.T) manifest {
 	t.Helper()
+
 	text, err := os.ReadFile("../kubernetes.yaml")
 	require.NoError(t, err)
 	m := manifest{services: map[string]*core.Service{}, budget: &policy.PodDisruptionBudget{}, silos: &apps.StatefulSet{}, guard: &apps.Deployment{}}
@@ -51,9 +52,11 @@ func read(t *testing.T) manifest {
 		if errors.Is(err, io.EOF) {
 			return m
 		}
+
 		require.NoError(t, err)
 		var is meta.TypeMeta
 		require.NoError(t, strict.Unmarshal(one, &is))
+
 		var into any
 		switch is.APIVersion + " " + is.Kind {
 		case "v1 Service":
@@ -70,6 +73,7 @@ func read(t *testing.T) manifest {
 		default:
 			t.Fatalf("%+v is not expected: say here by what it is checked", is)
 		}
+
 		require.NoError(t, strict.UnmarshalStrict(one, into), "%s", is.Kind)
 		if s, ok := into.(*core.Service); ok {
 			m.services[s.Name] = s
@@ -85,6 +89,7 @@ func TestQueriesOfTheDashboard(t *testing.T) {
 		Panels []struct{ Targets []struct{ Expr string } }
 	}
 	require.NoError(t, json.Unmarshal(text, &board))
+
 	for _, p := range board.Panels {
 		for _, q := range p.Targets {
 			_, err := metricsql.Parse(strings.ReplaceAll(q.Expr, "$__rate_interval", "1m"))
@@ -97,6 +102,7 @@ func TestQueriesOfTheDashboard(t *testing.T) {
 func TestAlerts(t *testing.T) {
 	text, err := os.ReadFile("../alerts.yaml")
 	require.NoError(t, err)
+
 	var file struct {
 		Groups []struct {
 			Name  string
@@ -108,6 +114,7 @@ func TestAlerts(t *testing.T) {
 	}
 	require.NoError(t, strict.UnmarshalStrict(text, &file))
 	require.NotEmpty(t, file.Groups)
+
 	for _, group := range file.Groups {
 		for _, rule := range group.Rules {
 			_, err := metricsql.Parse(rule.Expr)
@@ -167,7 +174,8 @@ func TestManifest(t *testing.T) {
 	}
 	env := map[string]string{}
 	for _, e := range server.Env {
-		if env[e.Name] = e.Value; e.ValueFrom != nil {
+		env[e.Name] = e.Value
+		if e.ValueFrom != nil {
 			env[e.Name] = e.ValueFrom.FieldRef.FieldPath
 		}
 	}
@@ -245,6 +253,7 @@ func TestAutoscaler(t *testing.T) {
 // againstSchema checks a document against the schema of the API that is published with each release of Kubernetes.
 func againstSchema(t *testing.T, group, kind string, document []byte) {
 	t.Helper()
+
 	dir, err := exec.Command("go", "list", "-m", "-f", "{{.Dir}}", "k8s.io/client-go").Output()
 	require.NoError(t, err)
 	text, err := os.ReadFile(filepath.Join(strings.TrimSpace(string(dir)), "openapi/openapitest/testdata", group+"_openapi.json"))
@@ -253,6 +262,7 @@ func againstSchema(t *testing.T, group, kind string, document []byte) {
 		Components struct{ Schemas map[string]any }
 	}
 	require.NoError(t, json.Unmarshal(text, &published))
+
 	whole, err := json.Marshal(resolve(published.Components.Schemas, published.Components.Schemas[kind]))
 	require.NoError(t, err)
 	var schema spec.Schema
@@ -260,6 +270,7 @@ func againstSchema(t *testing.T, group, kind string, document []byte) {
 	var data any
 	require.NoError(t, strict.Unmarshal(document, &data))
 	require.NoError(t, validate.AgainstSchema(&schema, data, strfmt.Default))
+
 	broken := data.(map[string]any)["spec"].(map[string]any)
 	broken["selector"] = 7
 	require.Error(t, validate.AgainstSchema(&schema, data, strfmt.Default), "the schema is in force")
@@ -272,12 +283,14 @@ func resolve(all map[string]any, in any) any {
 		if ref, ok := in["$ref"].(string); ok {
 			return resolve(all, all[ref[strings.LastIndex(ref, "/")+1:]])
 		}
+
 		out := map[string]any{}
 		for name, value := range in {
 			if name != "default" { // what is left out is no concern of a check
 				out[name] = resolve(all, value)
 			}
 		}
+
 		return out
 	case []any:
 		out := make([]any, len(in))
@@ -286,5 +299,6 @@ func resolve(all map[string]any, in any) any {
 		}
 		return out
 	}
+
 	return in
 }

@@ -54,6 +54,7 @@ func (o *Order) setStatus(ctx context.Context, c grains.Caller, status Status) e
 		if err != nil || !exists {
 			return err
 		}
+
 		booking.Status = status
 		return o.bookings(c).Set(ctx, o.ID, booking)
 	})
@@ -87,11 +88,13 @@ func remind(ctx context.Context, c grains.Caller, o *Order) error {
 	if _, isMember, err := org.Members.At(c, o.Org).Get(ctx, o.By); err != nil || !isMember {
 		return err
 	}
+
 	profile, _, errProfile := org.Profiles.At(c, o.By).Value(ctx)
 	item, _, errItem := Items.At(c, o.Org).Get(ctx, o.Item)
 	if err := errors.Join(errProfile, errItem); err != nil || profile.Email == "" {
 		return err
 	}
+
 	return txn.Dependency[org.Mail](ctx)(ctx, profile.Email, item.Name+" is due back soon", "/")
 }
 

@@ -73,17 +73,20 @@ func (d *desk) Save(ctx context.Context, id string, item Item) (err error) {
 	if err != nil || !org.IsID(id) || item.Deposit < 0 {
 		return org.ErrInvalid
 	}
+
 	items := Items.At(d, d.Key())
 	return txn.Atomic(ctx, d, func(ctx context.Context) error {
 		all, err := items.All(txn.Validate(ctx))
 		if err != nil {
 			return err
 		}
+
 		for otherID, other := range all {
 			if otherID != id && strings.EqualFold(other.Name, item.Name) {
 				return ErrDuplicate
 			}
 		}
+
 		return items.Set(ctx, id, item)
 	})
 }
@@ -92,25 +95,30 @@ func (d *desk) Book(ctx context.Context, itemID, id string, from, to time.Time) 
 	if !from.Before(to) || to.Before(time.Now()) {
 		return ErrPeriod
 	}
+
 	order := Order{Org: d.Key(), Item: itemID, ID: id, By: grains.OriginOf(ctx).Principal, To: to}
 	return txn.Atomic(ctx, d, func(ctx context.Context) error {
 		item, exists, err := Items.At(d, d.Key()).Get(txn.Validate(ctx), itemID)
 		if err != nil || !exists || !org.IsID(id) {
 			return cmp.Or(err, org.ErrInvalid)
 		}
+
 		bookings := order.bookings(d)
 		if _, isRepeated, err := bookings.Get(txn.Validate(ctx), id); err != nil || isRepeated {
 			return err
 		}
+
 		all, err := bookings.All(txn.Validate(ctx))
 		if err != nil {
 			return err
 		}
+
 		for _, other := range all {
 			if other.Status != Cancelled && from.Before(other.To) && other.From.Before(to) {
 				return ErrOverlap
 			}
 		}
+
 		order.Cents = item.Deposit
 		return errors.Join(
 			bookings.Set(ctx, id, Booking{By: order.By, From: from, To: to, Status: Held}),

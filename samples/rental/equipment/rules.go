@@ -16,7 +16,8 @@ const (
 
 // Rules says what members may do. The server denies all else.
 func Rules() []rules.Rule {
-	member, admin := org.Has(org.Admin, org.Staff), org.Has(org.Admin)
+	member := org.Has(org.Admin, org.Staff)
+	admin := org.Has(org.Admin)
 	return []rules.Rule{
 		rules.Read(Items, member),
 		rules.Read(Bookings, member),

@@ -82,14 +82,20 @@ func (a *account) Delete(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+
 		for org := range orgs {
 			if err := GetOrg(a, org).Remove(ctx, a.Key()); err != nil {
 				return err
 			}
 		}
-		if err := a.closed.Update(ctx, func(closed *bool) error { *closed = true; return nil }); err != nil {
+
+		if err := a.closed.Update(ctx, func(closed *bool) error {
+			*closed = true
+			return nil
+		}); err != nil {
 			return err
 		}
+
 		return GetAccount(a, a.Key()).Erase(ctx)
 	})
 }

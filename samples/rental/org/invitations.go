@@ -44,10 +44,13 @@ func invitationID(secret, address string) string {
 }
 
 func (o *organisation) Invite(ctx context.Context, address string, role Role) (string, error) {
-	if address = strings.TrimSpace(address); !isAddress(address) || !role.isValid() {
+	address = strings.TrimSpace(address)
+	if !isAddress(address) || !role.isValid() {
 		return "", ErrInvalid
 	}
-	secret, now := rand.Text(), time.Now()
+
+	secret := rand.Text()
+	now := time.Now()
 	invitation := Invitation{Role: role, By: grains.OriginOf(ctx).Principal, Sent: now, Expires: now.AddDate(0, 0, 7)}
 	name, err := txn.AtomicValue(ctx, o, func(ctx context.Context) (string, error) {
 		if err := o.makeRoom(ctx); err != nil {
@@ -56,11 +59,13 @@ func (o *organisation) Invite(ctx context.Context, address string, role Role) (s
 		if err := Invitations.At(o, o.Key()).Set(ctx, invitationID(secret, address), invitation); err != nil {
 			return "", err
 		}
+
 		return o.name.Read(ctx)
 	})
 	if err != nil {
 		return "", err
 	}
+
 	// A durable call would store the address. If the mail fails, the admin sees the error and invites again.
 	path := "/#org=" + o.Key() + "&secret=" + secret
 	return path, o.mail(ctx, address, "Join "+name, path)
@@ -79,6 +84,7 @@ func (o *organisation) makeRoom(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	open := 0
 	for id, invitation := range all {
 		if time.Now().Before(invitation.Expires) {
@@ -87,9 +93,11 @@ func (o *organisation) makeRoom(ctx context.Context) error {
 			return err
 		}
 	}
+
 	if open >= maxInvitations {
 		return ErrTooManyInvitations
 	}
+
 	return nil
 }
 
@@ -106,6 +114,7 @@ func (o *organisation) Admit(ctx context.Context, principal, address, secret str
 		if err := errors.Join(errOpen, errLeft, errMembers); err != nil {
 			return err
 		}
+
 		// Somebody who was removed must not return by a spare invitation, whether they have received it or sent it.
 		if !isOpen || time.Now().After(invitation.Expires) || invitation.Sent.Before(left) || members[invitation.By] != Admin {
 			return ErrNotInvited
@@ -113,6 +122,7 @@ func (o *organisation) Admit(ctx context.Context, principal, address, secret str
 		if err := o.Withdraw(ctx, id); err != nil || members[principal] != "" {
 			return err // A member keeps the role, or the last admin could become staff.
 		}
+
 		return o.add(ctx, principal, invitation.Role)
 	})
 }

@@ -92,6 +92,7 @@ func (o *organisation) Found(ctx context.Context, founder, name string) error {
 	if err != nil || !IsID(o.Key()) {
 		return ErrInvalid
 	}
+
 	return txn.Atomic(ctx, o, func(ctx context.Context) error {
 		if old, err := o.name.Read(ctx); err != nil || old != "" {
 			return cmp.Or(err, ErrInvalid)
@@ -99,9 +100,14 @@ func (o *organisation) Found(ctx context.Context, founder, name string) error {
 		if err := GetName(o, strings.ToLower(name)).Claim(ctx, o.Key()); err != nil {
 			return err
 		}
-		if err := o.name.Update(ctx, func(stored *string) error { *stored = name; return nil }); err != nil {
+
+		if err := o.name.Update(ctx, func(stored *string) error {
+			*stored = name
+			return nil
+		}); err != nil {
 			return err
 		}
+
 		return o.add(ctx, founder, Admin)
 	})
 }
@@ -133,10 +139,12 @@ func (o *organisation) SetRole(ctx context.Context, principal string, role Role)
 		if err != nil || members[principal] == "" || !role.isValid() {
 			return cmp.Or(err, ErrInvalid)
 		}
+
 		members[principal] = role
 		if !hasAdmin(members) {
 			return ErrLastAdmin
 		}
+
 		return errors.Join(Members.At(o, o.Key()).Set(ctx, principal, role), GetOrg(o, o.Key()).EndSessions(ctx, principal))
 	})
 }
@@ -147,6 +155,7 @@ func (o *organisation) Remove(ctx context.Context, principal string) error {
 		if err != nil || members[principal] == "" {
 			return err // An admin must not end the sessions of a stranger.
 		}
+
 		delete(members, principal)
 		if len(members) == 0 {
 			if err := o.releaseName(ctx); err != nil {
@@ -155,6 +164,7 @@ func (o *organisation) Remove(ctx context.Context, principal string) error {
 		} else if !hasAdmin(members) {
 			return ErrLastAdmin
 		}
+
 		return errors.Join(
 			Members.At(o, o.Key()).Remove(ctx, principal),
 			Memberships.At(o, principal).Remove(ctx, o.Key()),

@@ -48,10 +48,12 @@ func colleague(ctx context.Context, r rules.Request[string]) (bool, error) {
 	if err != nil {
 		return false, err
 	}
+
 	for org := range orgs {
 		if _, isMember, err := Members.At(r, org).Get(ctx, r.Key); err != nil || isMember {
 			return isMember, err
 		}
 	}
+
 	return false, nil
 }

@@ -132,7 +132,8 @@ func (s *State) expire(now time.Time) {
 // Acquire returns a permit for a run, or adds the run to the queue. A lease that the run still has is replaced: its last attempt
 // has ended, or was lost with its silo.
 func (s *State) Acquire(l Limits, run string, r Request, now time.Time) Permit {
-	hash, before := hashOf(run), len(s.Reservations)+len(s.Leases)
+	hash := hashOf(run)
+	before := len(s.Reservations) + len(s.Leases)
 	s.Reservations = slices.DeleteFunc(s.Reservations, func(r Reservation) bool { return r.Run == run })
 	s.Leases = slices.DeleteFunc(s.Leases, func(l Lease) bool { return l.Run == hash && l.Expires.After(now) })
 	hasTurn := len(s.Reservations)+len(s.Leases) < before || r.Lead > 0
@@ -142,6 +143,7 @@ func (s *State) Acquire(l Limits, run string, r Request, now time.Time) Permit {
 	if l.Interval > 0 {
 		permit.Start = latest(earliest, s.earliest(l))
 	}
+
 	switch {
 	case !hasTurn && (s.hasQueue() || !s.hasRoom(l, now)):
 		s.Tail = append(s.Tail, run)
@@ -150,13 +152,16 @@ func (s *State) Acquire(l Limits, run string, r Request, now time.Time) Permit {
 		s.Head = slices.Insert(s.Head, 0, run)
 		return Permit{}
 	}
+
 	if l.Interval > 0 {
 		s.Last = permit.Start
 	}
+
 	if l.Concurrency > 0 {
 		permit.Expires = permit.Start.Add(r.Lease)
 		s.Leases = append(s.Leases, Lease{Run: hash, Expires: permit.Expires, ID: run, Check: now.Add(CheckInterval)})
 	}
+
 	return permit
 }
 
@@ -211,12 +216,15 @@ func (s *State) Admit(l Limits, now time.Time) (runs []string) {
 	if len(s.Head) == 0 && s.FirstPage == s.EndPage {
 		s.Head = s.cutTail()
 	}
+
 	for ; len(s.Head) > 0 && s.hasRoom(l, now); s.Head = s.Head[1:] {
 		// A run can be in the queue twice, for example after Resume.
 		if run := s.Head[0]; !slices.ContainsFunc(s.Reservations, func(r Reservation) bool { return r.Run == run }) {
-			runs, s.Reservations = append(runs, run), append(s.Reservations, Reservation{run, now.Add(ReservationTime)})
+			runs = append(runs, run)
+			s.Reservations = append(s.Reservations, Reservation{run, now.Add(ReservationTime)})
 		}
 	}
+
 	return runs
 }
 
@@ -253,18 +261,22 @@ func (s *State) Refill() (page uint64, ok bool) {
 func (s *State) Due(l Limits, now time.Time) (at time.Time, ok bool) {
 	consider := func(t time.Time) {
 		if !ok || t.Before(at) {
-			at, ok = t, true
+			at = t
+			ok = true
 		}
 	}
+
 	for _, r := range s.Reservations {
 		consider(r.Expires)
 	}
+
 	for _, lease := range s.Leases {
 		consider(lease.Expires)
 		if s.waitsForLease(l) {
 			consider(lease.Check)
 		}
 	}
+
 	switch {
 	case s.hasQueue() && !s.isFull(l) && l.Interval == 0:
 		consider(now)
@@ -273,6 +285,7 @@ func (s *State) Due(l Limits, now time.Time) (at time.Time, ok bool) {
 	case !ok && s.earliest(l).After(now):
 		consider(s.earliest(l))
 	}
+
 	return latest(at, now), ok
 }
 

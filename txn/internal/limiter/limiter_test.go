@@ -47,21 +47,26 @@ func (h *host) acquire() {
 	h.asking = slices.Delete(h.asking, i, i+1)
 	permit := h.state.Acquire(h.limits, run, limiter.Request{Lease: 30 * time.Second}, h.now)
 	h.spill()
+
 	if permit.Start.IsZero() {
 		h.queued[run] = true
 		return
 	}
+
 	require.WithinRange(h, permit.Start, h.now, h.now.Add(2*time.Second))
 	if n := len(h.starts); n > 0 {
 		require.GreaterOrEqual(h, permit.Start.Sub(h.starts[n-1]), h.limits.Interval)
 	}
-	h.starts, h.permits[run] = append(h.starts, permit.Start), permit
+
+	h.starts = append(h.starts, permit.Start)
+	h.permits[run] = permit
 	held := 0
 	for _, p := range h.permits {
 		if p.Expires.After(h.now) {
 			held++
 		}
 	}
+
 	require.LessOrEqual(h, held, h.limits.Concurrency)
 }
 
@@ -71,10 +76,12 @@ func (h *host) admit() {
 			h.state.Revoke(lease, h.now)
 		}
 	}
+
 	if page, ok := h.state.Refill(); ok {
 		h.state.Head = h.pages[page]
 		delete(h.pages, page)
 	}
+
 	for _, run := range h.state.Admit(h.limits, h.now) {
 		switch {
 		case h.rand.IntN(20) == 0: // The call that wakes it is lost.
@@ -85,6 +92,7 @@ func (h *host) admit() {
 			h.state.Decline(run, h.now)
 		}
 	}
+
 	h.spill()
 }
 
@@ -100,9 +108,11 @@ func TestTheLimitsHoldAndEveryRunGetsItsTurn(t *testing.T) {
 					Interval: []time.Duration{0, time.Millisecond, 200 * time.Millisecond, time.Hour}[seed%4], Concurrency: []int{0, 1, 100}[seed%3],
 				},
 			}
+
 			for i := range runs {
 				h.asking = append(h.asking, fmt.Sprint(i))
 			}
+
 			for steps := 0; ; steps++ {
 				require.Less(t, steps, 100*runs, "it makes no progress")
 				due, ok := h.state.Due(h.limits, h.now)
@@ -131,10 +141,14 @@ func TestTheLimitsHoldAndEveryRunGetsItsTurn(t *testing.T) {
 
 func TestALateReleaseLeavesANewLeaseAlone(t *testing.T) {
 	t.Parallel()
+
 	var s limiter.State
-	limits, request, now := limiter.Limits{Concurrency: 1}, limiter.Request{Lease: time.Hour}, time.Unix(2e9, 0)
+	limits := limiter.Limits{Concurrency: 1}
+	request := limiter.Request{Lease: time.Hour}
+	now := time.Unix(2e9, 0)
 	old := s.Acquire(limits, "a", request, now)
 	require.NotZero(t, s.Acquire(limits, "a", request, now.Add(time.Second)), "the run replaces its own lease")
+
 	s.Release("a", old)
 	require.Zero(t, s.Acquire(limits, "b", request, now.Add(time.Second)))
 }
@@ -142,7 +156,9 @@ func TestALateReleaseLeavesANewLeaseAlone(t *testing.T) {
 func TestLeasesAreCheckedOnlyWhileRunsWait(t *testing.T) {
 	t.Parallel()
 	var s limiter.State
-	limits, request, now := limiter.Limits{Concurrency: 1}, limiter.Request{Lease: time.Hour}, time.Unix(2e9, 0)
+	limits := limiter.Limits{Concurrency: 1}
+	request := limiter.Request{Lease: time.Hour}
+	now := time.Unix(2e9, 0)
 
 	permit := s.Acquire(limits, "holder", request, now)
 	due, _ := s.Due(limits, now)
@@ -166,7 +182,9 @@ func TestLeasesAreCheckedOnlyWhileRunsWait(t *testing.T) {
 func TestALateRevocationLeavesANewLeaseAlone(t *testing.T) {
 	t.Parallel()
 	var s limiter.State
-	limits, request, now := limiter.Limits{Concurrency: 1}, limiter.Request{Lease: time.Hour}, time.Unix(2e9, 0)
+	limits := limiter.Limits{Concurrency: 1}
+	request := limiter.Request{Lease: time.Hour}
+	now := time.Unix(2e9, 0)
 	s.Acquire(limits, "holder", request, now)
 	s.Acquire(limits, "waiter", request, now)
 
@@ -180,7 +198,8 @@ func TestALateRevocationLeavesANewLeaseAlone(t *testing.T) {
 
 func TestALeaseOfRelease05CountsUntilItExpires(t *testing.T) {
 	t.Parallel()
-	limits, now := limiter.Limits{Concurrency: 1}, time.Unix(2e9, 0)
+	limits := limiter.Limits{Concurrency: 1}
+	now := time.Unix(2e9, 0)
 	s := limiter.State{Leases: []limiter.Lease{{Run: 1, Expires: now.Add(time.Hour)}}, Tail: []string{"waiter"}}
 
 	require.Len(t, s.Check(limits, now), 1)

@@ -69,6 +69,7 @@ func (d Directory) TakeManual(ctx context.Context, from Operator) (path string, 
 		path = b.path
 		return err
 	})
+
 	return path, err
 }
 
@@ -78,6 +79,7 @@ func (d Directory) locked(work func() error) error {
 	if err := os.MkdirAll(d.Path, 0o700); err != nil {
 		return err
 	}
+
 	lock, err := osfile.Lock(filepath.Join(d.Path, ".lock"))
 	if errors.Is(err, osfile.ErrLocked) {
 		return fmt.Errorf("%w into %s: wait until it has ended", errBusy, d.Path)
@@ -85,9 +87,12 @@ func (d Directory) locked(work func() error) error {
 	if err != nil {
 		return err
 	}
-	if err = os.RemoveAll(d.unfinished()); err == nil {
+
+	err = os.RemoveAll(d.unfinished())
+	if err == nil {
 		err = work()
 	}
+
 	return errors.Join(err, os.RemoveAll(d.unfinished()), lock.Close())
 }
 
@@ -114,13 +119,16 @@ func (d Directory) take(ctx context.Context, from Operator, kind string, options
 	if err := d.checkSpace(); err != nil {
 		return stored{}, err
 	}
+
 	ctx, abort := context.WithCancelCause(ctx)
 	defer abort(nil)
+
 	options.Progress = func(int64) {
 		if err := d.checkSpace(); err != nil {
 			abort(err)
 		}
 	}
+
 	_, lost := from.Backup(ctx, d.unfinished(), options)
 	if ctx.Err() != nil {
 		return stored{}, context.Cause(ctx)
@@ -128,14 +136,17 @@ func (d Directory) take(ctx context.Context, from Operator, kind string, options
 	if lost != nil && !errors.Is(lost, cluster.ErrLostFile) {
 		return stored{}, lost
 	}
+
 	m, err := cluster.VerifyBackup(d.unfinished())
 	if err != nil {
 		return stored{}, err
 	}
+
 	b := storedAt(filepath.Join(d.Path, nameOf(kind, m.Taken)), m)
 	if err := os.Rename(d.unfinished(), b.path); err != nil {
 		return stored{}, err
 	}
+
 	return b, cmp.Or(osfile.SyncDir(d.Path), lost)
 }
 
@@ -149,6 +160,7 @@ func (d Directory) checkSpace() error {
 	if reserve := min(total/10, 8<<30); free < reserve {
 		return fmt.Errorf("%w: %s has %d MB free, and a backup leaves %d MB", errFull, d.Path, free/1e6, reserve/1e6)
 	}
+
 	return nil
 }
 
@@ -159,6 +171,7 @@ func (d Directory) list(kind, clusterID string, until time.Time) ([]stored, erro
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, err
 	}
+
 	var all []stored
 	for _, entry := range slices.Backward(entries) {
 		path := filepath.Join(d.Path, entry.Name())
@@ -166,10 +179,12 @@ func (d Directory) list(kind, clusterID string, until time.Time) ([]stored, erro
 		if err != nil || !entry.IsDir() || entry.Name() != nameOf(kind, m.Taken) {
 			continue
 		}
+
 		if m.Cluster == clusterID && !m.Taken.After(until) {
 			all = append(all, storedAt(path, m))
 		}
 	}
+
 	return all, nil
 }
 
@@ -180,22 +195,27 @@ func (d Directory) prune(kind, clusterID string, newest stored, keep int) error 
 	if err != nil || len(all) <= keep {
 		return err
 	}
+
 	bases, err := d.bases()
 	if err != nil {
 		return err
 	}
+
 	var failed error
 	needed := lastCopies(all, newest.files)
 	for _, old := range all[keep:] {
 		if needed[old.path] {
 			continue
 		}
+
 		info, err := os.Stat(old.path)
 		if err == nil && !slices.ContainsFunc(bases, func(base os.FileInfo) bool { return os.SameFile(base, info) }) {
 			err = d.remove(old.path)
 		}
+
 		failed = errors.Join(failed, err)
 	}
+
 	return failed
 }
 
@@ -204,16 +224,20 @@ func lastCopies(all []stored, of backup.Stored) map[string]bool {
 	paths := map[string]bool{}
 	keepFirst := func(has func(stored) bool) (first stored) {
 		if i := slices.IndexFunc(all, has); i >= 0 {
-			first, paths[all[i].path] = all[i], true
+			first = all[i]
+			paths[all[i].path] = true
 		}
 		return first
 	}
+
 	if of.LeftOut { // The newest backup with files takes its place, and may lack some itself.
 		of = keepFirst(func(b stored) bool { return !b.files.LeftOut }).files
 	}
+
 	for _, name := range of.Lost {
 		keepFirst(func(b stored) bool { return backup.HoldsFile(b.path, name) })
 	}
+
 	return paths
 }
 
@@ -225,6 +249,7 @@ func (d Directory) remove(path string) error {
 	if err := osfile.SyncDir(d.Path); err != nil {
 		return err
 	}
+
 	return os.RemoveAll(d.unfinished())
 }
 
@@ -238,9 +263,11 @@ func (d Directory) bases() ([]os.FileInfo, error) {
 		if err != nil || !m.Incremental() {
 			continue
 		}
+
 		if base, err := os.Stat(filepath.Join(d.Path, entry.Name(), filepath.FromSlash(m.Base.Dir))); err == nil {
 			all = append(all, base)
 		}
 	}
+
 	return all, err
 }

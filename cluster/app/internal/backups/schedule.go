@@ -62,11 +62,14 @@ func (s *Schedule) Run(ctx context.Context, addr string) {
 		case err != nil:
 			s.Log.Error("a backup has failed, and is tried again after a pause", "error", err, "pause", pause)
 			s.taking.Note(err)
-			wait, pause = pause, backoff.Next(pause, lastPause)
+			wait = pause
+			pause = backoff.Next(pause, lastPause)
 		default:
 			s.taking.Note(nil)
-			wait, pause = min(wait, lookEvery), firstPause
+			wait = min(wait, lookEvery)
+			pause = firstPause
 		}
+
 		if !backoff.Sleep(ctx, wait) {
 			return
 		}
@@ -80,29 +83,36 @@ func (s *Schedule) backUpIfDue(ctx context.Context, addr string) (time.Duration,
 		return 0, err
 	}
 	defer admin.Close()
+
 	report, err := admin.Inspect(ctx, cluster.Inspection{})
 	if err != nil {
 		return 0, err
 	}
+
 	if s.anotherBacksUp(report, addr) {
 		s.standBy()
 		return lookEvery, nil
 	}
+
 	all, err := s.list(scheduled, report.Cluster, time.Now()) // A backup from the future, by a wrong clock, would delay the next.
 	if err != nil {
 		return 0, err
 	}
+
 	var last stored
 	if len(all) > 0 {
 		last = all[0]
 	}
+
 	if wait := s.expect(last); wait > 0 {
 		return wait, nil
 	}
+
 	err = s.locked(func() error {
 		if len(all) > s.Keep { // as after Keep was lowered, which may be the only way to make room
 			s.pruning.Note(s.prune(scheduled, report.Cluster, last, s.Keep))
 		}
+
 		newest, err := s.take(ctx, admin, scheduled, cluster.BackupOptions{})
 		switch {
 		case errors.Is(err, cluster.ErrIncomplete), errors.Is(err, seam.ErrStorage):
@@ -114,10 +124,12 @@ func (s *Schedule) backUpIfDue(ctx context.Context, addr string) (time.Duration,
 		default:
 			s.Log.Info("a backup was taken and verified", "directory", newest.path)
 		}
+
 		last = newest
 		s.pruning.Note(errors.Join(s.prune(scheduled, report.Cluster, newest, s.Keep), s.prune(partial, report.Cluster, newest, 0)))
 		return nil
 	})
+
 	return s.expect(last), err
 }
 
@@ -131,10 +143,12 @@ func (s *Schedule) takePartial(ctx context.Context, admin Operator, clusterID st
 	if err != nil {
 		return err
 	}
+
 	if len(earlier) == 0 || time.Since(earlier[0].taken) >= s.Every {
 		if err := os.RemoveAll(s.unfinished()); err != nil { // what the refused backup has left
 			return err
 		}
+
 		options := cluster.BackupOptions{Partial: true, WithoutFiles: errors.Is(refusal, seam.ErrStorage)}
 		newest, err := s.take(ctx, admin, partial, options)
 		if errors.Is(err, seam.ErrStorage) && !options.WithoutFiles { // A silo and the storage are both down.
@@ -143,9 +157,11 @@ func (s *Schedule) takePartial(ctx context.Context, admin Operator, clusterID st
 		if err != nil {
 			return err
 		}
+
 		s.Log.Warn("a partial backup was taken and verified", "directory", newest.path, "cause", refusal)
 		s.pruning.Note(s.prune(partial, clusterID, newest, 1))
 	}
+
 	return fmt.Errorf("%w: %w", errPartial, refusal)
 }
 
@@ -161,9 +177,11 @@ func (s *Schedule) anotherBacksUp(r *cluster.Report, addr string) bool {
 		s.othersDown = time.Time{}
 		return len(before) > 0
 	}
+
 	if s.othersDown.IsZero() {
 		s.othersDown = time.Now()
 	}
+
 	return time.Since(s.othersDown) < takeOverAfter
 }
 
@@ -171,12 +189,14 @@ func (s *Schedule) anotherBacksUp(r *cluster.Report, addr string) bool {
 func (s *Schedule) expect(last stored) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	switch now := time.Now(); {
 	case !last.taken.IsZero():
 		s.due = last.taken.Add(s.Every)
 	case s.due.IsZero() || s.due.After(now):
 		s.due = now
 	}
+
 	s.last = last
 	return time.Until(s.due)
 }
@@ -186,7 +206,8 @@ func (s *Schedule) standBy() {
 	s.pruning.Note(nil)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.last, s.due = stored{}, time.Time{}
+	s.last = stored{}
+	s.due = time.Time{}
 }
 
 // Examine reports the troubles of the schedule, and the age of its newest backup. It waits for no disk.
@@ -197,27 +218,33 @@ func (s *Schedule) Examine(f *wire.Findings) {
 	if err := s.taking.Err(); errors.Is(err, errFull) || errors.Is(err, syscall.ENOSPC) {
 		s.taking.Report(f, trouble("the disk has no room for a backup", "Lower BACKUP_KEEP, free some space in BACKUPS, or enlarge its disk"))
 	} else if errors.Is(err, errPartial) && errors.Is(err, seam.ErrStorage) {
-		s.taking.Report(f, trouble("the last backup is partial, and has no files", "Repair the storage of Config.Files. The complete backups are kept meanwhile"))
+		s.taking.Report(f, trouble("the last backup is partial, and has no files",
+			"Repair the storage of Config.Files. The complete backups are kept meanwhile"))
 	} else if errors.Is(err, errPartial) {
 		s.taking.Report(f, trouble("the last backup is partial", "Start the silos that are down, or remove them. The complete backups are kept meanwhile"))
 	} else {
 		s.taking.Report(f, trouble("the last backup has failed", "Bring all silos up, and see that this one may write to BACKUPS. Its log has the cause"))
 	}
+
 	s.pruning.Report(f, trouble("old backups cannot be deleted", "See that the silo owns all that is in BACKUPS. It tries again after the next backup"))
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if !s.due.IsZero() && time.Since(s.due) > s.Every/2 {
 		overdue := trouble("a backup is overdue", "See whether the disk of BACKUPS answers. If backups take so long, raise BACKUP_EVERY")
 		overdue.Cause = fmt.Sprintf("it was due at %s", s.due.UTC().Format(time.RFC3339))
 		f.Trouble(overdue)
 	}
+
 	if lost := s.last.files.Lost; len(lost) > 0 {
 		lacking := trouble("the last backup lacks files whose bytes are lost",
 			"Upload them again, delete them, or copy their bytes from an earlier backup. The log names their keys. The next backup checks again")
-		lacking.Count, lacking.Cause = len(lost), s.last.path+" lists their names in backup.json"
+		lacking.Count = len(lost)
+		lacking.Cause = s.last.path + " lists their names in backup.json"
 		f.Trouble(lacking)
 	}
+
 	if !s.last.taken.IsZero() {
 		f.Figure("martinelli_backup_age_seconds", "The age of the newest scheduled backup, on the silo that takes them.", time.Since(s.last.taken).Seconds())
 	}

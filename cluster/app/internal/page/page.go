@@ -41,6 +41,7 @@ func New(files fs.FS) (http.Handler, error) {
 	if err == nil && h.etags[index] == "" {
 		err = errors.New("it has no " + index + " at its root. Build the page, and select its folder with fs.Sub")
 	}
+
 	return h, err
 }
 
@@ -57,6 +58,7 @@ func (h *handler) open(name string) (io.ReadSeekCloser, error) {
 	if seeker, ok := f.(io.ReadSeekCloser); ok {
 		return seeker, nil
 	}
+
 	return nil, errors.Join(fmt.Errorf("%s cannot seek. Use an embed.FS or os.DirFS", name), f.Close())
 }
 
@@ -66,6 +68,7 @@ func (h *handler) hash(name string) (etag string, err error) {
 		return "", err
 	}
 	defer f.Close()
+
 	sum := sha256.New()
 	_, err = io.Copy(sum, f)
 	return fmt.Sprintf(`"%.16x"`, sum.Sum(nil)), err
@@ -80,11 +83,13 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.NotFound(w, r)
 		return
 	}
+
 	if r.Method != http.MethodGet && r.Method != http.MethodHead {
 		header.Set("Allow", "GET, HEAD")
 		http.Error(w, "the page only answers GET and HEAD", http.StatusMethodNotAllowed)
 		return
 	}
+
 	sent := name
 	if h.etags[name+".br"] != "" {
 		header.Set("Vary", "Accept-Encoding")
@@ -92,24 +97,28 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			sent += ".br"
 		}
 	}
+
 	f, err := h.open(sent)
 	if err != nil {
 		http.Error(w, "a file of the page cannot be read", http.StatusInternalServerError)
 		return
 	}
 	defer f.Close()
+
 	if sent != name {
 		header.Set("Content-Encoding", "br")
 	}
 	if strings.HasPrefix(name, assets) {
 		header.Set("Cache-Control", "public, max-age=31536000, immutable")
 	}
+
 	header.Set("Content-Type", cmp.Or(mime.TypeByExtension(path.Ext(name)), "application/octet-stream"))
 	header.Set("X-Content-Type-Options", "nosniff")
 	header.Set("Content-Security-Policy", "frame-ancestors 'self'")
 	header.Set("ETag", h.etags[sent])
 	content := &watchedFile{ReadSeeker: f}
 	http.ServeContent(w, r, name, time.Time{}, content)
+
 	if content.failed.Load() { // Over HTTP/2, a browser would take the part for the whole file, and cache it.
 		panic(http.ErrAbortHandler)
 	}
@@ -138,6 +147,7 @@ func (h *handler) find(r *http.Request) (name string, found bool) {
 			return file, true
 		}
 	}
+
 	isRoute := path.Ext(name) == "" || strings.Contains(r.Header.Get("Accept"), "text/html")
 	return index, isRoute && !strings.HasPrefix(name, assets)
 }
@@ -149,5 +159,6 @@ func acceptsBrotli(r *http.Request) bool {
 			return quality > 0
 		}
 	}
+
 	return false
 }

@@ -19,22 +19,27 @@ func build(t *testing.T, version string) http.Handler {
 		assets/index-Bx1.js assets/node-1f.wasm assets/node-1f.wasm.br`) {
 		files[name] = &fstest.MapFile{Data: []byte(name + version)}
 	}
+
 	h, err := New(files)
 	require.NoError(t, err)
 	return h
 }
 
 func ask(h http.Handler, method, path string, header ...string) *httptest.ResponseRecorder {
-	r, w := httptest.NewRequest(method, path, nil), httptest.NewRecorder()
+	r := httptest.NewRequest(method, path, nil)
+	w := httptest.NewRecorder()
+
 	for i := 0; i < len(header); i += 2 {
 		r.Header.Set(header[i], header[i+1])
 	}
+
 	h.ServeHTTP(w, r)
 	return w
 }
 
 func TestWhichFileAnswers(t *testing.T) {
 	t.Parallel()
+
 	const never, forGood = "no-cache", "public, max-age=31536000, immutable"
 	h := build(t, "")
 	for _, c := range []struct{ path, accept, file, cache string }{
@@ -59,10 +64,12 @@ func TestWhichFileAnswers(t *testing.T) {
 			require.Equal(t, http.StatusNotFound, got.Code, c.path)
 			continue
 		}
+
 		require.Equal(t, http.StatusOK, got.Code, c.path)
 		require.Equal(t, c.file, got.Body.String(), c.path)
 		require.Equal(t, "nosniff", got.Header().Get("X-Content-Type-Options"))
 	}
+
 	require.Equal(t, "text/html; charset=utf-8", ask(h, "GET", "/lists/7").Header().Get("Content-Type"))
 	require.Equal(t, http.StatusMethodNotAllowed, ask(h, "POST", "/lists/7").Code)
 }
@@ -90,6 +97,7 @@ func (f failing) Open(name string) (fs.File, error) {
 
 func TestAFailedReadAbortsTheResponse(t *testing.T) {
 	t.Parallel()
+
 	files := failing{fstest.MapFS{index: {Data: []byte("the page")}}, new(bool)}
 	h, err := New(files)
 	require.NoError(t, err)

@@ -24,7 +24,9 @@ import (
 var replyAfter = flag.Duration("reply-after", 0, "how long people take to carry a reply over, in TestInBrowsers")
 
 func TestInBrowsers(t *testing.T) {
-	ctx, dir, mux := browser.Need(t), t.TempDir(), http.NewServeMux()
+	ctx := browser.Need(t)
+	dir := t.TempDir()
+	mux := http.NewServeMux()
 	require.NoError(t, browser.BuildTests(ctx, ".", dir))
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute+*replyAfter)
 	defer cancel()
@@ -32,7 +34,8 @@ func TestInBrowsers(t *testing.T) {
 	server := httptest.NewServer(mux)
 	defer server.Close()
 
-	network, silos := silo.NewNetwork(), make([]*silo.Silo, 3)
+	network := silo.NewNetwork()
+	silos := make([]*silo.Silo, 3)
 	all := func(do func(i int) error) {
 		var each sync.WaitGroup
 		for i := range silos {
@@ -42,7 +45,12 @@ func TestInBrowsers(t *testing.T) {
 		require.False(t, t.Failed())
 	}
 	all(func(i int) (err error) {
-		silos[i], err = silo.Start(ctx, silo.Config{Network: network, Advertise: fmt.Sprintf("s%d:1", i), Join: "s0:1,s1:1,s2:1", Logger: slog.New(slog.DiscardHandler)})
+		silos[i], err = silo.Start(ctx, silo.Config{
+			Network:   network,
+			Advertise: fmt.Sprintf("s%d:1", i),
+			Join:      "s0:1,s1:1,s2:1",
+			Logger:    slog.New(slog.DiscardHandler),
+		})
 		if err == nil {
 			mux.Handle(fmt.Sprint("/edge/", i), silos[i].Edges(func(r *http.Request) (string, error) {
 				return strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer "), nil
@@ -53,7 +61,10 @@ func TestInBrowsers(t *testing.T) {
 	stop := func() { all(func(i int) error { return silos[i].Stop(context.WithoutCancel(ctx)) }) }
 	defer stop()
 
-	do := func(p *browser.Page, script string) { t.Helper(); require.NoError(t, p.Eval(ctx, script, nil)) }
+	do := func(p *browser.Page, script string) {
+		t.Helper()
+		require.NoError(t, p.Eval(ctx, script, nil))
+	}
 	until := func(p *browser.Page, condition string) {
 		t.Helper()
 		require.NoError(t, p.Wait(ctx, condition), p.Console())
@@ -77,7 +88,11 @@ func TestInBrowsers(t *testing.T) {
 	}
 	one, two := browser.New(t), browser.New(t)
 	one.Run(t, server.URL, "-test.run=TestConfig")
-	a, b, stranger, c, d := open(one, "alice"), open(two, "alice"), open(one, "bob"), open(one, "carol"), open(two, "carol")
+	a := open(one, "alice")
+	b := open(two, "alice")
+	stranger := open(one, "bob")
+	c := open(one, "carol")
+	d := open(two, "carol")
 	connect(stranger, 0)
 	connect(a, 0)
 	began := time.Now()

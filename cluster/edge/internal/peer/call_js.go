@@ -25,17 +25,20 @@ type call struct {
 func (c *call) run(offered string) {
 	p := c.via.Peers
 	var err error
-	if c.rtc, err = p.newRTC(false); err != nil {
+	c.rtc, err = p.newRTC(false)
+	if err != nil {
 		p.report("WebRTC", err)
 		return
 	}
 	defer c.close()
+
 	if err := c.connect(offered); err != nil {
 		if c.ctx.Err() == nil && c.via.ctx.Err() == nil {
 			p.report("WebRTC", fmt.Errorf("%w (%w). Browsers in different networks need ICEServers", ErrUnreachable, err))
 		}
 		return
 	}
+
 	p.report("WebRTC", nil)
 	p.workers.Go(func() { _ = c.exchange(c.ctx, nil) }) // later candidates may give a better path
 	p.serve(c.link, c.channel)
@@ -47,8 +50,10 @@ func (c *call) run(offered string) {
 func (c *call) connect(offered string) error {
 	ctx, cancel := context.WithTimeout(c.ctx, connectWithin)
 	defer cancel()
+
 	// Without the session the attempt is unlikely to succeed, and would keep the next session from making another.
 	defer context.AfterFunc(c.via.ctx, cancel)()
+
 	kind := peering.Offer
 	if offered != "" {
 		kind = peering.Answer
@@ -56,9 +61,11 @@ func (c *call) connect(offered string) error {
 			return err
 		}
 	}
+
 	if _, err := script.Await(ctx, c.connection, "setLocalDescription"); err != nil {
 		return err
 	}
+
 	c.send(kind, c.connection.Get("localDescription").Get("sdp").String())
 	return c.exchange(ctx, c.channel.opened)
 }

@@ -42,20 +42,24 @@ func newChannel(data js.Value) *channel {
 		data: data, opened: make(chan struct{}), ended: make(chan struct{}), closed: make(chan struct{}),
 		frames: make(chan []byte, window), writable: make(chan struct{}, 1),
 	}
+
 	c.fail = sync.OnceFunc(func() { close(c.ended) })
 	c.shut = sync.OnceFunc(func() {
 		close(c.closed)
 		data.Call("close")
 	})
+
 	open := sync.OnceFunc(func() { close(c.opened) })
 	data.Set("binaryType", "arraybuffer")
 	data.Set("bufferedAmountLowThreshold", maxBuffered/2)
+
 	c.stops = []func(){
 		script.Listen(data, "open", func(js.Value) { open() }),
 		script.Listen(data, "close", func(js.Value) { c.fail() }),
 		script.Listen(data, "bufferedamountlow", func(js.Value) { trySend(c.writable, struct{}{}) }),
 		script.Listen(data, "message", func(event js.Value) { c.receive(event.Get("data")) }),
 	}
+
 	return c
 }
 
@@ -95,9 +99,12 @@ func (c *channel) Read(ctx context.Context) (frame []byte, _ error) {
 		}
 		frame = <-c.frames
 	}
-	if c.read++; c.read%batch == 0 {
+
+	c.read++
+	if c.read%batch == 0 {
 		_ = c.send("read") // a failure shows at the next call
 	}
+
 	return frame, nil
 }
 
@@ -105,6 +112,7 @@ func (c *channel) Write(ctx context.Context, frame []byte) error {
 	if len(frame) > session.MaxFrame {
 		return tooLarge(len(frame))
 	}
+
 	for c.unread.Load() >= window || c.data.Get("bufferedAmount").Int() > maxBuffered {
 		select {
 		case <-c.writable:
@@ -116,6 +124,7 @@ func (c *channel) Write(ctx context.Context, frame []byte) error {
 			return errChannel
 		}
 	}
+
 	c.unread.Add(1)
 	return c.send(script.Array(frame))
 }

@@ -56,6 +56,7 @@ func (p *Peers) checkFriend(own *grant.Credentials, node peering.NodeID, proof, 
 	if who.Principal == own.Principal() {
 		return identity{}, ErrStranger
 	}
+
 	name := own.Hash(append(node[:], who.Principal...))
 	return identity{name: peering.NodeID(name[:]), friend: &who}, nil
 }
@@ -68,11 +69,13 @@ func (p *Peers) hasRoom(who identity) bool {
 		if (l.friend == nil) != (who.friend == nil) {
 			continue
 		}
+
 		alike++
 		if l.friend != nil && l.friend.Principal == who.friend.Principal {
 			ofFriend++
 		}
 	}
+
 	return alike < MaxPeers && ofFriend < maxOfFriend
 }
 

@@ -56,9 +56,12 @@ func TestFriendsAndOwnDevicesShareAnAddress(t *testing.T) {
 
 func TestWhoIsNoFriend(t *testing.T) {
 	t.Parallel()
+
 	// These accept alice, so only her check keeps them out.
-	foreign, copied := signing.Credentials(signing.NewAuthority([]byte("secret"), "other"), "bob", math.MaxInt64), certified("carol")
+	foreign := signing.Credentials(signing.NewAuthority([]byte("secret"), "other"), "bob", math.MaxInt64)
+	copied := certified("carol")
 	foreign.Authority, copied.Certificate = authority.Public, certified("bob").Certificate
+
 	for name, other := range map[string]*grant.Credentials{
 		"another cluster": foreign, "another's certificate": copied, "expired": signing.Credentials(authority, "bob", 1),
 		"the same principal without its ticket": certified("alice"),
@@ -74,37 +77,44 @@ func TestWhoIsNoFriend(t *testing.T) {
 			}
 		})
 	}
+
 	without := start(t, ticketOf(1, today), today, listening)
 	require.ErrorIs(t, next(t, start(t, nil, today, with(certified("bob"), dialling(without))).failed), ErrNoFriend)
 }
 
 func TestAProofCountsOnItsOwnConnectionOnly(t *testing.T) {
 	t.Parallel()
+
 	alice := start(t, nil, today, with(certified("alice"), listening))
 	relay, err := tls.Listen("tcp", "127.0.0.1:0", friendTLS())
 	require.NoError(t, err)
 	defer relay.Close()
+
 	bob := start(t, nil, today, with(certified("bob"), Config{}))
 	failed := make(chan error, 1)
 	go func() {
 		_, _, _, err := bob.connect(t.Context(), relay.Addr().String(), dialsFriend)
 		failed <- err
 	}()
+
 	toBob, err := relay.Accept()
 	require.NoError(t, err)
 	toAlice, err := tls.Dial("tcp", alice.Addr(), friendTLS())
 	require.NoError(t, err)
 	defer toAlice.Close()
+
 	go io.Copy(toAlice, toBob)
 	go func() {
 		defer toBob.Close()
 		_, _ = io.Copy(toBob, toAlice)
 	}()
+
 	require.ErrorIs(t, next(t, failed), ErrNoFriend)
 }
 
 func TestFriendsDisplaceNobody(t *testing.T) {
 	t.Parallel()
+
 	own := certified("alice")
 	alice := start(t, ticketOf(1, today), today, with(own, Config{}))
 	admit := func(principal string, node byte) error {
@@ -113,12 +123,14 @@ func TestFriendsDisplaceNobody(t *testing.T) {
 		_, err = alice.admit(who)
 		return err
 	}
+
 	for _, principal := range []string{"bob", "carol", "dave", "erin"} {
 		for node := range byte(maxOfFriend) { // all claim the same ids
 			require.NoError(t, admit(principal, node))
 		}
 		require.ErrorIs(t, admit(principal, maxOfFriend), ErrTooMany)
 	}
+
 	require.ErrorIs(t, admit("frank", 0), ErrTooMany)
 	_, err := alice.admit(alice.sibling(peering.NodeID{1}, ticketOf(1, today), today))
 	require.NoError(t, err)

@@ -27,10 +27,12 @@ func bindingOf(maker, taker Invitation) []byte {
 func (m *meeting) greet(ctx context.Context, other Invitation) (*link, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectWithin)
 	defer cancel()
+
 	who, err := m.identify(ctx, bindingOf(m.own, other), bindingOf(other, m.own))
 	if err != nil {
 		return nil, err
 	}
+
 	who.keepsOld = false // people make an invitation because an earlier connection does not work
 	l, refusal := m.admit(who)
 	verdict, err := m.swap(ctx, []byte{byte(slices.Index(verdicts, refusal))})
@@ -46,6 +48,7 @@ func (m *meeting) greet(ctx context.Context, other Invitation) (*link, error) {
 	default:
 		return l, nil
 	}
+
 	m.release(l)
 	return nil, err
 }
@@ -62,38 +65,47 @@ func (m *meeting) swap(ctx context.Context, frame []byte) ([]byte, error) {
 // theirs. The other is a sibling if one of its HMACs matches, and otherwise must prove to be a friend.
 func (m *meeting) identify(ctx context.Context, ours, theirs []byte) (_ identity, err error) {
 	ticket, _ := m.validTicket()
-	credentials, today := m.credentials(), m.today()
+	credentials := m.credentials()
+	today := m.today()
 	said := Greeting{Node: m.id[:]}
-	if said.Days, err = dayMACs(ctx, ticket, today, ours); err != nil {
+	said.Days, err = dayMACs(ctx, ticket, today, ours)
+	if err != nil {
 		return identity{}, err
 	}
+
 	if credentials != nil {
 		said.Proof = credentials.Prove(ours)
 	}
+
 	frame, err := m.swap(ctx, said.Append(nil))
 	if err != nil {
 		return identity{}, fmt.Errorf("%w (%w). Make a new invitation", ErrUnreachable, err)
 	}
+
 	heard, err := DecodeGreeting(frame)
 	if err != nil || len(heard.Node) != len(m.id) {
 		return identity{}, session.ErrProtocol
 	}
+
 	node := peering.NodeID(heard.Node)
 	expected, err := dayMACs(ctx, ticket, today, theirs)
 	if err != nil {
 		return identity{}, err
 	}
+
 	for back, mac := range expected { // back counts days before the last. A binding is tried once, so timing reveals nothing of use.
 		if slices.ContainsFunc(heard.Days, func(day []byte) bool { return bytes.Equal(day, mac) }) {
 			return m.sibling(node, ticket, ticket.Last()-peering.Day(back)), nil
 		}
 	}
+
 	switch {
 	case credentials == nil && len(heard.Proof) == 0:
 		return identity{}, ErrStranger
 	case credentials == nil || len(heard.Proof) == 0:
 		return identity{}, ErrNoFriend
 	}
+
 	return m.checkFriend(credentials, node, heard.Proof, theirs)
 }
 
@@ -103,24 +115,30 @@ func dayMACs(ctx context.Context, ticket *peering.Ticket, today peering.Day, bin
 	if ticket == nil {
 		return nil, nil
 	}
+
 	subtle := js.Global().Get("crypto").Get("subtle")
 	if !subtle.Truthy() {
 		return nil, &ConfigError{"WebRTC", "has invitations only in a secure context. Serve the page by HTTPS"}
 	}
+
 	for i, seed := range slices.Backward(ticket.Seeds[:]) {
 		if ticket.First+peering.Day(i) < today {
 			break
 		}
+
 		algorithm := map[string]any{"name": "HMAC", "hash": "SHA-256"}
 		key, err := script.Await(ctx, subtle, "importKey", "raw", script.Array(seed[:]), algorithm, false, []any{"sign"})
 		if err != nil {
 			return nil, err
 		}
+
 		mac, err := script.Await(ctx, subtle, "sign", "HMAC", key, script.Array(binding))
 		if err != nil {
 			return nil, err
 		}
+
 		macs = append(macs, script.Bytes(mac))
 	}
+
 	return macs, nil
 }

@@ -41,17 +41,21 @@ func (p *Peers) greet(raw net.Conn, as role) (l *link, c session.Conn, peer peer
 	ctx, cancel := context.WithTimeout(p.life, handshakeWithin)
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { _ = raw.Close() })()
+
 	defer func() {
 		if err != nil {
 			_ = raw.Close()
 		}
 	}()
+
 	ticket, _ := p.validTicket()
 	own := p.credentials()
 	if ticket == nil && own == nil || as == dialsFriend && own == nil {
 		return nil, nil, peer, ErrNoTicket
 	}
-	keys, friend := &dayKeys{ticket: ticket, today: p.today()}, as == dialsFriend
+
+	keys := &dayKeys{ticket: ticket, today: p.today()}
+	friend := as == dialsFriend
 	var secured *tls.Conn
 	switch as {
 	case dialsSibling:
@@ -60,29 +64,36 @@ func (p *Peers) greet(raw net.Conn, as role) (l *link, c session.Conn, peer peer
 		secured = tls.Client(raw, friendTLS())
 	case listens:
 		secured = tls.Server(raw, &tls.Config{GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
-			if friend = own != nil && slices.Contains(hello.SupportedProtos, friendProtocol); friend {
+			friend = own != nil && slices.Contains(hello.SupportedProtos, friendProtocol)
+			if friend {
 				return friendTLS(), nil
 			}
 			return keys.config(), nil
 		}})
 	}
+
 	// The first write runs the TLS handshake. The dialler learns only from the first read whether its certificate was accepted.
-	if _, err = secured.Write(p.id[:]); err == nil {
+	_, err = secured.Write(p.id[:])
+	if err == nil {
 		_, err = io.ReadFull(secured, peer[:])
 	}
+
 	if err != nil {
 		return nil, nil, peering.NodeID{}, handshakeError(err)
 	}
 	if peer == p.id {
 		return nil, nil, peer, errSelf
 	}
+
 	c = &stream{raw: raw, secured: secured}
 	who := p.sibling(peer, ticket, keys.day) // TLS has proved this, unless the other is a friend
 	if friend {
-		if who, err = p.proveFriends(ctx, c, secured.ConnectionState(), own, peer, as == dialsFriend); err != nil {
+		who, err = p.proveFriends(ctx, c, secured.ConnectionState(), own, peer, as == dialsFriend)
+		if err != nil {
 			return nil, nil, peering.NodeID{}, err
 		}
 	}
+
 	l, err = p.agree(secured, who)
 	return l, c, who.name, err
 }
@@ -96,6 +107,7 @@ func handshakeError(err error) error {
 	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "remote error" { // an alert of TLS
 		return fmt.Errorf("%w (%v)", ErrStranger, err)
 	}
+
 	return fmt.Errorf("%w (%w). Check that a node listens there, and has a valid ticket", ErrUnreachable, err)
 }
 
@@ -108,8 +120,10 @@ func (p *Peers) agree(c io.ReadWriter, who identity) (l *link, err error) {
 		if _, err := c.Write([]byte{byte(slices.Index(verdicts, refusal))}); err != nil && refusal == nil {
 			return handshakeError(err)
 		}
+
 		return refusal
 	}
+
 	hear := func() error {
 		var verdict [1]byte
 		if _, err := io.ReadFull(c, verdict[:]); err != nil {
@@ -118,18 +132,24 @@ func (p *Peers) agree(c io.ReadWriter, who identity) (l *link, err error) {
 		if int(verdict[0]) >= len(verdicts) {
 			return session.ErrProtocol
 		}
+
 		return verdicts[verdict[0]]
 	}
+
 	first, second := hear, say
 	if who.keepsOld { // this node leads
-		first, second = say, hear
+		first = say
+		second = hear
 	}
-	if err = first(); err == nil {
+
+	err = first()
+	if err == nil {
 		err = second()
 	}
 	if err != nil && l != nil {
 		p.release(l)
 	}
+
 	return l, err
 }
 
@@ -151,9 +171,11 @@ func (k *dayKeys) days() (days []peering.Day) {
 	if k.ticket == nil {
 		return nil
 	}
+
 	for day := max(k.ticket.First, k.today); day <= k.ticket.Last(); day++ {
 		days = append(days, day)
 	}
+
 	slices.Reverse(days)
 	return days
 }
@@ -166,6 +188,7 @@ func (k *dayKeys) choose(offered ...string) error {
 			return nil
 		}
 	}
+
 	return ErrStranger
 }
 
@@ -182,9 +205,11 @@ func (k *dayKeys) config() *tls.Config {
 			return certificateOf(k.key)
 		},
 	}
+
 	for _, day := range k.days() {
 		config.NextProtos = append(config.NextProtos, protocol(day))
 	}
+
 	return config
 }
 

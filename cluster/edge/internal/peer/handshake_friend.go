@@ -33,11 +33,13 @@ func friendTLS() *tls.Config {
 
 // proveFriends has each side sign a secret of this connection (RFC 9266) and its own id, so a proof is of no use on another
 // connection or from the other side. The dialler begins: a node that listens tells its principal only to devices of its cluster.
-func (p *Peers) proveFriends(ctx context.Context, c session.Conn, state tls.ConnectionState, own *grant.Credentials, node peering.NodeID, dialled bool) (identity, error) {
+func (p *Peers) proveFriends(ctx context.Context, c session.Conn, state tls.ConnectionState,
+	own *grant.Credentials, node peering.NodeID, dialled bool) (identity, error) {
 	secret, err := state.ExportKeyingMaterial("EXPORTER-Channel-Binding", nil, 32)
 	if err != nil {
 		return identity{}, err
 	}
+
 	binding := func(of peering.NodeID) []byte { return append(of[:], secret...) }
 	prove := func() error { return c.Write(ctx, own.Prove(binding(p.id))) }
 	if dialled {
@@ -45,14 +47,17 @@ func (p *Peers) proveFriends(ctx context.Context, c session.Conn, state tls.Conn
 			return identity{}, handshakeError(err)
 		}
 	}
+
 	proof, err := c.Read(ctx)
 	if err != nil {
 		return identity{}, fmt.Errorf("%w (the other has ended the connection)", ErrNoFriend)
 	}
+
 	who, err := p.checkFriend(own, node, proof, binding(node))
 	if err == nil && !dialled {
 		err = prove()
 	}
+
 	who.keepsOld = p.leads(node)
 	return who, err
 }

@@ -74,26 +74,31 @@ func FindInvitations(pasted string) (all []Invitation, _ error) {
 	if len(pasted) > maxPasted {
 		return nil, unusable("the text is too long. Copy only the part that begins with " + textPrefix)
 	}
+
 	plain := strings.Map(func(r rune) rune {
 		if '0' <= r && r <= '9' || 'A' <= r && r <= 'Z' {
 			return r
 		}
 		return -1
 	}, strings.ToUpper(pasted))
+
 	failure := unusable("the text has none. Copy what the other device shows, from " + textPrefix + " on")
 	for _, digits := range strings.Split(plain, textPrefix)[1:] {
 		if !strings.HasPrefix(digits, "0") { // the word "meet" in ordinary text
 			continue
 		}
+
 		if one, err := parseInvitation(digits); err == nil {
 			all = append(all, one)
 		} else {
 			failure = err
 		}
 	}
+
 	if len(all) == 0 {
 		return nil, failure
 	}
+
 	return all, nil
 }
 
@@ -103,6 +108,7 @@ func parseInvitation(digits string) (Invitation, error) {
 	if len(b) < headSize {
 		return Invitation{}, damaged
 	}
+
 	end := headSize + int(binary.BigEndian.Uint16(b[1:]))
 	if len(b) < end+hashSize || binary.BigEndian.Uint32(b[end:]) != uint32(xxh3.Hash(b[:end])) {
 		return Invitation{}, damaged
@@ -110,10 +116,12 @@ func parseInvitation(digits string) (Invitation, error) {
 	if b[0] != textForm {
 		return Invitation{}, unusable("a newer release has made it. Update this application")
 	}
+
 	i, err := DecodeInvitation(b[headSize:end])
 	if err != nil || !i.wellFormed() {
 		return Invitation{}, damaged
 	}
+
 	return i, nil
 }
 
@@ -131,13 +139,17 @@ func Condense(description string, candidates []string) (i Invitation, _ error) {
 		value, _, _ := strings.Cut(rest, "\n")
 		return strings.TrimSpace(value)
 	}
-	i.User, i.Password = attribute("ice-ufrag:"), attribute("ice-pwd:")
+
+	i.User = attribute("ice-ufrag:")
+	i.Password = attribute("ice-pwd:")
 	i.Fingerprint, _ = hex.DecodeString(strings.ReplaceAll(attribute("fingerprint:sha-256"), ":", "")) // wellFormed checks its size
+
 	for _, candidate := range candidates {
 		f := strings.Fields(candidate) // foundation, component, transport, priority, host, port, "typ", type (RFC 8839, 5.1)
 		if len(f) < 8 || !strings.EqualFold(f[2], "udp") {
 			continue
 		}
+
 		room := maxAddresses
 		if f[7] == "host" { // these come first, and must leave room for those of STUN and TURN
 			room -= 4
@@ -146,12 +158,14 @@ func Condense(description string, candidates []string) (i Invitation, _ error) {
 			i.Addresses = append(i.Addresses, f[4]+" "+f[5])
 		}
 	}
+
 	switch {
 	case !i.wellFormed():
 		return i, errors.New("this browser describes its connections in an unknown way: use another")
 	case len(i.Addresses) == 0:
 		return i, fmt.Errorf("%w: this device has no network. Join the Wi-Fi or the hotspot of the other", ErrUnreachable)
 	}
+
 	return i, nil
 }
 
@@ -163,15 +177,18 @@ func (i Invitation) Description() string {
 	if i.Reply {
 		setup = "passive"
 	}
+
 	lines := []string{
 		"v=0", "o=- 1 1 IN IP4 127.0.0.1", "s=-", "t=0 0", "a=group:BUNDLE 0",
 		"m=application 9 UDP/DTLS/SCTP webrtc-datachannel", "c=IN IP4 0.0.0.0", "a=mid:0", "a=sctp-port:5000",
 		"a=setup:" + setup, "a=ice-options:trickle", "a=ice-ufrag:" + i.User, "a=ice-pwd:" + i.Password,
 		"a=fingerprint:sha-256 " + strings.ReplaceAll(fmt.Sprintf("% X", i.Fingerprint), " ", ":"),
 	}
+
 	// The text has only hosts and ports. So each candidate is declared as "host", with a priority that keeps their order.
 	for n, address := range i.Addresses {
 		lines = append(lines, fmt.Sprintf("a=candidate:%d 1 udp %d %s typ host", n, (maxAddresses-n)<<24, address))
 	}
+
 	return strings.Join(lines, "\r\n") + "\r\n"
 }

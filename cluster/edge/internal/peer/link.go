@@ -41,6 +41,7 @@ func (p *Peers) sibling(peer peering.NodeID, by *peering.Ticket, last peering.Da
 func (p *Peers) admit(who identity) (*link, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	ticketHolds := who.ticket != nil && p.ticket != nil && p.ticket.Group == who.ticket.Group
 	switch old := p.links[who.name]; {
 	case who.friend == nil && !ticketHolds: // the ticket was forgotten or replaced during the handshake
@@ -52,15 +53,18 @@ func (p *Peers) admit(who identity) (*link, error) {
 	case !p.hasRoom(who):
 		return nil, ErrTooMany
 	}
+
 	l := &link{identity: who}
 	l.ctx, l.end = context.WithCancel(p.life)
 	p.links[who.name] = l
+
 	return l, nil
 }
 
 func (p *Peers) release(l *link) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	l.end()
 	if p.links[l.name] == l {
 		delete(p.links, l.name)
@@ -78,6 +82,7 @@ func (p *Peers) linkTo(peer peering.NodeID) *link {
 // link.
 func (p *Peers) serve(l *link, c session.Conn) {
 	defer l.end()
+
 	p.workers.Go(func() {
 		// Poll the clock instead of setting one timer: the clock may jump, and timers stand still while a device sleeps.
 		for p.lasts(l) && backoff.Sleep(l.ctx, time.Second) {
@@ -85,6 +90,7 @@ func (p *Peers) serve(l *link, c session.Conn) {
 		l.end()
 		_ = c.Close()
 	})
+
 	if l.friend != nil {
 		p.config.ServeFriend(l.ctx, c, *l.friend)
 	} else {

@@ -60,6 +60,7 @@ func (p *Peers) Accept(ctx context.Context, text string) (Meeting, error) {
 	if err != nil {
 		return Meeting{}, err
 	}
+
 	// A text may quote the invitation beside its reply. So look first for a reply to an invitation of this node. The inviter
 	// has nothing more to send, so its Meeting has no text.
 	for _, i := range found {
@@ -67,6 +68,7 @@ func (p *Peers) Accept(ctx context.Context, text string) (Meeting, error) {
 			return m.handle(""), m.receiveText(i)
 		}
 	}
+
 	i := found[0]
 	m := p.meetingOf(i.ID)
 	switch {
@@ -75,24 +77,29 @@ func (p *Peers) Accept(ctx context.Context, text string) (Meeting, error) {
 	case i.Reply:
 		return Meeting{}, unusable("it replies to an invitation that has ended, or is of another page. Make a new invitation")
 	case m == nil:
-		if m, err = p.beginMeeting(i.ID, true); err != nil {
+		m, err = p.beginMeeting(i.ID, true)
+		if err != nil {
 			return Meeting{}, err
 		}
 	}
+
 	if err := m.receiveText(i); err != nil {
 		return Meeting{}, err
 	}
+
 	return m.awaitOwnText(ctx)
 }
 
 func (p *Peers) meetingOf(number uint64) *meeting {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	for _, m := range p.meetings {
 		if m.number == number {
 			return m
 		}
 	}
+
 	return nil
 }
 
@@ -104,23 +111,30 @@ func (p *Peers) beginMeeting(number uint64, invited bool) (_ *meeting, err error
 	if ticket, _ := p.validTicket(); ticket == nil && p.credentials() == nil {
 		return nil, ErrNoTicket
 	}
+
 	m := &meeting{
 		Peers: p, number: number, invited: invited,
 		other: make(chan Invitation, 1), described: make(chan struct{}), decided: make(chan struct{}),
 	}
-	if m.stop, err = p.spawn(m.run); err != nil {
+
+	m.stop, err = p.spawn(m.run)
+	if err != nil {
 		return nil, err
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	waiting := slices.DeleteFunc(slices.Clone(p.meetings), func(m *meeting) bool { return isClosed(m.decided) })
 	if len(waiting) >= maxWaiting {
 		waiting[len(waiting)-maxWaiting].stop()
 	}
+
 	// run may have failed already, and would then not take the meeting off the list.
 	if !isClosed(m.decided) {
 		p.meetings = append(p.meetings, m)
 	}
+
 	return m, nil
 }
 
@@ -128,6 +142,7 @@ func (p *Peers) beginMeeting(number uint64, invited bool) (_ *meeting, err error
 func (m *meeting) receiveText(other Invitation) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	switch text := other.Text(); m.taken {
 	case "":
 		m.taken = text
@@ -136,6 +151,7 @@ func (m *meeting) receiveText(other Invitation) error {
 	default:
 		return unusable("another device has taken it. Make a new invitation for each")
 	}
+
 	return nil
 }
 
@@ -153,6 +169,7 @@ func (m *meeting) awaitOwnText(ctx context.Context) (Meeting, error) {
 		}
 		return Meeting{}, ctx.Err()
 	}
+
 	return m.handle(m.own.Text()), nil
 }
 
@@ -170,11 +187,13 @@ func (m *meeting) handle(text string) Meeting {
 
 func (m *meeting) run(ctx context.Context) {
 	var l *link
-	if m.rtc, m.err = m.newRTC(m.invited); m.err == nil {
+	m.rtc, m.err = m.newRTC(m.invited)
+	if m.err == nil {
 		defer m.close()
 		l, m.err = m.connect(ctx)
 	}
 	defer m.forget()
+
 	if m.err != nil {
 		if ctx.Err() != nil {
 			m.err = unusable("it was withdrawn. Make a new invitation")
@@ -184,9 +203,11 @@ func (m *meeting) run(ctx context.Context) {
 	}
 	defer m.release(l)
 	defer context.AfterFunc(ctx, l.end)()
+
 	if l.friend != nil {
 		m.friend = l.friend.Principal
 	}
+
 	close(m.decided)
 	m.serve(l, m.channel)
 }
@@ -201,14 +222,17 @@ func (m *meeting) forget() {
 func (m *meeting) connect(ctx context.Context) (*link, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, invitationTime, unusable("it has expired. Make a new invitation"))
 	defer cancel()
+
 	other, err := m.exchange(ctx)
 	if err != nil {
 		return nil, cmp.Or(context.Cause(ctx), err)
 	}
+
 	var late <-chan time.Time // only the inviter knows when the reply has arrived
 	if !m.invited {
 		late = time.After(connectWithin)
 	}
+
 	select {
 	case <-m.channel.opened:
 		return m.greet(ctx, other)
@@ -217,6 +241,7 @@ func (m *meeting) connect(ctx context.Context) (*link, error) {
 	case <-m.channel.ended:
 	case <-late:
 	}
+
 	return nil, fmt.Errorf("%w. Keep both pages open and in one network, or set ICEServers. Then make a new invitation", ErrUnreachable)
 }
 
@@ -229,18 +254,22 @@ func (m *meeting) exchange(ctx context.Context) (other Invitation, err error) {
 			return other, err
 		}
 	}
+
 	select {
 	case other = <-m.other:
 	case <-ctx.Done():
 		return other, ctx.Err()
 	}
+
 	err = m.describe(ctx, kind, other.Description())
 	if refused, ok := errors.AsType[*script.Error](err); ok {
 		return other, unusable("the browser refuses it (" + refused.Message + "). Make a new invitation")
 	}
+
 	if err == nil && m.invited {
 		err = m.describeSelf(ctx)
 	}
+
 	return other, err
 }
 
@@ -253,16 +282,20 @@ func (m *meeting) describeSelf(ctx context.Context) error {
 			complete()
 		}
 	})()
+
 	if _, err := script.Await(ctx, m.connection, "setLocalDescription"); err != nil {
 		return err
 	}
+
 	var candidates []string
+
 	// Wait connectWithin for the first candidate, and then gatherWithin for the others.
 	enough := time.After(connectWithin)
 	for more := true; more || len(m.found) > 0; {
 		select {
 		case candidate := <-m.found:
-			if candidates = append(candidates, candidate); len(candidates) == 1 {
+			candidates = append(candidates, candidate)
+			if len(candidates) == 1 {
 				enough = time.After(gatherWithin)
 			}
 		case <-gathered:
@@ -273,12 +306,16 @@ func (m *meeting) describeSelf(ctx context.Context) error {
 			return ctx.Err()
 		}
 	}
+
 	own, err := Condense(m.connection.Get("localDescription").Get("sdp").String(), candidates)
 	if err != nil {
 		return err
 	}
-	own.ID, own.Reply = m.number, m.invited
+
+	own.ID = m.number
+	own.Reply = m.invited
 	m.own = own
 	close(m.described)
+
 	return nil
 }

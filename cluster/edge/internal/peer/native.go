@@ -42,11 +42,13 @@ func checkPlatform(c Config) error {
 	if c.WebRTC || len(c.ICEServers) > 0 {
 		return &ConfigError{"WebRTC", "and ICEServers work only in browsers. Use Listen and Addrs here"}
 	}
+
 	for _, addr := range c.Addrs {
 		if !isAddress(addr) {
 			return &ConfigError{"Addrs", fmt.Sprintf("has %q. Write host:port", addr)}
 		}
 	}
+
 	return nil
 }
 
@@ -57,18 +59,22 @@ func isAddress(addr string) bool {
 
 func (p *Peers) start() (err error) {
 	if p.config.Listen != "" {
-		if p.listener, err = net.Listen("tcp", p.config.Listen); err != nil {
+		p.listener, err = net.Listen("tcp", p.config.Listen)
+		if err != nil {
 			return fmt.Errorf("peers: %w. Choose another address for Listen", err)
 		}
+
 		p.workers.Go(p.accept)
 		p.workers.Go(func() {
 			<-p.life.Done()
 			_ = p.listener.Close()
 		})
 	}
+
 	for _, addr := range slices.Compact(slices.Sorted(slices.Values(p.config.Addrs))) {
 		p.workers.Go(func() { p.keepDialling(p.life, addr) })
 	}
+
 	return nil
 }
 
@@ -93,6 +99,7 @@ func (p *Peers) accept() {
 			}
 			continue
 		}
+
 		greeted := p.beginHandshake(raw)
 		p.workers.Go(func() {
 			l, c, _, err := p.greet(raw, listens)
@@ -110,10 +117,12 @@ func (p *Peers) accept() {
 func (p *Peers) beginHandshake(raw net.Conn) (done func()) {
 	p.handshakesMu.Lock()
 	defer p.handshakesMu.Unlock()
+
 	if len(p.handshakes) == maxHandshakes {
 		_ = p.handshakes[0].Close()
 		p.handshakes = slices.Delete(p.handshakes, 0, 1)
 	}
+
 	p.handshakes = append(p.handshakes, raw)
 	return func() {
 		p.handshakesMu.Lock()
@@ -127,6 +136,7 @@ func (p *Peers) Dial(addr string) (stop func(), err error) {
 	if !isAddress(addr) {
 		return nil, fmt.Errorf("%q is no address of a device. Write host:port", addr)
 	}
+
 	return p.spawn(func(ctx context.Context) {
 		p.keepDialling(ctx, addr)
 		p.mu.Lock()
@@ -140,19 +150,25 @@ func (p *Peers) keepDialling(ctx context.Context, addr string) {
 	var there peering.NodeID // the node that last answered at addr
 	for wait := firstRedial; p.awaitTicket(ctx); {
 		began := time.Now()
+
 		// If that node is linked already, because it has dialled this one, wait for the end of the link instead of dialling.
 		if l := p.linkTo(there); l != nil {
 			select {
 			case <-l.ctx.Done():
 			case <-ctx.Done():
 			}
-		} else if there = p.dial(ctx, addr); there == p.id {
-			backoff.Sleep(ctx, selfRedial)
+		} else {
+			there = p.dial(ctx, addr)
+			if there == p.id {
+				backoff.Sleep(ctx, selfRedial)
+			}
 		}
+
 		// A connection that has lasted starts the backoff anew.
 		if time.Since(began) > lastRedial {
 			wait = firstRedial
 		}
+
 		backoff.Sleep(ctx, wait/2+rand.N(wait/2))
 		wait = backoff.Next(wait, lastRedial)
 	}
@@ -165,12 +181,15 @@ func (p *Peers) awaitTicket(ctx context.Context) bool {
 		if t != nil || p.credentials() != nil {
 			return true
 		}
+
 		p.mu.Lock()
 		expired := p.ticket != nil && p.renewed == renewed
 		p.mu.Unlock()
+
 		if expired {
 			p.report("expiry", ErrNoTicket)
 		}
+
 		select {
 		case <-renewed:
 			p.report("expiry", nil)
@@ -178,6 +197,7 @@ func (p *Peers) awaitTicket(ctx context.Context) bool {
 		case <-ctx.Done():
 		}
 	}
+
 	return false
 }
 
@@ -185,10 +205,12 @@ func (p *Peers) awaitTicket(ctx context.Context) bool {
 func (p *Peers) dial(ctx context.Context, addr string) peering.NodeID {
 	l, c, there, err := p.connect(ctx, addr, dialsSibling)
 	if errors.Is(err, ErrStranger) && p.credentials() != nil {
-		if l, c, there, err = p.connect(ctx, addr, dialsFriend); errors.Is(err, ErrStranger) {
+		l, c, there, err = p.connect(ctx, addr, dialsFriend)
+		if errors.Is(err, ErrStranger) {
 			err = fmt.Errorf("%w. Or %w", ErrNoFriend, err)
 		}
 	}
+
 	switch {
 	case err == nil:
 		defer p.release(l)
@@ -200,6 +222,7 @@ func (p *Peers) dial(ctx context.Context, addr string) peering.NodeID {
 	default:
 		p.report(addr, fmt.Errorf("the peer at %s: %w", addr, err))
 	}
+
 	return there
 }
 

@@ -52,18 +52,23 @@ func start(t *testing.T, ticket *peering.Ticket, day peering.Day, config Config)
 	if ticket != nil {
 		config.Ticket = ticket.Encode()
 	}
+
 	config.Now = func() time.Time { return time.Unix(n.day.Load()*24*60*60, 0) }
-	config.Failed, config.Save = func(err error) { n.failed <- err }, func(b []byte) { n.saved <- b }
+	config.Failed = func(err error) { n.failed <- err }
+	config.Save = func(b []byte) { n.saved <- b }
 	config.Serve = func(ctx context.Context, c session.Conn) { config.ServeFriend(ctx, c, grant.Certificate{}) }
+
 	config.ServeFriend = func(ctx context.Context, c session.Conn, who grant.Certificate) {
 		ctx, end := context.WithCancel(ctx)
 		n.served <- served{c, ctx, end, who.Principal}
 		<-ctx.Done()
 	}
+
 	var err error
 	n.Peers, err = Start(config)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, n.Close()) })
+
 	return n
 }
 
@@ -78,6 +83,7 @@ func next[T any](t *testing.T, c <-chan T) (v T) {
 	case <-time.After(20 * time.Second):
 		t.Fatal("nothing has happened")
 	}
+
 	return v
 }
 
@@ -108,7 +114,8 @@ func TestFramesPassAndConnectionsAreMadeAgain(t *testing.T) {
 	require.ErrorIs(t, err, session.ErrProtocol)
 	atA.end()
 	atB.end()
-	atA, atB = next(t, a.served), next(t, b.served)
+	atA = next(t, a.served)
+	atB = next(t, b.served)
 	passes(t, atA, atB, []byte("again"))
 
 	require.NoError(t, a.Close())
@@ -141,6 +148,7 @@ func TestWhoIsAPeer(t *testing.T) {
 					require.ErrorIs(t, next(t, b.failed), ErrStranger)
 					require.Zero(t, len(a.served)+len(b.served))
 				}
+
 				c.one, c.other, c.oneDay, c.otherDay = c.other, c.one, c.otherDay, c.oneDay
 			}
 		})
@@ -150,6 +158,7 @@ func TestWhoIsAPeer(t *testing.T) {
 // Each side must check for itself. The other one here accepts anybody.
 func TestEachSideChecksTheKey(t *testing.T) {
 	t.Parallel()
+
 	config := func(group byte) *tls.Config {
 		keys := &dayKeys{ticket: ticketOf(group, today), today: today}
 		require.NoError(t, keys.choose(protocol(today+6)))
@@ -157,6 +166,7 @@ func TestEachSideChecksTheKey(t *testing.T) {
 		require.NoError(t, err)
 		return &tls.Config{InsecureSkipVerify: true, Certificates: []tls.Certificate{*certificate}, NextProtos: []string{protocol(today + 6)}}
 	}
+
 	a := start(t, ticketOf(1, today), today, listening)
 	hears := func(config *tls.Config) error {
 		c, err := tls.Dial("tcp", a.Addr(), config)
@@ -164,22 +174,27 @@ func TestEachSideChecksTheKey(t *testing.T) {
 			defer c.Close()
 			_, err = io.ReadFull(c, make([]byte, 16))
 		}
+
 		return err
 	}
 	require.NoError(t, hears(config(1)))
 	require.Error(t, hears(config(2)))
+
 	bare, old := config(1), config(1)
-	bare.Certificates, old.MaxVersion = nil, tls.VersionTLS12
+	bare.Certificates = nil
+	old.MaxVersion = tls.VersionTLS12
 	require.Error(t, hears(bare))
 	require.Error(t, hears(old))
 
 	l, err := tls.Listen("tcp", "127.0.0.1:0", config(2))
 	require.NoError(t, err)
 	defer l.Close()
+
 	b := start(t, ticketOf(1, today), today, Config{Addrs: []string{l.Addr().String()}})
 	c, err := l.Accept()
 	require.NoError(t, err)
 	defer c.Close()
+
 	require.Error(t, c.(*tls.Conn).Handshake())
 	require.ErrorIs(t, next(t, b.failed), ErrStranger)
 }
@@ -187,7 +202,8 @@ func TestEachSideChecksTheKey(t *testing.T) {
 func TestNodesThatDialEachOtherKeepOneConnection(t *testing.T) {
 	t.Parallel()
 	for range 20 {
-		a, b := start(t, ticketOf(1, today), today, listening), start(t, ticketOf(1, today), today, listening)
+		a := start(t, ticketOf(1, today), today, listening)
+		b := start(t, ticketOf(1, today), today, listening)
 		require.Equal(t, a.id, a.dial(t.Context(), a.Addr()), "a node knows itself")
 		require.Empty(t, a.served)
 
@@ -219,7 +235,8 @@ func TestAConnectionEndsWithTheEarlierTicket(t *testing.T) {
 // attach gives a node a session whose other side answers requests for tickets.
 func attach(t *testing.T, n *node, answer func() ([]byte, error)) {
 	here, there := session.Pipe()
-	own, silo := session.New(here, session.Config{}), session.New(there, session.Config{})
+	own := session.New(here, session.Config{})
+	silo := session.New(there, session.Config{})
 	silo.Handle(session.ServiceTicket, func(context.Context, []byte) ([]byte, error) { return answer() })
 	t.Cleanup(n.Attach(own))
 	t.Cleanup(func() { own.Close(nil) })
@@ -229,6 +246,7 @@ func attach(t *testing.T, n *node, answer func() ([]byte, error)) {
 
 func TestTicketsAreFetchedAndSaved(t *testing.T) {
 	t.Parallel()
+
 	_, b, atA, atB := connected(t)
 	var asked atomic.Int32
 	attach(t, b, func() ([]byte, error) {
@@ -237,6 +255,7 @@ func TestTicketsAreFetchedAndSaved(t *testing.T) {
 		}
 		return ticketOf(1, today+1).Encode(), nil
 	})
+
 	require.Equal(t, ticketOf(1, today+1).Encode(), next(t, b.saved))
 	require.Len(t, b.failed, 1, "a failure that repeats is told once")
 	require.NoError(t, atB.ctx.Err())
@@ -258,6 +277,7 @@ func TestConnectionsEndWithThePrincipal(t *testing.T) {
 		c.do(b)
 		require.Equal(t, c.saved, next(t, b.saved), name)
 		require.Error(t, atB.ctx.Err(), name)
+
 		_, err := b.admit(b.sibling(peering.NodeID{1}, ticketOf(1, today), today))
 		require.ErrorIs(t, err, ErrNoTicket, "%s: a handshake that began before", name)
 	}
@@ -265,11 +285,13 @@ func TestConnectionsEndWithThePrincipal(t *testing.T) {
 
 func TestALateAnswerDoesNotUndoForget(t *testing.T) {
 	t.Parallel()
+
 	n := start(t, ticketOf(1, today), today, listening)
 	attach(t, n, func() ([]byte, error) {
 		n.Forget()
 		return ticketOf(1, today).Encode(), nil
 	})
+
 	require.Nil(t, next(t, n.saved))
 	require.NoError(t, n.Close())
 	require.Nil(t, n.ticket)
@@ -277,11 +299,13 @@ func TestALateAnswerDoesNotUndoForget(t *testing.T) {
 
 func TestPeersAreBounded(t *testing.T) {
 	t.Parallel()
+
 	a := start(t, ticketOf(1, today), today, listening)
 	for range MaxPeers {
 		start(t, ticketOf(1, today), today, dialling(a))
 		next(t, a.served)
 	}
+
 	late := start(t, ticketOf(1, today), today, dialling(a))
 	require.ErrorIs(t, next(t, late.failed), ErrTooMany)
 	require.Zero(t, len(a.served)+len(late.served))
@@ -289,6 +313,7 @@ func TestPeersAreBounded(t *testing.T) {
 
 func TestSilentCallersKeepNobodyOut(t *testing.T) {
 	t.Parallel()
+
 	a := start(t, ticketOf(1, today), today, listening)
 	var silent []net.Conn
 	for range maxHandshakes {
@@ -297,6 +322,7 @@ func TestSilentCallersKeepNobodyOut(t *testing.T) {
 		defer c.Close()
 		silent = append(silent, c)
 	}
+
 	require.NoError(t, silent[0].SetReadDeadline(time.Now().Add(handshakeWithin-time.Second)))
 	start(t, ticketOf(1, today), today, dialling(a))
 	next(t, a.served)

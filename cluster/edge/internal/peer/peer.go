@@ -94,9 +94,11 @@ func Start(config Config) (*Peers, error) {
 	if config.Now == nil {
 		config.Now = time.Now
 	}
+
 	if err := checkPlatform(config); err != nil {
 		return nil, err
 	}
+
 	p := &Peers{
 		config: config, idle: config.Listen == "" && len(config.Addrs) == 0 && !config.WebRTC && config.Credentials == nil,
 		unsaved: make(chan struct{}, 1), renewed: make(chan struct{}), detach: func() {},
@@ -105,24 +107,29 @@ func Start(config Config) (*Peers, error) {
 	if !p.idle && config.Serve == nil {
 		return nil, &ConfigError{"Serve", "is nil. Give the function that uses a connection"}
 	}
+
 	p.life, p.end = context.WithCancel(context.Background())
 	if !device.PeersLinked || p.idle {
 		return p, nil
 	}
+
 	binary.BigEndian.PutUint64(p.id[:], rand.Uint64()) // the id is no secret
 	binary.BigEndian.PutUint64(p.id[8:], rand.Uint64())
 	var damage error
 	if len(config.Ticket) > 0 {
 		p.ticket, damage = peering.DecodeTicket(config.Ticket)
 	}
+
 	if err := p.start(); err != nil {
 		p.end()
 		return nil, err
 	}
+
 	p.workers.Go(func() {
 		p.report("ticket", damage)
 		p.save()
 	})
+
 	return p, nil
 }
 
@@ -131,14 +138,17 @@ func Start(config Config) (*Peers, error) {
 func (p *Peers) Attach(s *session.Session) (detach func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if !device.PeersLinked || p.idle || p.life.Err() != nil {
 		return func() {}
 	}
+
 	p.detach()
 	ctx, cancel := context.WithCancel(s.Context())
 	p.detach = cancel
 	ticketed := make(chan struct{})
 	p.attach(ctx, s, ticketed)
+
 	ended := make(chan struct{}, 1) // the silo says that the ticket is void; one wake-up of renew is enough
 	s.HandleNotify(session.ServiceTicket, func([]byte) error {
 		select {
@@ -147,6 +157,7 @@ func (p *Peers) Attach(s *session.Session) (detach func()) {
 		}
 		return nil
 	})
+
 	p.workers.Go(func() { p.renew(ctx, s, ended, sync.OnceFunc(func() { close(ticketed) })) })
 	return cancel
 }
@@ -165,6 +176,7 @@ func (p *Peers) Close() error {
 	p.detach()
 	p.end()
 	p.mu.Unlock()
+
 	p.workers.Wait()
 	return nil
 }
@@ -181,10 +193,12 @@ func (p *Peers) report(subject string, err error) {
 			}
 		}
 	}
+
 	p.mu.Lock()
 	news := p.reported[subject] != text
 	p.reported[subject] = text
 	p.mu.Unlock()
+
 	if news && err != nil && p.config.Failed != nil && p.life.Err() == nil {
 		p.config.Failed(err)
 	}
@@ -194,13 +208,16 @@ func (p *Peers) report(subject string, err error) {
 func (p *Peers) spawn(f func(context.Context)) (stop context.CancelFunc, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if err := p.life.Err(); err != nil {
 		return nil, err
 	}
+
 	ctx, stop := context.WithCancel(p.life)
 	p.workers.Go(func() {
 		defer stop()
 		f(ctx)
 	})
+
 	return stop, nil
 }

@@ -33,6 +33,7 @@ func (p *Peers) newRTC(patient bool) (*rtc, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w (%w). Reload the page", ErrUnreachable, err)
 	}
+
 	c.channel.stops = append(c.channel.stops,
 		script.Listen(c.connection, "icecandidate", func(event js.Value) {
 			if found := event.Get("candidate"); found.Truthy() && found.Get("candidate").Truthy() {
@@ -45,6 +46,7 @@ func (p *Peers) newRTC(patient bool) (*rtc, error) {
 				c.channel.fail()
 			}
 		}))
+
 	return c, nil
 }
 
@@ -62,6 +64,7 @@ func (c *rtc) close() {
 		case <-time.After(flushWithin):
 		}
 	}
+
 	c.channel.release()
 	c.connection.Call("close")
 }

@@ -41,6 +41,7 @@ func checkPlatform(c Config) error {
 	case c.WebRTC && !js.Global().Get("RTCPeerConnection").Truthy():
 		return &ConfigError{"WebRTC", "is not available here. Run the node in a page and not in a worker, or leave it off"}
 	}
+
 	return nil
 }
 
@@ -53,14 +54,20 @@ func (p *Peers) start() error {
 		}
 		servers = append(servers, map[string]any{"urls": urls, "username": s.Username, "credential": s.Credential})
 	}
+
 	p.options, p.lost = map[string]any{"iceServers": servers}, make(chan struct{}, 1)
 	if len(servers) == 0 {
 		return nil
 	}
+
 	// The constructor checks the servers, and contacts none.
 	if err := script.Try(func() { js.Global().Get("RTCPeerConnection").New(p.options).Call("close") }); err != nil {
-		return &ConfigError{"ICEServers", fmt.Sprintf("are refused by the browser (%v). Write stun:host:port, or turn:host:port with Username and Credential", err)}
+		return &ConfigError{
+			"ICEServers",
+			fmt.Sprintf("are refused by the browser (%v). Write stun:host:port, or turn:host:port with Username and Credential", err),
+		}
 	}
+
 	return nil
 }
 
@@ -85,6 +92,7 @@ func (p *Peers) attach(ctx context.Context, s *session.Session, ticketed <-chan 
 	if !p.config.WebRTC {
 		return
 	}
+
 	heard := make(chan peering.Signal, maxSignals)
 	s.HandleNotify(session.ServiceSignal, func(b []byte) error {
 		signal, err := peering.DecodeSignal(b)
@@ -93,6 +101,7 @@ func (p *Peers) attach(ctx context.Context, s *session.Session, ticketed <-chan 
 		}
 		return err
 	})
+
 	p.workers.Go(func() {
 		select {
 		case <-ticketed:
@@ -111,8 +120,10 @@ func trySend[T any](to chan<- T, v T) {
 }
 
 func (s *signaller) run(heard <-chan peering.Signal) {
-	hello, wait := time.NewTimer(0), firstHello
+	hello := time.NewTimer(0)
+	wait := firstHello
 	defer hello.Stop()
+
 	for s.ctx.Err() == nil {
 		select {
 		case <-s.ctx.Done():
@@ -139,10 +150,12 @@ func (s *signaller) send(signal peering.Signal) {
 // hear handles one signal. At a hello from a node without a link, this node makes an offer if it leads. Otherwise it answers
 // a hello to all with a hello of its own, so that the other node makes the offer.
 func (s *signaller) hear(signal peering.Signal) {
-	peer, toAll := signal.From, signal.To == peering.NodeID{}
+	peer := signal.From
+	toAll := signal.To == peering.NodeID{}
 	if peer == s.id || !toAll && signal.To != s.id {
 		return
 	}
+
 	switch signal.Kind {
 	case peering.Hello:
 		switch {
@@ -169,17 +182,20 @@ func (s *signaller) begin(peer peering.NodeID, attempt uint32, offered string) {
 	if ticket == nil || s.ctx.Err() != nil { // after ctx, the ticket may be that of another principal's session
 		return
 	}
+
 	// The silo vouches for the peer, so there is no proof to check. The link lasts as long as this node's present ticket.
 	l, err := s.admit(s.sibling(peer, ticket, ticket.Last()))
 	if err != nil {
 		s.report("WebRTC", err)
 		return
 	}
+
 	for id, c := range s.calls {
 		if c.ctx.Err() != nil {
 			delete(s.calls, id)
 		}
 	}
+
 	c := &call{link: l, via: s, attempt: attempt, heard: make(chan peering.Signal, maxSignals)}
 	s.calls[peer] = c
 	s.workers.Go(func() {

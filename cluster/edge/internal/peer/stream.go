@@ -25,10 +25,12 @@ func (s *stream) Read(ctx context.Context) (frame []byte, err error) {
 		if _, err := io.ReadFull(s.secured, head[:]); err != nil {
 			return err
 		}
+
 		size := int(binary.BigEndian.Uint16(head[:]))
 		if size > session.MaxFrame {
 			return fmt.Errorf("%w: %w", session.ErrProtocol, tooLarge(size))
 		}
+
 		frame = make([]byte, size)
 		_, err := io.ReadFull(s.secured, frame)
 		return err
@@ -36,6 +38,7 @@ func (s *stream) Read(ctx context.Context) (frame []byte, err error) {
 	if err != nil {
 		return nil, err
 	}
+
 	return frame, nil
 }
 
@@ -43,6 +46,7 @@ func (s *stream) Write(ctx context.Context, frame []byte) error {
 	if len(frame) > session.MaxFrame {
 		return tooLarge(len(frame))
 	}
+
 	return s.during(ctx, func() error {
 		_, err := s.secured.Write(append(binary.BigEndian.AppendUint16(make([]byte, 0, 2+len(frame)), uint16(len(frame))), frame...))
 		return err
@@ -52,6 +56,7 @@ func (s *stream) Write(ctx context.Context, frame []byte) error {
 // during runs f, and closes the connection if f fails or ctx ends first.
 func (s *stream) during(ctx context.Context, f func() error) error {
 	defer context.AfterFunc(ctx, func() { _ = s.Close() })()
+
 	err := f()
 	if err != nil {
 		_ = s.Close()
@@ -59,6 +64,7 @@ func (s *stream) during(ctx context.Context, f func() error) error {
 			return ctx.Err()
 		}
 	}
+
 	return err
 }
 

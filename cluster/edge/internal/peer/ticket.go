@@ -31,6 +31,7 @@ func (p *Peers) renew(ctx context.Context, s *session.Session, ended <-chan stru
 		if ctx.Err() != nil {
 			return
 		}
+
 		p.report("ticket", err)
 		wait := renewEvery
 		switch {
@@ -40,11 +41,13 @@ func (p *Peers) renew(ctx context.Context, s *session.Session, ended <-chan stru
 		case errors.Is(err, wire.ErrDenied), errors.Is(err, wire.ErrUnsupported):
 			return
 		default:
-			wait, retry = retry, backoff.Next(retry, 30*time.Second)
+			wait = retry
+			retry = backoff.Next(retry, 30*time.Second)
 			if t, _ := p.validTicket(); t != nil { // a silo without a majority gives none, but still passes signals on
 				got()
 			}
 		}
+
 		select {
 		case <-time.After(wait):
 		case <-ended:
@@ -58,20 +61,25 @@ func (p *Peers) renew(ctx context.Context, s *session.Session, ended <-chan stru
 func (p *Peers) fetch(ctx context.Context, s *session.Session) error {
 	bounded, cancel := context.WithTimeout(ctx, ticketWithin)
 	defer cancel()
+
 	var ticket *peering.Ticket
 	b, err := s.Request(bounded, session.ServiceTicket, session.Control, []byte{1}) // 1: notify this node when the ticket ends
 	if err == nil {
 		ticket, err = peering.DecodeTicket(b)
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	// Forget ends ctx under the lock, so an answer that was on its way does not undo it.
 	if ctx.Err() == nil && (err == nil || errors.Is(err, wire.ErrDenied)) {
 		p.setTicket(ticket)
 	}
+
 	if err != nil {
 		return fmt.Errorf("get a ticket for peers: %w", err)
 	}
+
 	return nil
 }
 
@@ -88,9 +96,11 @@ func (p *Peers) setTicket(t *peering.Ticket) {
 	} else if *t == *old {
 		return
 	}
+
 	p.ticket = t
 	close(p.renewed)
 	p.renewed = make(chan struct{})
+
 	select {
 	case p.unsaved <- struct{}{}:
 	default:
@@ -102,9 +112,11 @@ func (p *Peers) validTicket() (*peering.Ticket, <-chan struct{}) {
 	today := p.today()
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if p.ticket == nil || p.ticket.Last() < today {
 		return nil, p.renewed
 	}
+
 	return p.ticket, p.renewed
 }
 
@@ -118,12 +130,14 @@ func (p *Peers) save() {
 			continue
 		case <-p.unsaved:
 		}
+
 		var b []byte
 		p.mu.Lock()
 		if p.ticket != nil {
 			b = p.ticket.Encode()
 		}
 		p.mu.Unlock()
+
 		if p.config.Save != nil {
 			p.config.Save(b)
 		}

@@ -30,6 +30,7 @@ func Try(f func()) (err error) {
 			panic(p)
 		}
 	}()
+
 	f()
 	return nil
 }
@@ -40,6 +41,7 @@ func Await(ctx context.Context, object js.Value, method string, args ...any) (js
 	if err := Try(func() { promise = object.Call(method, args...) }); err != nil {
 		return value, err
 	}
+
 	settled := make(chan error, 1) // nobody may be waiting any more
 	var kept, broken js.Func
 	settle := func(err error) any {
@@ -48,9 +50,15 @@ func Await(ctx context.Context, object js.Value, method string, args ...any) (js
 		settled <- err
 		return nil
 	}
-	kept = js.FuncOf(func(_ js.Value, args []js.Value) any { value = args[0]; return settle(nil) })
+
+	kept = js.FuncOf(func(_ js.Value, args []js.Value) any {
+		value = args[0]
+		return settle(nil)
+	})
+
 	broken = js.FuncOf(func(_ js.Value, args []js.Value) any { return settle(Thrown(args[0])) })
 	promise.Call("then", kept, broken)
+
 	select {
 	case err := <-settled:
 		return value, err
@@ -61,7 +69,11 @@ func Await(ctx context.Context, object js.Value, method string, args ...any) (js
 
 // Listen calls f with each event of that name, until stop is called. f must not block.
 func Listen(target js.Value, name string, f func(event js.Value)) (stop func()) {
-	listener := js.FuncOf(func(_ js.Value, args []js.Value) any { f(args[0]); return nil })
+	listener := js.FuncOf(func(_ js.Value, args []js.Value) any {
+		f(args[0])
+		return nil
+	})
+
 	target.Call("addEventListener", name, listener)
 	return func() {
 		target.Call("removeEventListener", name, listener)

@@ -38,20 +38,26 @@ func Text(file io.Reader, name string) (*bufio.Reader, error) {
 		return nil, errors.New("the file is compressed, or is a workbook: unpack it, or save it as CSV")
 	case name != "" && !found.Mark:
 		var err error
-		if saved, err = htmlindex.Get(name); err != nil {
+		saved, err = htmlindex.Get(name)
+		if err != nil {
 			return nil, fmt.Errorf("there is no encoding %.50q: try windows-1252, iso-8859-2 or shift_jis", name)
 		}
 	}
+
 	if canonical, _ := htmlindex.Name(saved); canonical == "utf-8" { // its decoder would replace what is wrong
 		saved = encoding.Nop
 	}
+
 	text := bufio.NewReaderSize(transform.NewReader(raw, saved.NewDecoder()), sampleSize)
-	if head, _ = text.Peek(sampleSize); bytes.HasPrefix(head, []byte(byteOrderMark)) {
+	head, _ = text.Peek(sampleSize)
+	if bytes.HasPrefix(head, []byte(byteOrderMark)) {
 		_, _ = text.Discard(len(byteOrderMark)) // it is buffered
 	}
+
 	if bytes.Count(head, []byte("\r")) > 2*bytes.Count(head, []byte("\n")) {
 		return bufio.NewReaderSize(oldMac{text}, sampleSize), nil
 	}
+
 	return text, nil
 }
 

@@ -114,10 +114,12 @@ func (s *subject) principalFor(ctx context.Context, t Token) (string, error) {
 	if err != nil || principal != "" {
 		return principal, err
 	}
+
 	erased, err := s.erased.Read(ctx)
 	if err == nil && erased != 0 && t.SignedIn <= erased {
 		err = ErrErased
 	}
+
 	return "", err
 }
 
@@ -125,6 +127,7 @@ func (s *subject) Find(ctx context.Context, t Token) (string, error) {
 	if err := onlySilos(ctx); err != nil {
 		return "", err
 	}
+
 	return txn.AtomicValue(ctx, s, func(ctx context.Context) (string, error) {
 		principal, err := s.principalFor(ctx, t)
 		if err != nil || principal == "" {
@@ -133,6 +136,7 @@ func (s *subject) Find(ctx context.Context, t Token) (string, error) {
 		if r, err := GetUser(s, principal).Record(ctx); err != nil || r.isOutdatedBy(t) {
 			return "", err
 		}
+
 		return principal, nil
 	})
 }
@@ -141,15 +145,21 @@ func (s *subject) SignIn(ctx context.Context, t Token) (string, error) {
 	if err := onlySilos(ctx); err != nil {
 		return "", err
 	}
+
 	return txn.AtomicValue(ctx, s, func(ctx context.Context) (string, error) {
 		principal, err := s.principalFor(ctx, t)
 		if err == nil && principal == "" {
 			principal = randomPrincipal()
-			err = s.principal.Update(ctx, func(p *string) error { *p = principal; return nil })
+			err = s.principal.Update(ctx, func(p *string) error {
+				*p = principal
+				return nil
+			})
 		}
+
 		if err != nil {
 			return "", err
 		}
+
 		return principal, GetUser(s, principal).Note(ctx, s.Key(), t)
 	})
 }
@@ -158,13 +168,19 @@ func (s *subject) Forget(ctx context.Context, principal string) error {
 	if err := onlySilos(ctx); err != nil {
 		return err
 	}
+
 	return txn.Atomic(ctx, s, func(ctx context.Context) error {
 		if present, err := s.principal.Read(ctx); err != nil || present != principal {
 			return err
 		}
-		if err := s.erased.Update(ctx, func(at *int64) error { *at = time.Now().Unix(); return nil }); err != nil {
+
+		if err := s.erased.Update(ctx, func(at *int64) error {
+			*at = time.Now().Unix()
+			return nil
+		}); err != nil {
 			return err
 		}
+
 		return s.principal.Delete(ctx)
 	})
 }
@@ -215,6 +231,7 @@ func (u *user) Note(ctx context.Context, subject string, t Token) error {
 	if r, err := u.record.Read(ctx); err != nil || !r.isOutdatedBy(t) {
 		return err
 	}
+
 	return u.record.Update(ctx, func(r *Record) error {
 		t.Name = r.nameAfter(t)
 		*r = Record{Subject: subject, Last: t, Verified: time.Now()}
@@ -266,8 +283,10 @@ func Unlink(ctx context.Context, c grains.Caller, principal string) error {
 	if err == nil && r.Subject != "" {
 		err = GetSubject(c, r.Subject).Forget(ctx, principal)
 	}
+
 	if err != nil {
 		return err
 	}
+
 	return grains.Revoke(ctx, c, principal) // also without a record: a silo may have missed an earlier erasure
 }

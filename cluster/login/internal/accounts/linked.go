@@ -28,14 +28,17 @@ func (s *subject) Adopt(ctx context.Context, t Token, o Offer) (string, error) {
 	if err := onlySilos(ctx); err != nil {
 		return "", err
 	}
+
 	return txn.AtomicValue(ctx, s, func(ctx context.Context) (string, error) {
 		principal, err := s.principalFor(ctx, t)
 		if err == nil && principal == "" && o.Principal != "" {
 			principal, err = s.take(ctx, t, o)
 		}
+
 		if err != nil || principal == "" {
 			return "", err
 		}
+
 		return principal, GetUser(s, principal).Note(ctx, s.Key(), t)
 	})
 }
@@ -46,21 +49,26 @@ func (s *subject) take(ctx context.Context, t Token, o Offer) (string, error) {
 	if o.Erased != 0 && t.SignedIn <= o.Erased {
 		return "", ErrErased
 	}
+
 	erased, err := s.erased.Read(ctx)
 	if err != nil {
 		return "", err
 	}
+
 	unshared, err := s.unshared.Read(ctx)
 	if err != nil {
 		return "", err
 	}
+
 	estimated, err := s.estimated.Read(ctx)
 	if err != nil {
 		return "", err
 	}
+
 	if erased == estimated && o.Erased != 0 { // The directory has reported that erasure, and now has its true time.
 		erased = o.Erased
 	}
+
 	list, err := s.unsharedErasures.Read(ctx)
 	if err != nil {
 		return "", err
@@ -70,17 +78,23 @@ func (s *subject) take(ctx context.Context, t Token, o Offer) (string, error) {
 	if max(erased, unshared) > list.knownUpTo(o) {
 		principal = randomPrincipal()
 	}
-	return principal, s.principal.Update(ctx, func(p *string) error { *p = principal; return nil })
+
+	return principal, s.principal.Update(ctx, func(p *string) error {
+		*p = principal
+		return nil
+	})
 }
 
 func (s *subject) Drop(ctx context.Context, principal string, at int64, unshared bool) error {
 	if err := onlySilos(ctx); err != nil {
 		return err
 	}
+
 	return txn.Atomic(ctx, s, func(ctx context.Context) error {
 		if present, err := s.principal.Read(ctx); err != nil || present != principal {
 			return err
 		}
+
 		when := cmp.Or(at, time.Now().Unix())
 		if unshared {
 			err := s.listUnshared(ctx, principal, when)
@@ -89,7 +103,11 @@ func (s *subject) Drop(ctx context.Context, principal string, at int64, unshared
 			}
 		}
 
-		note := func(erased *int64) error { *erased = when; return nil }
+		note := func(erased *int64) error {
+			*erased = when
+			return nil
+		}
+
 		err := s.erased.Update(ctx, note)
 		if err == nil && at == 0 {
 			err = s.estimated.Update(ctx, note)
@@ -100,9 +118,11 @@ func (s *subject) Drop(ctx context.Context, principal string, at int64, unshared
 		if err == nil {
 			err = s.principal.Delete(ctx)
 		}
+
 		if err != nil {
 			return err
 		}
+
 		return GetUser(s, principal).Delete(ctx)
 	})
 }
@@ -224,8 +244,10 @@ func Drop(ctx context.Context, c grains.Caller, principal string, how wire.Dropp
 	if err == nil && r.Subject != "" {
 		err = GetSubject(c, r.Subject).Drop(ctx, principal, how.At, how.Unshared)
 	}
+
 	if err != nil {
 		return err
 	}
+
 	return grains.Revoke(ctx, c, principal)
 }

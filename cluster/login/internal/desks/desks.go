@@ -70,13 +70,15 @@ func (d *desk) OnNews(ctx context.Context, name string, _ stream.Position) error
 }
 
 func (d *desk) Pass(ctx context.Context, to string) error {
-	ctx, other := grains.NewValue[string]("desks.language").With(ctx, "nl"), GetDesk(d, to)
+	ctx = grains.NewValue[string]("desks.language").With(ctx, "nl")
+	other := GetDesk(d, to)
 	if err := other.Note(ctx, "passed call"); err != nil {
 		return err
 	}
 	if err := other.Poke(ctx, "passed poke"); err != nil {
 		return err
 	}
+
 	return other.Work(ctx, "passed work")
 }
 

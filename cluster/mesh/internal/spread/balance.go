@@ -12,6 +12,7 @@ func (m *Machine) balance() {
 	if m.net.Parent() != nil && m.toll(m.net.Root()) > 0 {
 		load = m.net.Children()
 	}
+
 	parent := m.net.Parent()
 	lightest := parent
 	for _, l := range m.net.Links() {
@@ -19,10 +20,12 @@ func (m *Machine) balance() {
 			l.State.toldLoad = load
 			write(l, recordLoad, message{Number: load})
 		}
+
 		if l.State.agreed && m.net.AsNear(l) && l.State.load < lightest.State.load {
 			lightest = l
 		}
 	}
+
 	if lightest != parent && lightest.State.load+1 < parent.State.load && m.cfg.Random()%moveOdds == 0 {
 		m.net.Prefer(lightest)
 	}

@@ -48,10 +48,12 @@ func sumsOf(variables []*variable, buckets int) []uint64 {
 
 // compare sends the sums of this node's variables in a scope, and so begins to fetch what the neighbour has beyond them.
 func (m *Machine) compare(l *link, s Scope) {
-	variables, msg := m.inScope(s), message{Regions: s}
+	variables := m.inScope(s)
+	msg := message{Regions: s}
 	for _, sum := range sumsOf(variables, min(1+len(variables)/perBucket, maxBuckets)) {
 		msg.Sums = binary.LittleEndian.AppendUint64(msg.Sums, sum)
 	}
+
 	write(l, recordSums, msg)
 }
 
@@ -60,8 +62,10 @@ func (m *Machine) offer(l *link, s Scope, sums []byte) error {
 	if len(sums) == 0 || len(sums)%sumSize != 0 {
 		return fmt.Errorf("%w: sums of %d bytes", spanning.ErrMalformed, len(sums))
 	}
+
 	variables := m.inScope(s.intersect(l.State.scope))
-	ours, offers := sumsOf(variables, len(sums)/sumSize), batch{link: l, kind: recordOffers}
+	ours := sumsOf(variables, len(sums)/sumSize)
+	offers := batch{link: l, kind: recordOffers}
 	for _, v := range variables {
 		switch bucket := bucketOf(v.id, len(ours)); binary.LittleEndian.Uint64(sums[bucket*sumSize:]) {
 		case ours[bucket]: // the bucket is equal at both ends
@@ -71,6 +75,7 @@ func (m *Machine) offer(l *link, s Scope, sums []byte) error {
 			offers.add(item{ID: v.id, Hash: v.state.Hash()})
 		}
 	}
+
 	offers.flush()
 	return nil
 }
@@ -92,12 +97,14 @@ func (m *Machine) ask(l *link, offers []item) {
 			digests.add(item{ID: o.ID, Data: digest})
 		}
 	}
+
 	digests.flush()
 }
 
 // sendOwed writes the owed answers in order, while less than pieceSize waits on the link.
 func (m *Machine) sendOwed(l *link) {
-	n, deltas := &l.State, batch{link: l, kind: recordDeltas}
+	n := &l.State
+	deltas := batch{link: l, kind: recordDeltas}
 	for len(n.owed) > 0 && l.Backlog() < pieceSize {
 		d := &n.owed[0]
 		if d.echo != nil {
@@ -106,15 +113,19 @@ func (m *Machine) sendOwed(l *link) {
 		} else if d.pieces == nil {
 			d.pieces = m.lacking(n, d.id, d.digest)
 		}
+
 		if len(d.pieces) > 0 {
 			deltas.addDelta(m.itemOf(n, d.id, d.pieces[0]), m.entries(d.id, d.pieces[0]))
 			d.pieces = d.pieces[1:]
 		}
+
 		if len(d.pieces) == 0 {
 			*d, n.owed = owedAnswer{}, n.owed[1:]
 		}
 	}
-	if deltas.flush(); len(n.owed) == 0 {
+
+	deltas.flush()
+	if len(n.owed) == 0 {
 		n.owed = nil
 	}
 }
@@ -136,6 +147,7 @@ func (m *Machine) entries(id wire.ID, delta []byte) int {
 	case m.cfg.Entries != nil:
 		return m.cfg.Entries(id.Kind(), delta)
 	}
+
 	return 1
 }
 
@@ -145,10 +157,12 @@ func (m *Machine) lacking(n *neighbour, id wire.ID, digest []byte) [][]byte {
 	if v == nil || !n.scope.Has(id) {
 		return nil
 	}
+
 	pieces, err := piecesOf(v.state, digest)
 	if err != nil {
 		n.unreadable(id, err)
 	}
+
 	return pieces
 }
 
@@ -161,12 +175,15 @@ func piecesOf(state wire.Object, digest []byte) (pieces [][]byte, err error) {
 				return nil
 			}
 		}
+
 		all, err := state.Pieces(digest, pieceSize)
 		if err == nil {
 			pieces = slices.Collect(all)
 		}
+
 		return err
 	})
+
 	return pieces, err
 }
 

@@ -57,12 +57,15 @@ func (m *Machine) handOver(v *variable) bool {
 	if !v.relayed || m.cfg.noHandingOver.On() {
 		return true
 	}
+
 	earlier := m.undelivered[v.id]
 	if earlier != nil && earlier.state != v.state && absorb(v.state, earlier.state) != nil {
 		return false
 	}
+
 	m.Deliver(v.id, v.state)
 	v.relayed = false
+
 	switch p := m.undelivered[v.id]; {
 	case earlier == nil:
 		p.strandAt = m.ticks + strandTicks
@@ -71,6 +74,7 @@ func (m *Machine) handOver(v *variable) bool {
 	default: // the store has an older state
 		m.strand(p)
 	}
+
 	return true
 }
 
@@ -101,7 +105,9 @@ func (m *Machine) HandOver() {
 // Leave is for a node that is about to lose its state. It delivers the variables that were entrusted to it. It takes no deliveries of
 // others any more, or two nodes that leave could confirm each other. The host must not write or set the interest afterwards.
 func (m *Machine) Leave() {
-	m.leaving, m.stale = true, true
+	m.leaving = true
+	m.stale = true
+
 	for _, v := range m.inScope(m.interest) {
 		if v.entrusted {
 			m.Deliver(v.id, v.state)
@@ -134,7 +140,10 @@ func (m *Machine) OldestUndelivered() (id wire.ID, waits bool) {
 }
 
 // Abandon gives up all deliveries.
-func (m *Machine) Abandon() { m.undelivered, m.outbox = nil, nil }
+func (m *Machine) Abandon() {
+	m.undelivered = nil
+	m.outbox = nil
+}
 
 // Delivering says whether an undelivered variable is wanted behind some link.
 func (m *Machine) Delivering() bool {
@@ -145,6 +154,7 @@ func (m *Machine) Delivering() bool {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -155,17 +165,21 @@ func (m *Machine) updateDeliveries(dropped Scope) (err error) {
 		if !m.interest.Has(p.id) {
 			continue
 		}
+
 		delete(m.undelivered, p.id)
 		if v := m.find(p.id); v == nil || v.state.Hash() != p.state.Hash() {
 			err = errors.Join(err, m.Adopt(p.id, p.state))
 		}
+
 		m.open(p.id).entrusted = true
 	}
+
 	for _, v := range m.inScope(dropped) {
 		if !m.interest.Has(v.id) && !m.cfg.noDelivering.On() {
 			m.Deliver(v.id, v.state)
 		}
 	}
+
 	return err
 }
 
@@ -176,6 +190,7 @@ func (m *Machine) waiting() []*outgoing {
 	} else if len(m.outbox) > len(m.undelivered) {
 		m.outbox = slices.DeleteFunc(m.outbox, func(p *outgoing) bool { return m.undelivered[p.id] != p })
 	}
+
 	return m.outbox
 }
 
@@ -186,6 +201,7 @@ func (m *Machine) linksWanting(id wire.ID, path []uint64) (ways []*link) {
 			ways = append(ways, l)
 		}
 	}
+
 	return ways
 }
 
@@ -195,6 +211,7 @@ func (m *Machine) routePart(d delivery, room int) bool {
 	if len(ways) == 0 {
 		return false
 	}
+
 	d.Path = append(d.Path, uint64(m.cfg.Self))
 	ways[m.cfg.Random()%uint64(len(ways))].Write(recordPart, d.append(nil), 0)
 	return true
@@ -207,16 +224,20 @@ func (m *Machine) sendParts() {
 		if p.strandAt != 0 && p.strandAt <= m.ticks {
 			m.strand(p)
 		}
+
 		if p.due > m.ticks {
 			continue
 		}
+
 		if p.ticket == 0 {
 			p.ticket = m.cfg.Random() | 1
 		}
+
 		part := delivery{ID: p.id, Ticket: p.ticket}
 		if p.pieces != nil {
 			part.Piece = p.pieces[0]
 		}
+
 		if m.routePart(part, sendRoom) {
 			p.pause = min(max(firstPause, 2*p.pause), longestPause)
 			p.due = m.ticks + p.pause
@@ -240,6 +261,7 @@ func (m *Machine) takeDelivery(l *link, kind byte, body []byte) error {
 	default:
 		m.takeReceipt(l, d)
 	}
+
 	return nil
 }
 
@@ -247,11 +269,13 @@ func (m *Machine) takeDelivery(l *link, kind byte, body []byte) error {
 // the receipt when it has stored them.
 func (m *Machine) takePart(l *link, d delivery) {
 	v := m.open(d.ID)
+
 	// The nodes on its way have not joined the piece, so it is news for that link too.
 	if err := guarded(func() error { return m.join(v, d.Piece, 0) }); err != nil {
 		l.State.unreadable(d.ID, err)
 		return
 	}
+
 	v.entrusted = true
 	d.Piece, d.Hash = nil, v.state.Hash()
 	m.out.Receipts = append(m.out.Receipts, Receipt{d})
@@ -259,7 +283,8 @@ func (m *Machine) takePart(l *link, d delivery) {
 
 // Confirm sends a receipt back, at the next tick.
 func (m *Machine) Confirm(r Receipt) {
-	d, last := r.answer, len(r.answer.Path)-1
+	d := r.answer
+	last := len(r.answer.Path) - 1
 	for _, l := range m.net.Links() {
 		if last >= 0 && uint64(l.Peer) == d.Path[last] && l.State.agreed {
 			d.Path = d.Path[:last]
@@ -283,17 +308,24 @@ func (m *Machine) takeReceipt(l *link, d delivery) {
 		p.pieces = p.pieces[1:]
 	default:
 		var err error
-		if p.pieces, err = piecesOf(p.state, nil); err != nil {
+		p.pieces, err = piecesOf(p.state, nil)
+		if err != nil {
 			l.State.unreadable(p.id, err)
 			return
 		}
 	}
-	p.ticket, p.due, p.pause = 0, 0, 0
+
+	p.ticket = 0
+	p.due = 0
+	p.pause = 0
+
 	if len(p.pieces) > 0 {
 		return
 	}
+
 	// While strandAt is set, the host has not stored this state, and has nothing to record.
-	if delete(m.undelivered, p.id); p.strandAt == 0 {
+	delete(m.undelivered, p.id)
+	if p.strandAt == 0 {
 		m.out.Delivered = append(m.out.Delivered, p.id)
 	}
 }

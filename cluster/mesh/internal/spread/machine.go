@@ -129,10 +129,13 @@ type Machine struct {
 func New(cfg Config) *Machine {
 	m := &Machine{cfg: cfg, variables: map[string]map[string]*variable{}}
 	for _, name := range slices.Sorted(maps.Keys(cfg.Kinds)) {
-		m.known, m.variables[name] = append(m.known, Region{Kind: name}), map[string]*variable{}
+		m.known = append(m.known, Region{Kind: name})
+		m.variables[name] = map[string]*variable{}
 	}
+
 	kinds := m.describe()
 	m.build = xxh3.Hash(kinds.append(nil))
+
 	m.net = spanning.Net[neighbour]{
 		Incarnation: cfg.Incarnation, Toll: m.toll, Take: m.take, Serve: m.serve, Ended: m.ended,
 		Send: func(to machine.NodeID, frame []byte, entries int) {
@@ -142,13 +145,15 @@ func New(cfg Config) *Machine {
 			m.out.Failures = append(m.out.Failures, fmt.Errorf("the link to %v: %w", peer, err))
 		},
 	}
+
 	m.newActor()
 	return m
 }
 
 // Take returns the effects since its last call.
 func (m *Machine) Take() (e Effects) {
-	e, m.out = m.out, Effects{}
+	e = m.out
+	m.out = Effects{}
 	return e
 }
 
@@ -169,10 +174,12 @@ func (m *Machine) Receive(from machine.NodeID, frame []byte) {
 func (m *Machine) Tick() {
 	m.ticks++
 	for _, l := range m.net.Links() {
-		if l.State.apart++; !m.net.Apart(l) {
+		l.State.apart++
+		if !m.net.Apart(l) {
 			l.State.apart = 0
 		}
 	}
+
 	m.balance()
 	m.advance()
 	m.net.Tick()
@@ -208,6 +215,7 @@ func (m *Machine) greet(l *link) {
 		l.State.toldWidth = m.width
 		write(l, recordWidth, message{Number: uint64(m.width)})
 	}
+
 	if !l.State.greeted {
 		l.State.greeted = true
 		write(l, recordBuild, message{Number: m.build})
@@ -219,6 +227,7 @@ func (m *Machine) serve(l *link) error {
 	if len(l.State.owed) == 0 {
 		m.oweStates(l)
 	}
+
 	m.sendOwed(l)
 	return nil
 }
@@ -240,14 +249,17 @@ func (m *Machine) take(l *link, kind byte, body []byte) error {
 	if kind > recordLoad { // a kind of a later release
 		return nil
 	}
+
 	msg, err := decodeMessage(body)
 	if err != nil {
 		return fmt.Errorf("%w: %w", spanning.ErrMalformed, err)
 	}
+
 	switch kind {
 	case recordBuild:
 		if msg.Number == m.build {
-			l.State.agreed, l.State.common = true, m.known
+			l.State.agreed = true
+			l.State.common = m.known
 		} else {
 			write(l, recordKinds, m.describe())
 		}
@@ -273,6 +285,7 @@ func (m *Machine) take(l *link, kind byte, body []byte) error {
 	case recordEcho:
 		m.takeEcho(l, msg)
 	}
+
 	return nil
 }
 
@@ -289,13 +302,15 @@ func (m *Machine) agree(l *link, theirs []item) {
 	for _, i := range theirs {
 		kind := i.ID.Kind()
 		if m.variables[kind] == nil {
-			l.State.trouble(kind, fmt.Errorf("a neighbour has variable %s, which this build lacks and cannot forward: give all nodes the same Config.Grains", kind))
+			l.State.trouble(kind,
+				fmt.Errorf("a neighbour has variable %s, which this build lacks and cannot forward: give all nodes the same Config.Grains", kind))
 		} else if err := m.cfg.Fits(kind, i.Data); err != nil {
 			l.State.trouble(kind, fmt.Errorf("variable %s is not exchanged with a neighbour of another build: %w", kind, err))
 		} else {
 			common = append(common, Region{Kind: kind})
 		}
 	}
+
 	l.State.agreed, l.State.common = true, Union(common)
 }
 
@@ -312,8 +327,10 @@ func (m *Machine) Troubles() (all []error) {
 	for _, l := range m.net.Links() {
 		maps.Copy(byKind, l.State.troubles)
 	}
+
 	for _, kind := range slices.Sorted(maps.Keys(byKind)) {
 		all = append(all, byKind[kind])
 	}
+
 	return all
 }

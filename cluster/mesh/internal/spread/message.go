@@ -67,8 +67,10 @@ func (b *batch) add(i item) { b.addDelta(i, 0) }
 
 func (b *batch) addDelta(i item, entries int) {
 	const overhead = 16
-	b.items, b.entries = append(b.items, i), b.entries+entries
-	if b.size += overhead + len(i.ID.Kind()) + len(i.ID.Key()) + len(i.Data) + len(i.Packed); b.size >= pieceSize {
+	b.items = append(b.items, i)
+	b.entries = b.entries + entries
+	b.size += overhead + len(i.ID.Kind()) + len(i.ID.Key()) + len(i.Data) + len(i.Packed)
+	if b.size >= pieceSize {
 		b.flush()
 	}
 }
@@ -76,6 +78,8 @@ func (b *batch) addDelta(i item, entries int) {
 func (b *batch) flush() {
 	if len(b.items) > 0 {
 		b.link.Write(b.kind, (&message{Items: b.items}).append(nil), b.entries)
-		b.items, b.size, b.entries = b.items[:0], 0, 0
+		b.items = b.items[:0]
+		b.size = 0
+		b.entries = 0
 	}
 }

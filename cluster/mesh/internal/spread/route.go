@@ -38,6 +38,7 @@ func (m *Machine) SetInterest(s Scope) error {
 	if m.cfg.Mode == deltasync.Tree {
 		m.net.Name = machine.NodeID(math.MaxUint16-m.width)<<idBits | m.cfg.Self&(1<<idBits-1)
 	}
+
 	return m.updateDeliveries(dropped)
 }
 
@@ -73,25 +74,34 @@ func (m *Machine) route() {
 	for _, l := range m.net.Links() {
 		switch n := &l.State; {
 		case n.agreed && m.needed(l):
-			used, m.stale = append(used, l), m.stale || !n.used
+			used = append(used, l)
+			m.stale = m.stale || !n.used
 		case n.used:
-			n.used, n.told, n.scope, m.stale = false, nil, nil, true
+			n.used = false
+			n.told = nil
+			n.scope = nil
+			m.stale = true
 			write(l, recordUnused, message{})
 		}
 	}
+
 	if !m.stale {
 		return
 	}
+
 	m.stale = false
 	carried := [][]Region{m.interest}
 	for _, l := range used {
 		if wanted := m.wantedBehind(l, used); !l.State.used || !slices.Equal(wanted, l.State.told) {
-			l.State.used, l.State.told = true, wanted
+			l.State.used = true
+			l.State.told = wanted
 			write(l, recordInterest, message{Regions: wanted})
 			m.rescope(l)
 		}
+
 		carried = append(carried, l.State.scope)
 	}
+
 	m.dropOutside(Union(carried...))
 }
 
@@ -101,7 +111,9 @@ func (m *Machine) wantedBehind(l *link, used []*link) Scope {
 	if m.leaving {
 		own = nil
 	}
+
 	wanted := [][]Region{own}
+
 	// A node that wants everything itself has nothing to add for others.
 	if !slices.Equal(own, m.known) && !m.cfg.noForwarding.On() {
 		for _, other := range used {
@@ -110,6 +122,7 @@ func (m *Machine) wantedBehind(l *link, used []*link) Scope {
 			}
 		}
 	}
+
 	return Union(wanted...).within(l.State.common)
 }
 
@@ -139,9 +152,11 @@ func (m *Machine) Passed() uint64 { return m.passed }
 
 // sendEchoes begins the echo of the newest barrier on each link that both ends use.
 func (m *Machine) sendEchoes() {
-	if m.updatePassed(); m.passed == m.barrier {
+	m.updatePassed()
+	if m.passed == m.barrier {
 		return
 	}
+
 	for _, l := range m.net.Links() {
 		if n := &l.State; n.used && n.serving && n.echoed < m.barrier {
 			m.oweStates(l)
@@ -156,6 +171,7 @@ func (m *Machine) takeEcho(l *link, echo message) {
 		m.sendNews()
 		m.oweStates(l)
 	}
+
 	switch n := &l.State; {
 	case echo.Left > 0:
 		n.owed = append(n.owed, owedAnswer{echo: &message{Number: echo.Number, Left: min(echo.Left, echoes) - 1}})
@@ -170,12 +186,15 @@ func (m *Machine) takeEcho(l *link, echo message) {
 // updatePassed advances passed to the barrier that all needed links have confirmed. Without such a link no barrier is
 // passed.
 func (m *Machine) updatePassed() {
-	least, linked := m.barrier, false
+	least := m.barrier
+	linked := false
 	for _, l := range m.net.Links() {
 		if m.needed(l) {
-			least, linked = min(least, l.State.confirmed), true
+			least = min(least, l.State.confirmed)
+			linked = true
 		}
 	}
+
 	if linked {
 		m.passed = max(m.passed, least)
 	}

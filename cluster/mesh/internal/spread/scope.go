@@ -28,6 +28,7 @@ func (r Region) compare(o Region) int {
 	case r.Exact:
 		return 1
 	}
+
 	return -1
 }
 
@@ -38,11 +39,13 @@ type Scope []Region
 func Union(lists ...[]Region) (s Scope) {
 	all := slices.Concat(lists...)
 	slices.SortFunc(all, Region.compare)
+
 	for _, r := range all {
 		if len(s) == 0 || !s[len(s)-1].covers(r) {
 			s = append(s, r)
 		}
 	}
+
 	return s
 }
 

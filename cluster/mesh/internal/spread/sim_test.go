@@ -58,33 +58,50 @@ type node struct {
 func newWorld(t *testing.T, s *sim.Sim[[]byte], change func(*Config), interests ...Scope) *world {
 	w := &world{Sim: s, t: t, change: change, nodes: map[machine.NodeID]*node{}, counts: map[wire.ID]uint64{}, elements: map[wire.ID]map[string]bool{}}
 	for i, interest := range interests {
-		n, id := &node{interest: interest, delivered: map[wire.ID]bool{}}, machine.NodeID(i+1)
+		n := &node{interest: interest, delivered: map[wire.ID]bool{}}
+		id := machine.NodeID(i + 1)
 		w.nodes[id] = n
 		s.AddNode(id, func(env *sim.Env[[]byte]) sim.Handler[[]byte] { return w.boot(n, env) })
 	}
+
 	return w
 }
 
 func (w *world) boot(n *node, env *sim.Env[[]byte]) sim.Handler[[]byte] {
 	cfg := Config{Self: env.ID(), Incarnation: env.Incarnation(), Kinds: kinds, Random: env.Rand().Uint64}
 	w.change(&cfg)
-	n.Machine, n.env = New(cfg), env
+	n.Machine = New(cfg)
+	n.env = env
 	w.want(n, n.interest)
+
 	for _, c := range n.disk {
 		if n.interest.Has(c.ID) || n.delivered[c.ID] || cfg.noDelivering.On() {
 			continue
 		}
+
 		if n.undelivered[c.ID] == nil {
 			n.Deliver(c.ID, kinds[c.ID.Kind()].Lattice.New())
 		}
+
 		_, err := n.undelivered[c.ID].state.Join(c.Novelty)
 		require.NoError(w.t, err)
 	}
+
 	for _, peer := range n.links {
 		n.Up(peer)
 	}
-	env.After(time.Duration(env.Rand().Int64N(int64(period))), func() { env.Every(period, func() { n.Tick(); w.act(n) }) })
-	return sim.HandlerFunc[[]byte](func(from machine.NodeID, frame []byte) { n.Receive(from, frame); w.act(n) })
+
+	env.After(time.Duration(env.Rand().Int64N(int64(period))), func() {
+		env.Every(period, func() {
+			n.Tick()
+			w.act(n)
+		})
+	})
+
+	return sim.HandlerFunc[[]byte](func(from machine.NodeID, frame []byte) {
+		n.Receive(from, frame)
+		w.act(n)
+	})
 }
 
 // want sets the interest, and does what a host does with its store.
@@ -92,6 +109,7 @@ func (w *world) want(n *node, s Scope) {
 	n.interest = s
 	require.NoError(w.t, n.SetInterest(s))
 	maps.DeleteFunc(n.delivered, func(id wire.ID, _ bool) bool { return s.Has(id) })
+
 	for _, c := range n.disk {
 		if s.Has(c.ID) {
 			state := kinds[c.ID.Kind()].Lattice.New()
@@ -100,6 +118,7 @@ func (w *world) want(n *node, s Scope) {
 			require.NoError(w.t, n.Adopt(c.ID, state))
 		}
 	}
+
 	n.out.Changes = nil
 	for _, id := range n.IDs(s) {
 		n.disk = append(n.disk, Change{id, n.State(id).State()})
@@ -111,16 +130,21 @@ func (w *world) act(n *node) {
 	if len(e.Failures) > 0 || slices.ContainsFunc(e.Changes, func(c Change) bool { return !n.interest.Has(c.ID) }) {
 		w.t.Fatalf("a link has failed, or a node stores what it does not want: %v", e)
 	}
+
 	n.disk = append(n.disk, e.Changes...)
 	for _, r := range e.Receipts {
 		n.Confirm(r)
 	}
+
 	for _, s := range e.Stranded {
-		n.disk, n.delivered[s.ID] = append(n.disk, Change{s.ID, s.State.State()}), false
+		n.disk = append(n.disk, Change{s.ID, s.State.State()})
+		n.delivered[s.ID] = false
 	}
+
 	for _, id := range e.Delivered {
 		n.delivered[id] = true
 	}
+
 	for _, s := range e.Sends {
 		n.env.Send(s.To, s.Frame)
 	}
@@ -128,13 +152,16 @@ func (w *world) act(n *node) {
 
 func (w *world) link(a, b machine.NodeID, up bool) {
 	for _, end := range [][2]machine.NodeID{{a, b}, {b, a}} {
-		n, peer := w.nodes[end[0]], end[1]
-		if n.links = slices.DeleteFunc(n.links, func(p machine.NodeID) bool { return p == peer }); up {
+		n := w.nodes[end[0]]
+		peer := end[1]
+		n.links = slices.DeleteFunc(n.links, func(p machine.NodeID) bool { return p == peer })
+		if up {
 			n.links = append(n.links, peer)
 			n.Up(peer)
 		} else {
 			n.Down(peer)
 		}
+
 		w.act(n)
 	}
 }
@@ -151,7 +178,9 @@ func (w *world) write(n *node, id wire.ID) {
 	if w.elements[id] == nil {
 		w.elements[id] = map[string]bool{}
 	}
-	if w.made++; id.Kind() == "count" {
+
+	w.made++
+	if id.Kind() == "count" {
 		w.counts[id]++
 	} else if shown := w.shown(n, id); len(shown) > 0 && w.made%3 == 0 {
 		delete(w.elements[id], shown[0])
@@ -160,6 +189,7 @@ func (w *world) write(n *node, id wire.ID) {
 		w.elements[id][fmt.Sprint(w.made)] = true
 		op = crdt.AppendSetOp(nil, crdt.SetOp[string]{Add: []string{fmt.Sprint(w.made)}}, text)
 	}
+
 	require.NoError(w.t, n.Write(id, 0, op))
 	w.act(n)
 }
@@ -170,6 +200,7 @@ func (w *world) allDelivered() bool {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -180,6 +211,7 @@ func (w *world) check() error {
 			if !w.Up(name) || !n.interest.Has(id) {
 				continue
 			}
+
 			if id.Kind() == "set" {
 				if got, want := w.shown(n, id), slices.Sorted(maps.Keys(elements)); !slices.Equal(got, want) {
 					return fmt.Errorf("%v has %v in %v, and not %v", name, got, id, want)
@@ -189,6 +221,7 @@ func (w *world) check() error {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -200,6 +233,7 @@ func history(t *testing.T, s *sim.Sim[[]byte], change func(*Config)) error {
 	r := s.Rand()
 	anyID := func() wire.ID { return wire.NewID(everything[r.IntN(2)].Kind, keys[r.IntN(len(keys))]) }
 	anyNode := func() machine.NodeID { return machine.NodeID(1 + r.IntN(size)) }
+
 	anyScope := func() (s Scope) {
 		for range 1 + r.IntN(3) {
 			id := anyID()
@@ -207,20 +241,25 @@ func history(t *testing.T, s *sim.Sim[[]byte], change func(*Config)) error {
 		}
 		return s
 	}
+
 	interests := make([]Scope, size)
 	for i := range interests {
 		interests[i] = anyScope()
 	}
+
 	keeper := anyNode() // never goes back, so all that has spread survives
 	interests[keeper-1] = everything
 	w := newWorld(t, s, change, interests...)
 	for id := machine.NodeID(2); id <= size; id++ {
 		w.link(id-1, id, true)
 	}
+
 	for range 3 {
 		s.Disturb(40*period, sim.Faults{Partition: 20 * period, OneWay: 10 * period, Crash: 10 * period, Pause: 20 * period, Lasting: 8 * period})
 		for range 160 {
-			a, b, id := anyNode(), anyNode(), anyID()
+			a := anyNode()
+			b := anyNode()
+			id := anyID()
 			switch n, dice := w.nodes[a], r.IntN(40); {
 			case !s.Up(a):
 			case dice == 0:
@@ -236,25 +275,31 @@ func history(t *testing.T, s *sim.Sim[[]byte], change func(*Config)) error {
 			case n.interest.Has(id):
 				w.write(n, id)
 			}
+
 			s.RunFor(period / 4)
 		}
+
 		s.Calm()
 		if !s.RunUntil(w.allDelivered, 10*longestPause*period) {
 			return errors.New("a delivery does not end")
 		}
+
 		s.RunFor(120 * period)
 		if err := w.check(); err != nil {
 			return err
 		}
+
 		if id := anyNode(); id != keeper {
 			w.want(w.nodes[id], anyScope())
 		}
+
 		if id := anyNode(); id != keeper {
 			s.Crash(id)
 			w.nodes[id].disk = w.nodes[id].disk[:r.IntN(len(w.nodes[id].disk)+1)]
 			s.Restart(id)
 		}
 	}
+
 	return nil
 }
 
@@ -278,12 +323,14 @@ func visit(t *testing.T, s *sim.Sim[[]byte], change func(*Config)) error {
 	for id := machine.NodeID(2); id <= 4; id++ {
 		w.link(id-1, id, true)
 	}
+
 	s.RunFor(40 * period)
 	visitor := w.nodes[5]
 	w.write(visitor, wire.NewID("count", "a"))
 	w.link(4, 5, true)
 	barrier := visitor.Barrier()
 	require.True(t, s.RunUntil(func() bool { return visitor.Passed() == barrier }, 100*period))
+
 	s.Crash(5)
 	w.link(4, 5, false)
 	if cut := machine.NodeID(s.Seed() % 4); cut > 0 {
@@ -291,10 +338,12 @@ func visit(t *testing.T, s *sim.Sim[[]byte], change func(*Config)) error {
 		s.RunFor(time.Duration(s.Rand().IntN(300)) * period)
 		w.link(cut, cut+1, true)
 	}
+
 	s.RunFor(100 * period)
 	require.True(t, s.RunUntil(w.allDelivered, 2*longestPause*period))
 	_, forwarded := w.nodes[3].Count()
 	require.Zero(t, forwarded, "nobody behind it wants anything")
+
 	return w.check()
 }
 
@@ -312,6 +361,7 @@ func TestChildrenSpreadOverForwarders(t *testing.T) {
 			}
 			s.RunFor(100 * period)
 		}
+
 		for forwarder := machine.NodeID(2); forwarder <= 4; forwarder++ {
 			require.EqualValues(t, 2, w.nodes[forwarder].net.Children())
 		}
@@ -336,7 +386,8 @@ func TestABarrierBringsWhatWaitsForATick(t *testing.T) {
 
 func TestNodesThatLeaveDoNotConfirmEachOther(t *testing.T) {
 	sim.Run(t, 5, lossy, func(t *testing.T, s *sim.Sim[[]byte]) {
-		w, id := newWorld(t, s, sound, everything, everything, everything), wire.NewID("set", "a")
+		w := newWorld(t, s, sound, everything, everything, everything)
+		id := wire.NewID("set", "a")
 		w.link(1, 2, true)
 		w.write(w.nodes[1], id)
 		w.write(w.nodes[2], id)
@@ -345,6 +396,7 @@ func TestNodesThatLeaveDoNotConfirmEachOther(t *testing.T) {
 		w.nodes[2].Leave()
 		s.RunFor(96 * period)
 		require.Equal(t, 2, w.nodes[1].Undelivered()+w.nodes[2].Undelivered())
+
 		w.link(2, 3, true)
 		s.RunFor(longestPause * period)
 		require.True(t, w.allDelivered())
@@ -358,10 +410,12 @@ func TestANodeThatIsAloneKeepsWhatItNoLongerWants(t *testing.T) {
 		w := newWorld(t, s, sound, everything, sets, everything)
 		w.link(1, 2, true)
 		w.write(w.nodes[3], wire.NewID("count", "a"))
+
 		for range 10 {
 			w.want(w.nodes[3], everything)
 			w.want(w.nodes[3], sets)
 		}
+
 		s.RunFor(96 * period)
 		w.link(2, 3, true)
 		s.RunFor(96 * period)
@@ -372,11 +426,13 @@ func TestANodeThatIsAloneKeepsWhatItNoLongerWants(t *testing.T) {
 
 func TestASlowLinkIsNotFilledWithRepetitions(t *testing.T) {
 	const elements, size = 100, 20_000
-	w, id := newWorld(t, sim.New(1, lossy), sound, everything, everything), wire.NewID("set", "a")
+	w := newWorld(t, sim.New(1, lossy), sound, everything, everything)
+	id := wire.NewID("set", "a")
 	from, to := w.nodes[1], w.nodes[2]
 	for i := range elements {
 		require.NoError(t, from.Write(id, 0, crdt.AppendSetOp(nil, crdt.SetOp[string]{Add: []string{fmt.Sprint(i, strings.Repeat("x", size))}}, text)))
 	}
+
 	from.Up(2)
 	to.Up(1)
 	var pipe []Send // loses nothing, as TCP, and carries one full frame in a period
@@ -389,10 +445,12 @@ func TestASlowLinkIsNotFilledWithRepetitions(t *testing.T) {
 			room -= len(pipe[0].Frame)
 			to.Receive(1, pipe[0].Frame)
 		}
+
 		for _, s := range to.Take().Sends {
 			from.Receive(2, s.Frame)
 		}
 	}
+
 	require.Equal(t, elements, len(w.shown(to, id)))
 }
 
@@ -417,30 +475,38 @@ func TestMutationsAreCaught(t *testing.T) {
 }
 
 func TestAWriterThatDropsAVariableCountsOn(t *testing.T) {
-	w, id := newWorld(t, sim.New(1, lossy), sound, everything, everything), wire.NewID("count", "a")
+	w := newWorld(t, sim.New(1, lossy), sound, everything, everything)
+	id := wire.NewID("count", "a")
 	w.link(1, 2, true)
+
 	for _, interest := range []Scope{everything, everything[1:], everything} {
-		if w.want(w.nodes[2], interest); interest.Has(id) {
+		w.want(w.nodes[2], interest)
+		if interest.Has(id) {
 			w.write(w.nodes[2], id)
 		}
 		w.RunFor(64 * period)
 	}
+
 	require.NoError(t, w.check())
 }
 
 func TestALargeStateTravelsInPieces(t *testing.T) {
-	w, id := newWorld(t, sim.New(1, lossy), sound, everything, everything), wire.NewID("set", "a")
+	w := newWorld(t, sim.New(1, lossy), sound, everything, everything)
+	id := wire.NewID("set", "a")
 	from, to := w.nodes[1], w.nodes[2]
 	for i := range 100 {
 		require.NoError(t, from.Write(id, 0, crdt.AppendSetOp(nil, crdt.SetOp[string]{Add: []string{fmt.Sprint(i, strings.Repeat("x", 40_000))}}, text)))
 	}
+
 	w.RunFor(2 * period)
 	w.link(1, 2, true)
-	barrier, backlog := to.Barrier(), 0
+	barrier := to.Barrier()
+	backlog := 0
 	require.True(t, w.RunUntil(func() bool {
 		backlog = max(backlog, from.net.Links()[0].Backlog())
 		return to.Passed() == barrier
 	}, 300*period))
+
 	require.Len(t, w.shown(to, id), 100)
 	require.Less(t, backlog, 3*pieceSize)
 }
@@ -453,19 +519,27 @@ func TestGoldenBytes(t *testing.T) {
 func FuzzRecords(f *testing.F) {
 	id := wire.NewID("count", "a")
 	for kind := range byte(recordLoad + 2) {
-		msg := message{Items: []item{{ID: id, Data: []byte{9}}, {ID: wire.NewID("none", "")}, {ID: id, Packed: []byte{0, 9}}}, Regions: everything, Sums: []byte{1}}
+		msg := message{
+			Items:   []item{{ID: id, Data: []byte{9}}, {ID: wire.NewID("none", "")}, {ID: id, Packed: []byte{0, 9}}},
+			Regions: everything,
+			Sums:    []byte{1},
+		}
+
 		f.Add(kind, msg.append(nil))
 		f.Add(kind, (&delivery{ID: id, Piece: []byte{9}}).append(nil))
 	}
+
 	f.Fuzz(func(t *testing.T, kind byte, body []byte) {
 		w := newWorld(t, sim.New(1, sim.Config[[]byte]{}), func(c *Config) { c.Fits = func(string, []byte) error { return nil } }, everything, everything)
 		n := w.nodes[1]
 		w.link(1, 2, true)
 		w.write(n, id)
 		w.RunFor(4 * period)
+
 		if err := n.take(n.net.Links()[0], kind, body); err != nil {
 			require.ErrorIs(t, err, spanning.ErrMalformed)
 		}
+
 		n.Tick()
 	})
 }

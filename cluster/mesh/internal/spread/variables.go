@@ -75,6 +75,7 @@ func (m *Machine) Count() (held, forwarded int) {
 			held += len(family)
 			continue
 		}
+
 		for _, v := range family {
 			if m.interest.Has(v.id) {
 				held++
@@ -83,6 +84,7 @@ func (m *Machine) Count() (held, forwarded int) {
 			}
 		}
 	}
+
 	return held, forwarded
 }
 
@@ -92,14 +94,17 @@ func (m *Machine) inScope(s Scope) (all []*variable) {
 		if i > 0 && s[i-1].Kind == r.Kind {
 			continue
 		}
+
 		start := len(all)
 		for _, v := range m.variables[r.Kind] {
 			if s.Has(v.id) {
 				all = append(all, v)
 			}
 		}
+
 		slices.SortFunc(all[start:], func(a, b *variable) int { return strings.Compare(a.id.Key(), b.id.Key()) })
 	}
+
 	return all
 }
 
@@ -112,6 +117,7 @@ func (m *Machine) dropOutside(s Scope) {
 			delete(m.variables[v.id.Kind()], v.id.Key())
 		}
 	}
+
 	if written { // the replica id's counts went with the variable, so the id would repeat dots
 		m.newActor()
 	}
@@ -124,6 +130,7 @@ func guarded(f func() error) (err error) {
 			err = fmt.Errorf("its type panicked: %v", p)
 		}
 	}()
+
 	return f()
 }
 
@@ -133,11 +140,13 @@ func (m *Machine) Write(id wire.ID, now int64, op []byte) error {
 	if v.actor == 0 {
 		v.actor = m.actor
 	}
+
 	return guarded(func() error {
 		prepared, err := v.state.Prepare(now, op)
 		if err != nil {
 			return err
 		}
+
 		delta, own, err := v.effect(m.cfg.Kinds[id.Kind()].Lattice, prepared)
 		if err != nil {
 			return err
@@ -148,8 +157,11 @@ func (m *Machine) Write(id wire.ID, now int64, op []byte) error {
 		if err := m.join(v, delta, 0); err != nil {
 			return err
 		}
-		v.own, v.entrusted = own, true
+
+		v.own = own
+		v.entrusted = true
 		m.closeGaps(v)
+
 		return nil
 	})
 }
@@ -179,15 +191,18 @@ func (m *Machine) Adopt(id wire.ID, state wire.Object) error {
 		m.variables[id.Kind()][id.Key()] = &variable{id: id, state: state}
 		return nil
 	}
+
 	pieces, err := state.Pieces(nil, pieceSize)
 	if err != nil {
 		return err
 	}
+
 	for piece := range pieces {
 		if err := m.join(m.open(id), piece, 0); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -196,36 +211,44 @@ func (m *Machine) join(v *variable, delta []byte, from machine.NodeID) error {
 	if len(delta) == 0 {
 		return nil
 	}
+
 	news, err := v.state.Join(delta)
 	if err != nil || len(news) == 0 {
 		return err
 	}
+
 	if len(v.novelties) == 0 {
 		m.variables[v.id.Kind()][v.id.Key()], m.news = v, append(m.news, v)
 	}
+
 	v.novelties = append(v.novelties, novelty{news, from})
 	if m.interest.Has(v.id) {
 		m.out.Changes = append(m.out.Changes, Change{v.id, news})
 	} else {
 		v.relayed = true
 	}
+
 	return nil
 }
 
 func (m *Machine) takeDeltas(l *link, items []item) (err error) {
 	for _, i := range items {
 		if len(i.Packed) > 0 { // unpack even what is no longer wanted: it may add replica ids to the unpacker's table
-			if i.Data, err = l.State.unpacker.Unpack(i.Packed); err != nil {
+			i.Data, err = l.State.unpacker.Unpack(i.Packed)
+			if err != nil {
 				return fmt.Errorf("%w: %w", spanning.ErrMalformed, err)
 			}
 		}
+
 		if !l.State.scope.Has(i.ID) {
 			continue
 		}
+
 		if err := guarded(func() error { return m.join(m.open(i.ID), i.Data, l.Peer) }); err != nil {
 			l.State.unreadable(i.ID, err)
 		}
 	}
+
 	return nil
 }
 
@@ -234,12 +257,14 @@ func (m *Machine) sendNews() {
 	if len(m.news) == 0 {
 		return
 	}
+
 	var all, wanting []*batch
 	for _, l := range m.net.Links() {
 		if len(l.State.scope) > 0 && m.cfg.Mode != deltasync.State {
 			all = append(all, &batch{link: l, kind: recordDeltas})
 		}
 	}
+
 	for _, v := range m.news {
 		wanting = wanting[:0]
 		for _, b := range all {
@@ -248,16 +273,20 @@ func (m *Machine) sendNews() {
 				wanting = append(wanting, b)
 			}
 		}
+
 		if kind := m.cfg.Kinds[v.id.Kind()]; kind.Counter {
 			v.sendRows(wanting)
 		} else {
 			m.sendDeltas(v, wanting, kind.Lattice)
 		}
+
 		v.novelties = nil
 	}
+
 	for _, b := range all {
 		b.flush()
 	}
+
 	m.news = nil
 }
 
@@ -269,6 +298,7 @@ func (v *variable) sendRows(to []*batch) {
 			lists = append(lists, spanning.RowsOf(n.delta, n.from))
 		}
 	}
+
 	merged := spanning.Merge(lists)
 	rows := make([]spanning.Row, 0, len(merged))
 	for _, b := range to {
@@ -278,6 +308,7 @@ func (v *variable) sendRows(to []*batch) {
 				rows = append(rows, r)
 			}
 		}
+
 		b.addDelta(item{ID: v.id, Packed: b.link.State.packer.Pack(nil, rows)}, len(rows))
 	}
 }
@@ -291,6 +322,7 @@ func (m *Machine) sendDeltas(v *variable, to []*batch, lattice wire.NamingLattic
 				deltas = append(deltas, n.delta)
 			}
 		}
+
 		if len(deltas) < len(v.novelties) {
 			deltas = summed(lattice, deltas)
 		} else {
@@ -299,6 +331,7 @@ func (m *Machine) sendDeltas(v *variable, to []*batch, lattice wire.NamingLattic
 			}
 			deltas = ofAll
 		}
+
 		for _, delta := range deltas {
 			b.addDelta(item{ID: v.id, Data: delta}, m.entries(v.id, delta))
 		}
@@ -312,6 +345,7 @@ func summed(lattice wire.NamingLattice, deltas [][]byte) (sums [][]byte) {
 		for size := len(deltas[0]); n < len(deltas) && size+len(deltas[n]) <= pieceSize; n++ {
 			size += len(deltas[n])
 		}
+
 		group := deltas[:n]
 		if n > 1 {
 			_ = guarded(func() error { // after an error they travel as they are
@@ -322,7 +356,10 @@ func summed(lattice wire.NamingLattice, deltas [][]byte) (sums [][]byte) {
 				return err
 			})
 		}
-		sums, deltas = append(sums, group...), deltas[n:]
+
+		sums = append(sums, group...)
+		deltas = deltas[n:]
 	}
+
 	return sums
 }

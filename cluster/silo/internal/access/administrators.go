@@ -27,6 +27,7 @@ func (o Administrators) Include(from actor.Peer) bool {
 	case o.Secret != "":
 		return from.Silo
 	}
+
 	return o.Simulated || actor.Loopback(o.Listen)
 }
 
@@ -34,10 +35,12 @@ func (o Administrators) Include(from actor.Peer) bool {
 func (o Administrators) Denial(from actor.Peer) string {
 	switch {
 	case !o.TLS.IsZero():
-		return fmt.Sprintf("%q is not an administrator: add that name to Config.Operators of all silos, or use a silo's certificate and the cluster's secret", from.Principal)
+		return fmt.Sprintf("%q is not an administrator: add that name to Config.Operators of all silos, or use a silo's certificate and the cluster's secret",
+			from.Principal)
 	case o.Secret != "":
 		return "an administrator shows the cluster's secret"
 	}
+
 	return "this silo can be reached from other machines, and has neither TLS nor a Secret by which an administrator could show to be one: give it one of them"
 }
 

@@ -39,7 +39,10 @@ func (o *owners) put(client uint64, principal string) {
 	known := o.at(client)
 	known.mu.Lock()
 	defer known.mu.Unlock()
-	known.set, known.client, known.principal = true, client, principal
+
+	known.set = true
+	known.client = client
+	known.principal = principal
 }
 
 // MayUse returns an error unless a principal may use the ids that begin with a client number. Whoever uses another's id
@@ -48,14 +51,17 @@ func (s *Policy) MayUse(ctx context.Context, principal string, client uint64) er
 	if s.owners.has(client, principal) {
 		return nil
 	}
+
 	by, err := s.ownerOf(ctx, client)
 	if err != nil {
 		return err
 	}
+
 	// The zero Owner stands for everybody.
 	if by != (commit.Owner{}) && by != commit.OwnerOf(principal) {
 		return fmt.Errorf("the ids that begin with %d are those of another principal: %w", client, wire.ErrDenied)
 	}
+
 	s.owners.put(client, principal)
 	return nil
 }
@@ -74,6 +80,7 @@ func (s *Policy) MayAsk(ctx context.Context, principal string, client uint64) er
 func (s *Policy) ownerOf(ctx context.Context, client uint64) (commit.Owner, error) {
 	ctx, cancel := context.WithTimeout(ctx, ownerTime)
 	defer cancel()
+
 	unknown := fmt.Errorf("silo %s does not know yet whose the ids are that begin with %d: %w", s.Self.Addr, client, wire.ErrNotExecuted)
 	for pause := time.Millisecond; ; pause = backoff.Next(pause, ownerTime) {
 		switch by, next := s.Ledger.Owner(client); {
@@ -82,6 +89,7 @@ func (s *Policy) ownerOf(ctx context.Context, client uint64) (commit.Owner, erro
 		case client-next > ownersBehind:
 			return commit.Owner{}, unknown
 		}
+
 		if !backoff.Sleep(ctx, pause) {
 			return commit.Owner{}, unknown
 		}

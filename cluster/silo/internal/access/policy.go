@@ -89,6 +89,7 @@ func (s *Policy) DecisionDenied(ctx context.Context, from actor.Peer, d commit.D
 	if err := s.CheckDecision(d); err != nil || !s.Asked(from) {
 		return err
 	}
+
 	// The blocks of a session are Judged: this silo coordinates them, and the rules have allowed each call and write when it
 	// was made. So only the hook is asked again. Before gives it the block's earlier operations on a variable.
 	for i, o := range d.Ops {
@@ -97,11 +98,13 @@ func (s *Policy) DecisionDenied(ctx context.Context, from actor.Peer, d commit.D
 			return err
 		}
 	}
+
 	for _, w := range d.Writes {
 		if err := s.Denied(ctx, from, wire.Access{Grain: w.Key.Grain}, &wire.Asked{InBlock: true, Judged: from.Addr == ""}); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -113,6 +116,7 @@ func operationsOn(all []commit.Operation) func(wire.ID) [][]byte {
 				ops = append(ops, o.Op)
 			}
 		}
+
 		return ops
 	}
 }
@@ -131,6 +135,7 @@ func (s *Policy) CheckDecision(d commit.Decision) error {
 			return err
 		}
 	}
+
 	return variables.AdmitBlock(s.Kinds, d.Ops)
 }
 
@@ -142,5 +147,6 @@ func ownRecordsDenied(d commit.Decision) error {
 			return fmt.Errorf("only silos write %v: %w", w.Key.Grain, wire.ErrDenied)
 		}
 	}
+
 	return nil
 }

@@ -25,10 +25,12 @@ func (s *Policy) GroupUnreadable(ctx context.Context, from actor.Peer, r wire.Re
 	if err := cmp.Or(guard.Closed(r.View), guard.ClosedVariable(r.Variable)); err != nil || s.AuthorizeRead == nil {
 		return err
 	}
+
 	r.Principal = from.Principal
 	if err := s.AuthorizeRead(asking(ctx, from, &wire.Asked{Group: group}), r); err != nil {
 		return wire.Denied(r, err)
 	}
+
 	return nil
 }
 
@@ -37,6 +39,7 @@ func (s *Policy) VariableUnreadable(ctx context.Context, from actor.Peer, b []by
 	if from.Silo || s.AuthorizeRead == nil {
 		return nil
 	}
+
 	id, keys, prepares := variables.Read(b)
 	if id.IsZero() || prepares && s.Authorize == nil {
 		return nil
@@ -44,5 +47,6 @@ func (s *Policy) VariableUnreadable(ctx context.Context, from actor.Peer, b []by
 	if prepares && s.Denied(ctx, from, wire.Access{Variable: id}, &wire.Asked{InBlock: true, Op: variables.Operation(b)}) == nil {
 		return nil // who may write a variable may learn what a write observes
 	}
+
 	return s.Unreadable(ctx, from, wire.Reading{Variable: id, Keys: keys})
 }

@@ -22,13 +22,16 @@ func Canonical(addr string) string {
 	if err != nil {
 		return addr
 	}
+
 	if n, err := strconv.ParseUint(port, 10, 16); err == nil {
 		port = strconv.FormatUint(n, 10)
 	}
+
 	host = strings.TrimSuffix(strings.ToLower(host), ".")
 	if ip, err := netip.ParseAddr(host); err == nil {
 		host = ip.Unmap().String()
 	}
+
 	return net.JoinHostPort(host, port)
 }
 
@@ -52,8 +55,10 @@ func sameEnd(a, b string) (loopback, perhaps bool) {
 	if errA != nil || errB != nil || portA != portB {
 		return false, false
 	}
+
 	ctx, cancel := context.WithTimeout(context.Background(), lookupTime)
 	defer cancel()
+
 	ipsA, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", hostA)
 	ipsB, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", hostB)
 	for _, ip := range ipsA {
@@ -62,6 +67,7 @@ func sameEnd(a, b string) (loopback, perhaps bool) {
 			return !slices.ContainsFunc(ipsA, far) && !slices.ContainsFunc(ipsB, far), true
 		}
 	}
+
 	return false, false
 }
 
@@ -71,6 +77,7 @@ func Spelled(own string, list []string) (as, other string) {
 	if slices.Contains(list, own) {
 		return own, ""
 	}
+
 	for _, addr := range list {
 		switch loopback, perhaps := sameEnd(own, addr); {
 		case loopback:
@@ -79,6 +86,7 @@ func Spelled(own string, list []string) (as, other string) {
 			other = addr
 		}
 	}
+
 	return own, other
 }
 
@@ -89,6 +97,7 @@ func Family(own string, addrs []string) []string {
 	if err != nil {
 		return addrs
 	}
+
 	return slices.DeleteFunc(slices.Clone(addrs), func(addr string) bool {
 		its, err := netip.ParseAddrPort(addr)
 		return err == nil && its.Addr().Is4() != mine.Addr().Is4()
@@ -101,10 +110,12 @@ func OfLog(addr string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	n, err := strconv.Atoi(port)
 	if err != nil || n < 1 || n > 65534 {
 		return "", fmt.Errorf("port %q of %s: a number from 1 to 65534 is needed, and the port after it must be free too", port, addr)
 	}
+
 	return net.JoinHostPort(host, strconv.Itoa(n+1)), nil
 }
 
@@ -114,9 +125,11 @@ func OfSilo(addr string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	n, err := strconv.Atoi(port)
 	if err != nil {
 		return "", fmt.Errorf("port %q of %s: %w", port, addr, err)
 	}
+
 	return net.JoinHostPort(host, strconv.Itoa(n-1)), nil
 }

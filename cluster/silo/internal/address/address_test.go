@@ -8,6 +8,7 @@ import (
 
 func TestAddressesAreWrittenInOneWay(t *testing.T) {
 	t.Parallel()
+
 	for given, want := range map[string]string{
 		"LocalHost:7946":            "localhost:7946",
 		"silo-1.example.:07946":     "silo-1.example:7946",
@@ -20,9 +21,11 @@ func TestAddressesAreWrittenInOneWay(t *testing.T) {
 	} {
 		require.Equal(t, want, Canonical(given))
 	}
+
 	as, other := Spelled("127.0.0.1:7946", []string{"127.0.0.2:7946", "localhost:7947", "localhost:7946"})
 	require.Equal(t, "localhost:7946", as)
 	require.Empty(t, other)
+
 	as, _ = Spelled("127.0.0.1:7946", []string{"127.0.0.2:7946", "127.0.0.1:7947"})
 	require.Equal(t, "127.0.0.1:7946", as)
 }

@@ -200,11 +200,16 @@ func TestObstacles(t *testing.T) {
 		edit func(*round)
 		want obstacle
 	}{
-		"a timer":        {func(r *round) { editKind(r, 1, "b", func(u *usage) { u.Pinned = true }) }, obstaclePinned},
-		"another build":  {func(r *round) { delete(r.samples[siloID(1)].Kinds, "b") }, obstacleBuild},
-		"large grains":   {func(r *round) { editKind(r, 1, "b", func(u *usage) { u.Bytes = assumedLimit }) }, obstacleMemory},
-		"a full leader":  {func(r *round) { setMemory(r, 0.7) }, obstacleMemory},
-		"slow methods":   {func(r *round) { editKind(r, 1, "b", func(u *usage) { u.Work = time.Minute; u.Transactions = 5000 }) }, obstacleLoad},
+		"a timer":       {func(r *round) { editKind(r, 1, "b", func(u *usage) { u.Pinned = true }) }, obstaclePinned},
+		"another build": {func(r *round) { delete(r.samples[siloID(1)].Kinds, "b") }, obstacleBuild},
+		"large grains":  {func(r *round) { editKind(r, 1, "b", func(u *usage) { u.Bytes = assumedLimit }) }, obstacleMemory},
+		"a full leader": {func(r *round) { setMemory(r, 0.7) }, obstacleMemory},
+		"slow methods": {func(r *round) {
+			editKind(r, 1, "b", func(u *usage) {
+				u.Work = time.Minute
+				u.Transactions = 5000
+			})
+		}, obstacleLoad},
 		"a silent silo":  {func(r *round) { delete(r.samples, siloID(1)) }, noObstacle},
 		"without leader": {func(r *round) { r.leader = "" }, noObstacle},
 	} {

@@ -34,13 +34,16 @@ type archive struct {
 // prepareArchive answers link.BackupPrepare.
 func (s *Backups) prepareArchive(ctx context.Context, id uint64, reply *link.BackupReply) error {
 	log, ok := s.Events.(archiver)
-	if reply.Archives = ok; !ok {
+	reply.Archives = ok
+	if !ok {
 		return nil
 	}
+
 	a := s.captures.prepare(s.Life.Context(), id, log)
 	select {
 	case <-a.done:
-		if reply.End = true; a.err != nil {
+		reply.End = true
+		if a.err != nil {
 			s.captures.forgetArchive(a)
 		}
 		return a.err
@@ -55,9 +58,11 @@ func (s *Backups) prepareArchive(ctx context.Context, id uint64, reply *link.Bac
 func (b *captures) prepare(ctx context.Context, id uint64, log archiver) *archive {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	if a := b.useArchive(id); a != nil {
 		return a
 	}
+
 	b.endArchive()
 	a := &archive{id: id, done: make(chan struct{}), idle: time.AfterFunc(BackupIdle, func() { b.end(id) })}
 	ctx, a.cancel = context.WithCancel(ctx)
@@ -66,6 +71,7 @@ func (b *captures) prepare(ctx context.Context, id uint64, log archiver) *archiv
 		defer close(a.done)
 		a.capture, a.err = log.Prepare(ctx)
 	}()
+
 	return a
 }
 
@@ -101,20 +107,25 @@ func (b *captures) captureArchive(ctx context.Context, c *captured) error {
 	b.mu.Lock()
 	a := b.useArchive(c.id)
 	b.mu.Unlock()
+
 	if a == nil {
 		return nil
 	}
+
 	select {
 	case <-a.done:
 	default:
 		return errors.New("the events of streams are not prepared yet")
 	}
+
 	if a.err != nil {
 		return nil // the backup is partial, and goes on without them
 	}
+
 	write, err := a.capture(ctx)
 	if err == nil {
 		c.parts[link.BackupStreams] = c.writingLazily(write)
 	}
+
 	return err
 }

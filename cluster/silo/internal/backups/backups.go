@@ -53,14 +53,17 @@ func (s *Backups) Serve(ctx context.Context, from actor.Peer, payload []byte) ([
 	if err != nil {
 		return nil, err
 	}
+
 	if !s.Administrators.Include(from) {
 		s.Self.Log.Warn("refused: a backup for somebody who has not shown to be an administrator", "from", from.Addr, "principal", from.Principal)
 		return (&link.BackupReply{Status: link.AdminDenied, Detail: s.Administrators.Denial(from)}).Append(nil), nil
 	}
+
 	reply, err := s.backUp(ctx, r)
 	if err != nil {
 		reply = &link.BackupReply{Status: link.AdminLater, Detail: err.Error()}
 	}
+
 	return reply.Append(nil), nil
 }
 
@@ -75,10 +78,12 @@ func (s *Backups) backUp(ctx context.Context, r *link.BackupRequest) (*link.Back
 		if !lifetime.IsClosed(s.Ledgers.LedgerLog.Ready()) || !lifetime.IsClosed(s.Ledgers.MembershipLog.Ready()) {
 			return nil, errors.New("it is still replaying the cluster's logs: back up when it has started")
 		}
+
 		pos, ok := s.Ledgers.FSM.Gate.Hold(r.Backup, backupHold)
 		if !ok {
 			return nil, errors.New("another backup is being taken")
 		}
+
 		reply.Ledgers, reply.Leads = s.Ledgers.Layout.Count, s.holdLedgers(r.Backup)
 		reply.Position = max(pos, s.Ledgers.FSM.Drained())
 		return reply, nil
@@ -93,6 +98,7 @@ func (s *Backups) backUp(ctx context.Context, r *link.BackupRequest) (*link.Back
 			s.captures.end(r.Backup)
 			return nil, err
 		}
+
 		var err error
 		reply.Stayed, err = s.captures.goOn(r.Backup, upTo, held)
 		return reply, err
@@ -101,6 +107,7 @@ func (s *Backups) backUp(ctx context.Context, r *link.BackupRequest) (*link.Back
 		if p == nil {
 			return nil, errors.New("this silo has nothing for that backup any more")
 		}
+
 		pulled, err := p.answer(r)
 		return &pulled, err
 	case link.BackupFile:
@@ -111,6 +118,7 @@ func (s *Backups) backUp(ctx context.Context, r *link.BackupRequest) (*link.Back
 		s.captures.end(r.Backup)
 		return reply, nil
 	}
+
 	return nil, fmt.Errorf("%d is no step of a backup that this build knows", r.Op)
 }
 
@@ -118,29 +126,38 @@ func (s *Backups) backUp(ctx context.Context, r *link.BackupRequest) (*link.Back
 func (s *Backups) captureAt(ctx context.Context, id, pos uint64, leaders []string) error {
 	ctx, cancel := context.WithTimeout(ctx, backupHold)
 	defer cancel()
+
 	if !s.Ledgers.FSM.Gate.Advance(id, pos) {
 		return errLate
 	}
 	if err := reach(ctx, s.Ledgers.FSM, id, pos); err != nil {
 		return err
 	}
+
 	ledger := s.Ledgers.Ledger.Snapshot()
 	stored, err := s.Variables.Capture(ctx)
 	if err != nil {
 		ledger.Release()
 		return err
 	}
+
 	c := &captured{
 		id: id, pos: pos, files: map[string]*part{}, lastPulls: map[string]uint64{},
-		release: func() error { ledger.Release(); return stored.Release() },
+		release: func() error {
+			ledger.Release()
+			return stored.Release()
+		},
 	}
+
 	// The hold may have run out while the snapshots were taken.
 	if held, _ := s.Ledgers.FSM.Gate.Holds(id); !held || s.Ledgers.Ledger.Pos() != pos {
 		return errors.Join(errLate, c.release())
 	}
+
 	// Detach removes what belongs to this cluster alone, with the owed changes. Those become a part of their own.
 	ledger.Detach()
 	c.life, c.cancel = context.WithCancel(s.Life.Context())
+
 	c.parts = map[link.BackupPart]*part{
 		link.BackupLedger: c.writing(ledger.Write),
 		link.BackupVariables: c.writing(func(w io.Writer) error {
@@ -150,12 +167,14 @@ func (s *Backups) captureAt(ctx context.Context, id, pos uint64, leaders []strin
 			return ledger.EachOwed(func(d commit.Delta) error { return record(w, d.Variable, d.Bytes) })
 		}),
 	}
+
 	if err := s.captureLedgers(ctx, c, leaders); err != nil {
 		return errors.Join(err, c.drop())
 	}
 	if err := s.captures.captureArchive(ctx, c); err != nil {
 		return errors.Join(fmt.Errorf("the events of streams: %w", err), c.drop())
 	}
+
 	return s.captures.put(c)
 }
 
@@ -169,6 +188,7 @@ func reach(ctx context.Context, f *ledgers.FSM, id, pos uint64) error {
 		if f.Drained() >= pos {
 			return nil
 		}
+
 		select {
 		case <-changed:
 		case <-ctx.Done():

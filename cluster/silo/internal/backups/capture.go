@@ -68,13 +68,16 @@ type captures struct {
 func (b *captures) put(c *captured) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	err := b.drop()
 	if b.ended {
 		err = errors.New("the silo stops")
 	}
+
 	if err != nil {
 		return errors.Join(err, c.drop())
 	}
+
 	c.idle = time.AfterFunc(BackupIdle, func() { b.end(c.id) })
 	b.now = c
 	return nil
@@ -86,6 +89,7 @@ func (b *captures) drop() error {
 	if c == nil {
 		return nil
 	}
+
 	b.now = nil
 	c.idle.Stop()
 	return c.drop()
@@ -97,6 +101,7 @@ func (c *captured) drop() error {
 	for _, p := range slices.AppendSeq(slices.Collect(maps.Values(c.parts)), maps.Values(c.files)) {
 		p.from.CloseWithError(errors.New("the backup is over"))
 	}
+
 	c.writes.Wait()
 	return c.release()
 }
@@ -104,6 +109,7 @@ func (c *captured) drop() error {
 func (b *captures) end(id uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	if b.useArchive(id) != nil {
 		b.endArchive()
 	}
@@ -128,12 +134,16 @@ var errNoCapture = errors.New("it has dropped what it had captured, perhaps beca
 func (b *captures) goOn(id, upTo uint64, held bool) (stayed bool, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	if b.now == nil || b.now.id != id {
 		return false, errNoCapture // Without an error, the reply would be that of a build that lacks the field Stayed.
 	}
-	if b.now.stayed = held && upTo == b.now.pos; !b.now.stayed {
+
+	b.now.stayed = held && upTo == b.now.pos
+	if !b.now.stayed {
 		return false, errors.Join(errLate, b.drop())
 	}
+
 	return true, nil
 }
 
@@ -141,9 +151,11 @@ func (b *captures) goOn(id, upTo uint64, held bool) (stayed bool, err error) {
 func (b *captures) part(id uint64, what link.BackupPart) *part {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	if b.now == nil || b.now.id != id || !b.now.stayed {
 		return nil
 	}
+
 	b.now.idle.Reset(BackupIdle)
 	b.useArchive(id)
 	return b.now.parts[what]
@@ -153,12 +165,14 @@ func (b *captures) part(id uint64, what link.BackupPart) *part {
 func (c *captured) writing(write func(io.Writer) error) *part {
 	from, to := io.Pipe()
 	c.writes.Go(func() { to.CloseWithError(write(to)) })
+
 	return &part{from: from, next: func() ([]byte, bool, error) {
 		var b bytes.Buffer
 		_, err := io.CopyN(&b, from, BackupChunk)
 		if errors.Is(err, io.EOF) {
 			return b.Bytes(), true, nil
 		}
+
 		return b.Bytes(), false, err
 	}}
 }
@@ -171,6 +185,7 @@ func (c *captured) writingLazily(write func(io.Writer) error) *part {
 		end  bool
 		err  error
 	}
+
 	begin := make(chan struct{})
 	p := c.writing(func(w io.Writer) error {
 		select {
@@ -180,16 +195,19 @@ func (c *captured) writingLazily(write func(io.Writer) error) *part {
 			return context.Cause(c.life)
 		}
 	})
+
 	read, want := p.next, sync.OnceFunc(func() { close(begin) })
 	var coming chan chunk // one, so that the reader ends with the pipe; nil while nobody reads
 	p.next = func() ([]byte, bool, error) {
-		if want(); coming == nil {
+		want()
+		if coming == nil {
 			coming = make(chan chunk, 1)
 			go func(to chan<- chunk) {
 				data, end, err := read()
 				to <- chunk{data, end, err}
 			}(coming)
 		}
+
 		select {
 		case got := <-coming:
 			coming = nil
@@ -198,6 +216,7 @@ func (c *captured) writingLazily(write func(io.Writer) error) *part {
 			return nil, false, nil
 		}
 	}
+
 	return p
 }
 
@@ -214,6 +233,7 @@ func (p *part) pull(seq uint64) (data []byte, end bool, err error) {
 func (p *part) answer(r *link.BackupRequest) (reply link.BackupReply, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	switch {
 	case r.Seq == p.seq && r.Seq > 0:
 		return p.last, nil
@@ -222,14 +242,18 @@ func (p *part) answer(r *link.BackupRequest) (reply link.BackupReply, err error)
 	case r.Seq == 1 && r.Outlined != "":
 		p.sender = backup.NewSender(r.Outlined)
 	}
+
 	data, end, err := p.next()
 	if err != nil {
 		return reply, err
 	}
+
 	var outline []byte
 	if p.sender != nil {
 		data, outline = p.sender.Next(r.Wanted, data, end)
 	}
-	p.seq, p.last = r.Seq, link.BackupReply{Status: link.AdminOK, Data: data, Outline: outline, End: end && len(outline) == 0}
+
+	p.seq = r.Seq
+	p.last = link.BackupReply{Status: link.AdminOK, Data: data, Outline: outline, End: end && len(outline) == 0}
 	return p.last, nil
 }

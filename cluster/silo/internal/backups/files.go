@@ -24,7 +24,8 @@ func (s *Backups) Capturing() bool {
 
 // describeFiles completes the answer to link.BackupCapture.
 func (s *Backups) describeFiles(r *link.BackupRequest, reply *link.BackupReply) error {
-	if reply.Files, reply.Stores = s.Files.Storage.IsUsed(), s.Files.Host != nil; reply.Files && !r.KnowsFiles {
+	reply.Files, reply.Stores = s.Files.Storage.IsUsed(), s.Files.Host != nil
+	if reply.Files && !r.KnowsFiles {
 		return errors.New("the cluster has stored files, which this backup would lack: take it with a siloctl of the silos' build")
 	}
 	return nil
@@ -47,10 +48,12 @@ func (s *Backups) pullFile(r *link.BackupRequest) (*link.BackupReply, error) {
 	if p == nil {
 		return nil, errors.New("this silo has nothing for that backup any more")
 	}
+
 	reply, err := p.answer(r)
 	if err != nil || reply.End {
 		s.captures.endFile(r, err == nil)
 	}
+
 	return &reply, err
 }
 
@@ -58,16 +61,21 @@ func (s *Backups) pullFile(r *link.BackupRequest) (*link.BackupReply, error) {
 func (b *captures) file(r *link.BackupRequest, write func(context.Context, io.Writer) error) *part {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	c := b.now
 	if c == nil || c.id != r.Backup || !c.stayed {
 		return nil
 	}
-	if c.idle.Reset(BackupIdle); c.files[r.File] == nil && r.Seq == 1 {
+
+	c.idle.Reset(BackupIdle)
+	if c.files[r.File] == nil && r.Seq == 1 {
 		c.files[r.File] = withEmptyEnd(c.writingLazily(func(to io.Writer) error { return write(c.life, to) }))
 	}
+
 	if last, ended := c.lastPulls[r.File]; ended && c.files[r.File] == nil {
 		return &part{seq: last, last: link.BackupReply{Status: link.AdminOK, End: true}}
 	}
+
 	return c.files[r.File]
 }
 
@@ -79,6 +87,7 @@ func withEmptyEnd(p *part) *part {
 		data, end, err := read()
 		return data, end && (p.seq == 0 || len(data) == 0), err
 	}
+
 	return p
 }
 
@@ -86,6 +95,7 @@ func withEmptyEnd(p *part) *part {
 func (b *captures) endFile(r *link.BackupRequest, succeeded bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	if b.now != nil && b.now.id == r.Backup {
 		delete(b.now.files, r.File)
 		if succeeded && r.Seq > 1 {

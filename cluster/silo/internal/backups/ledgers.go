@@ -43,9 +43,11 @@ type heldSet struct {
 func (c *heldSet) of(backup uint64) []heldLedger {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.backup != backup {
 		return nil
 	}
+
 	return c.held
 }
 
@@ -54,18 +56,23 @@ func (s *Backups) holdLedgers(backup uint64) (numbers []int) {
 	if s.Ledgers.Layout.Count == 0 {
 		return nil
 	}
+
 	var held []heldLedger
 	for _, r := range s.Ledgers.All() {
 		// The term comes first: a leader that is confirmed in it has applied all that earlier leaders have answered.
 		if lead, _ := r.Group.Leadership(); lead.Self {
 			if pos, ok := r.FSM.Gate.Hold(backup, backupHold); ok {
-				held, numbers = append(held, heldLedger{r, lead.Term, pos}), append(numbers, r.Number)
+				held = append(held, heldLedger{r, lead.Term, pos})
+				numbers = append(numbers, r.Number)
 			}
 		}
 	}
+
 	s.heldSet.mu.Lock()
 	defer s.heldSet.mu.Unlock()
-	s.heldSet.backup, s.heldSet.held = backup, held
+
+	s.heldSet.backup = backup
+	s.heldSet.held = held
 	return numbers
 }
 
@@ -78,6 +85,7 @@ func (s *Backups) captureLedgers(ctx context.Context, c *captured, leaders []str
 	if len(leaders) != s.Ledgers.Layout.Count {
 		return fmt.Errorf("the cluster has %v: back it up with a siloctl of the silos' build", s.Ledgers.Layout)
 	}
+
 	for _, h := range s.heldSet.of(c.id) {
 		if h.Number == 0 {
 			continue
@@ -85,6 +93,7 @@ func (s *Backups) captureLedgers(ctx context.Context, c *captured, leaders []str
 		if err := reach(ctx, h.FSM, c.id, h.pos); err != nil {
 			return err
 		}
+
 		faults.Pause("backups/ledger-held")
 		snapshot := h.Ledger.Snapshot()
 		c.parts[link.BackupLedgerPart(h.Number)] = c.writing(func(w io.Writer) error {
@@ -92,6 +101,7 @@ func (s *Backups) captureLedgers(ctx context.Context, c *captured, leaders []str
 			return snapshot.Write(w)
 		})
 	}
+
 	s.mergeInto(c, leaders)
 	return nil
 }
@@ -100,6 +110,7 @@ func (s *Backups) captureLedgers(ctx context.Context, c *captured, leaders []str
 func (s *Backups) releaseLedgers(ctx context.Context, backup uint64) error {
 	ctx, cancel := context.WithTimeout(ctx, backupHold)
 	defer cancel()
+
 	var checks errgroup.Group
 	for _, h := range s.heldSet.of(backup) {
 		_, held := h.FSM.Gate.Open(backup)
@@ -107,15 +118,18 @@ func (s *Backups) releaseLedgers(ctx context.Context, backup uint64) error {
 			if !held && h.Number != 0 { // the caller has opened the gate of ledger 0
 				return errLate
 			}
+
 			// Barrier succeeds only at the leader, so it confirms what Leadership says.
 			err := h.Group.Barrier(ctx)
 			if lead, _ := h.Group.Leadership(); err != nil || !lead.Self || lead.Term != h.term {
 				faults.Probe("backups/leader-changed")
 				return fmt.Errorf("ledger %d has changed its leader during the backup", h.Number)
 			}
+
 			return nil
 		})
 	}
+
 	return checks.Wait()
 }
 
@@ -124,6 +138,7 @@ func (s *Backups) releaseHeld(backup uint64) {
 	c := &s.heldSet
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.backup == backup {
 		for _, h := range c.held {
 			h.FSM.Gate.Open(backup)
@@ -139,11 +154,14 @@ func (s *Backups) mergeInto(c *captured, leaders []string) {
 	c.parts[link.BackupLedger] = c.writingLazily(func(w io.Writer) error {
 		all := s.Ledgers.Stores.Scratch(c.life, s.Lattices.LedgerConfig(nil))
 		defer all.Close()
+
 		if err := s.merge(c.life, c, leaders, all); err != nil {
 			return err
 		}
+
 		snapshot := all.Snapshot()
 		defer snapshot.Release()
+
 		snapshot.Detach()
 		return snapshot.Write(w)
 	})
@@ -157,19 +175,24 @@ func (s *Backups) merge(ctx context.Context, c *captured, leaders []string, into
 		defer part.Close()
 		all = append(all, part)
 	}
+
 	for number, ledger := range all {
-		part, at := link.BackupLedgerPart(number), s.Self.Addr
+		part := link.BackupLedgerPart(number)
+		at := s.Self.Addr
 		if number > 0 {
 			at = leaders[number-1]
 		}
+
 		pull := func(seq uint64) ([]byte, bool, error) { return s.pullFrom(ctx, at, c.id, part, seq) }
 		if own := c.parts[part]; own != nil && at == s.Self.Addr {
 			pull = own.pull
 		}
+
 		if err := ledger.Restore(&pulled{pull: pull}); err != nil {
 			return fmt.Errorf("fetching ledger %d from silo %s: %w", number, at, err)
 		}
 	}
+
 	return into.Absorb(all[1:])
 }
 
@@ -179,17 +202,21 @@ func (s *Backups) pullFrom(ctx context.Context, addr string, backup uint64, part
 	if !ok {
 		return nil, false, errors.New("it is no member")
 	}
+
 	ctx, cancel := link.Bounded(ctx)
 	defer cancel()
+
 	r := link.BackupRequest{Op: link.BackupPull, Backup: backup, Part: part, Seq: seq}
 	b, err := s.Self.Peers.With(link.ServiceBackup).Request(ctx, m.ID, r.Append(nil))
 	if err != nil {
 		return nil, false, err
 	}
+
 	reply, err := link.DecodeBackupReply(b)
 	if err == nil && reply.Status != link.AdminOK {
 		err = errors.New(reply.Detail)
 	}
+
 	return reply.Data, reply.End, err
 }
 
@@ -206,11 +233,14 @@ func (p *pulled) Read(into []byte) (n int, err error) {
 		if p.end {
 			return 0, io.EOF
 		}
+
 		p.seq++
-		if p.rest, p.end, err = p.pull(p.seq); err != nil {
+		p.rest, p.end, err = p.pull(p.seq)
+		if err != nil {
 			return 0, err
 		}
 	}
+
 	n = copy(into, p.rest)
 	p.rest = p.rest[n:]
 	return n, nil

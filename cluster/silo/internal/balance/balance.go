@@ -65,13 +65,16 @@ func Start(c Config) *Balancer {
 	if c.Every == 0 {
 		return s
 	}
+
 	c.Self.HandleForSilos(link.ServiceCounts, func(context.Context, []byte) ([]byte, error) { return s.endRound().Append(nil), nil })
 	c.Self.HandleForSilos(link.ServiceRest, s.serveRest)
+
 	c.Self.Node.HandleNotify(link.ServiceCounted, func(from actor.Peer, _ []byte) {
 		if from.Silo {
 			s.due.Store(true)
 		}
 	})
+
 	c.Life.Go(func() { c.Life.Repeat(c.Every, s.tick) })
 	return s
 }
@@ -95,10 +98,12 @@ func (s *Balancer) gather() {
 func (s *Balancer) endRound() (load view.Load) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.gather()
 	for at, calls := range s.calls {
 		load.Slots = append(load.Slots, view.SlotLoad{Pool: at.Pool, Slot: at.Slot, Calls: calls})
 	}
+
 	clear(s.calls)
 	s.inRound = 0
 	return load
@@ -108,18 +113,22 @@ func (s *Balancer) endRound() (load view.Load) {
 func (s *Balancer) measure() (enough bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.gather()
 	if passed := time.Since(s.ticked); passed > s.Every/2 { // the tick after a late one comes early
 		s.rate.Store(uint64(math.Ceil(float64(s.sinceTick) / passed.Seconds())))
-		s.sinceTick, s.ticked = 0, time.Now()
+		s.sinceTick = 0
+		s.ticked = time.Now()
 	}
+
 	return s.inRound >= uint64(tuning.Get().BalanceCalls)
 }
 
 // tick runs on every silo after each Config.Every. A follower tells the leader if it has counted enough. The leader then
 // ends the round.
 func (s *Balancer) tick() {
-	enough, t := s.measure(), s.Self.Views.Current()
+	enough := s.measure()
+	t := s.Self.Views.Current()
 	switch {
 	// Balancing requires several silos that are all active and allow it, and no slot that moves already.
 	case !t.MayBalance() || s.Membership.Format() < versions.FormatOfRests:
@@ -141,6 +150,7 @@ func (s *Balancer) tick() {
 func (s *Balancer) lead(t *view.Table) error {
 	ctx, cancel := context.WithTimeout(s.Life.Context(), identity.AskTimeout)
 	defer cancel()
+
 	var mu sync.Mutex
 	var loads []view.Load
 	if err := lifetime.AtOnce(t.Living(), func(m view.Member) error {
@@ -153,25 +163,30 @@ func (s *Balancer) lead(t *view.Table) error {
 		s.planner = view.Planner{} // a silo that is silent would seem idle
 		return err
 	}
+
 	steer := s.planner.Round(t, loads)
 	if len(steer.Moves) == 0 {
 		return nil
 	}
+
 	if busy, err := s.rest(ctx, t, steer.Moves); err != nil || len(busy) > 0 {
 		s.planner.Busy(busy)
 		s.endRests(t)
 		return err
 	}
+
 	result, err := s.MembershipLog.Propose(ctx, view.EncodeCommands(steer))
 	if err != nil {
 		s.endRests(t)
 		return fmt.Errorf("proposing moves: %w", err)
 	}
+
 	outcomes, err := view.DecodeResult(result)
 	if slices.Contains(outcomes, view.Done) {
 		s.moved.Add(uint64(len(steer.Moves)))
 		s.Self.Log.Info("slots move to even out the load", "slots", len(steer.Moves), "membership", t.Number+1)
 	}
+
 	return err
 }
 
@@ -179,10 +194,12 @@ func (s *Balancer) ask(ctx context.Context, m view.Member) (view.Load, error) {
 	if m.ID == s.Self.ID {
 		return s.endRound(), nil
 	}
+
 	b, err := s.Self.Peers.With(link.ServiceCounts).Request(ctx, m.ID, nil)
 	if err != nil {
 		return view.Load{}, fmt.Errorf("asking silo %s for its load: %w", m.Addr, err)
 	}
+
 	return view.DecodeLoad(b)
 }
 
@@ -191,6 +208,7 @@ func (s *Balancer) Examine(f *wire.Findings) {
 	if s.Every == 0 || !s.Membership.IsServing() { // until then its view may be an old one
 		return
 	}
+
 	f.Figure("martinelli_balance_calls_per_second", "Calls here that count as load, during the last Config.BalanceEvery.", float64(s.Rate()))
 	f.Figure("martinelli_balance_moved_slots_total", "Slots that were moved by load while this silo led the membership.", float64(s.moved.Load()))
 	trouble := func(why, next string) wire.Trouble {

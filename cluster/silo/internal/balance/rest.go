@@ -25,20 +25,27 @@ func (s *Balancer) rest(ctx context.Context, t *view.Table, moves []view.Move) (
 	for _, m := range moves {
 		all.Slots = append(all.Slots, view.SlotLoad{Pool: m.Pool, Slot: m.Slot})
 	}
+
 	var mu sync.Mutex
 	err := lifetime.AtOnce(t.Living(), func(m view.Member) (err error) { // only the holder of a slot has turns in it
 		var b []byte
 		if m.ID == s.Self.ID {
 			b, err = s.serveRest(ctx, all.Append(nil))
-		} else if b, err = s.Self.Peers.With(link.ServiceRest).Request(ctx, m.ID, all.Append(nil)); err != nil {
-			return fmt.Errorf("asking silo %s whether its slots can move: %w", m.Addr, err)
+		} else {
+			b, err = s.Self.Peers.With(link.ServiceRest).Request(ctx, m.ID, all.Append(nil))
+			if err != nil {
+				return fmt.Errorf("asking silo %s whether its slots can move: %w", m.Addr, err)
+			}
 		}
+
 		answer, _ := view.DecodeLoad(b) // a silo has made it
 		mu.Lock()
 		defer mu.Unlock()
+
 		busy = append(busy, placesOf(answer)...)
 		return err
 	})
+
 	return busy, err
 }
 
@@ -64,15 +71,18 @@ func (s *Balancer) serveRest(ctx context.Context, request []byte) ([]byte, error
 	if err != nil {
 		return nil, err
 	}
+
 	lasting, cancel := context.WithTimeout(s.Life.Context(), restLimit)
 	if before := s.endRest.Swap(&cancel); before != nil {
 		(*before)()
 	}
+
 	var answer view.Load
 	if len(slots.Slots) == 0 {
 		cancel()
 		return answer.Append(nil), nil
 	}
+
 	next := s.Self.Views.Current().Number + 1
 	busy, end := s.Rest(ctx, placesOf(slots))
 	go func() {
@@ -80,8 +90,10 @@ func (s *Balancer) serveRest(ctx context.Context, request []byte) ([]byte, error
 		defer cancel()
 		s.Self.AwaitView(lasting, next)
 	}()
+
 	for _, at := range busy {
 		answer.Slots = append(answer.Slots, view.SlotLoad{Pool: at.Pool, Slot: at.Slot})
 	}
+
 	return answer.Append(nil), nil
 }

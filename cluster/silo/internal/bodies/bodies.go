@@ -15,12 +15,14 @@ func InTime(h http.Handler, limit time.Duration) http.Handler {
 			_ = body.control.SetReadDeadline(time.Now().Add(limit)) // The server reads what the handler leaves.
 			own := *r
 			own.Body, r = body, &own
+
 			defer func() {
 				if own.MultipartForm != nil { // The server removes only the files of its own request.
 					_ = own.MultipartForm.RemoveAll()
 				}
 			}()
 		}
+
 		h.ServeHTTP(w, r)
 	})
 }
@@ -37,12 +39,16 @@ func (b *timedBody) Read(p []byte) (int, error) {
 	if b.ended { // A deadline would now end the request's context.
 		return b.ReadCloser.Read(p)
 	}
+
 	began := time.Now()
 	_ = b.control.SetReadDeadline(began.Add(b.left)) // All connections of the server can.
 	n, err := b.ReadCloser.Read(p)
 	b.left += time.Duration(n)*time.Second/1024 - time.Since(began)
-	if b.ended = err != nil; err == io.EOF {
+	b.ended = err != nil
+
+	if err == io.EOF {
 		_ = b.control.SetReadDeadline(time.Time{})
 	}
+
 	return n, err
 }

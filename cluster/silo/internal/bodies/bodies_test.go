@@ -26,7 +26,10 @@ func (l onePipe) Accept() (net.Conn, error) {
 	}
 	return nil, net.ErrClosed
 }
-func (l onePipe) Close() error { close(l); return nil }
+func (l onePipe) Close() error {
+	close(l)
+	return nil
+}
 func (onePipe) Addr() net.Addr { return &net.TCPAddr{} }
 
 func TestABodyHasItsTime(t *testing.T) {
@@ -45,19 +48,23 @@ func TestABodyHasItsTime(t *testing.T) {
 				if !c.reads {
 					return
 				}
+
 				_, err := io.ReadAll(r.Body)
 				if err == nil { // the time of the body is no limit for the answer
 					time.Sleep(time.Hour)
 					err = r.Context().Err()
 				}
+
 				if err != nil {
 					w.WriteHeader(http.StatusBadRequest)
 				}
 			}), time.Minute)}
+
 			near, far := net.Pipe()
 			l := make(onePipe, 1)
 			l <- far
 			go func() { _ = server.Serve(l) }()
+
 			go func() {
 				_, err := fmt.Fprint(near, "POST / HTTP/1.1\r\nHost: silo\r\nContent-Length: 200000\r\n\r\n")
 				for sent := 0; err == nil && c.each > 0 && sent < 200_000; sent += c.each {
@@ -65,6 +72,7 @@ func TestABodyHasItsTime(t *testing.T) {
 					_, err = io.WriteString(near, strings.Repeat("x", c.each))
 				}
 			}()
+
 			began := time.Now()
 			answer, err := http.ReadResponse(bufio.NewReader(near), nil)
 			require.NoError(t, err, name)
@@ -72,6 +80,7 @@ func TestABodyHasItsTime(t *testing.T) {
 			require.Equal(t, c.each < 1024, time.Since(began) < 2*time.Minute, name)
 			require.NoError(t, near.Close())
 			require.NoError(t, server.Shutdown(context.Background()))
+
 			time.Sleep(time.Minute)
 		})
 	}
@@ -82,10 +91,15 @@ func TestUploadedFilesAreRemoved(t *testing.T) {
 	t.Setenv("TMPDIR", dir)
 	r := httptest.NewRequest("POST", "/", strings.NewReader("--b\r\nContent-Disposition: form-data; name=f; filename=a\r\n\r\nsome text\r\n--b--\r\n"))
 	r.Header.Set("Content-Type", "multipart/form-data; boundary=b")
-	files := func() []os.DirEntry { all, _ := os.ReadDir(dir); return all }
+	files := func() []os.DirEntry {
+		all, _ := os.ReadDir(dir)
+		return all
+	}
+
 	InTime(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		require.NoError(t, r.ParseMultipartForm(1))
 		require.Len(t, files(), 1)
 	}), time.Minute).ServeHTTP(httptest.NewRecorder(), r)
+
 	require.Empty(t, files())
 }

@@ -28,21 +28,26 @@ func (q *request) reminders() (any, error) {
 	if q.query.Has("kind") {
 		return q.remindersOfGroup()
 	}
+
 	reader, err := q.admin.Reader()
 	if err != nil {
 		return nil, err
 	}
+
 	all := []reminder.Group{}
 	for _, k := range reader.Catalog.Kinds() {
 		if k.Schema.Is != wire.IsGrain {
 			continue
 		}
+
 		groups, err := q.admin.Hosts.Reminders.Groups(k.Schema.Name)
 		if err != nil {
 			return nil, err
 		}
+
 		all = append(all, groups...)
 	}
+
 	return all, nil
 }
 
@@ -93,34 +98,43 @@ func (q *request) remindersOfGroup() (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	page, service := reminderPage{Rows: []records.Record{}}, q.admin.Hosts.Reminders
+
+	page := reminderPage{Rows: []records.Record{}}
+	service := q.admin.Hosts.Reminders
 	groups, err := service.Groups(k.Schema.Name)
 	at := slices.IndexFunc(groups, func(g reminder.Group) bool { return g.List == q.query.Get("list") })
 	if at < 0 {
 		return page, err
 	}
+
 	list := commit.ListQuery{Kind: k.Schema.Name, Lists: []string{groups[at].List}, Order: math.MinInt64, Size: pageSize}
 	if order, key, found := strings.Cut(q.query.Get("after"), " "); found {
-		if list.Order, err = strconv.ParseInt(order, 10, 64); err != nil {
+		list.Order, err = strconv.ParseInt(order, 10, 64)
+		if err != nil {
 			return nil, wrong(err)
 		}
 		list.Key = key
 	}
+
 	members, err := service.Members(list)
 	if err != nil {
 		return nil, err
 	}
+
 	seen := map[string]bool{}
 	var pending []records.Pending
 	for _, listed := range members.States {
-		if list.After(listed); seen[listed.Key] { // A grain is listed once for each second in which a call is due.
+		list.After(listed)
+		if seen[listed.Key] { // A grain is listed once for each second in which a call is due.
 			continue
 		}
+
 		seen[listed.Key] = true
 		found, err := reader.Pending(q.ctx, k, listed.Key)
 		if err != nil {
 			return nil, err
 		}
+
 		pending = append(pending, slices.DeleteFunc(found, func(p records.Pending) bool {
 			return p.State != groups[at].Method || p.Delayed != (groups[at].Is == reminder.DelayedCalls)
 		})...)
@@ -135,6 +149,7 @@ func (q *request) remindersOfGroup() (any, error) {
 	if members.More {
 		page.Next = text(strconv.FormatInt(list.Order, 10) + " " + list.Key)
 	}
+
 	return page, nil
 }
 
@@ -144,17 +159,22 @@ func (q *request) cancelReminder() (any, error) {
 	if err := q.decode(&r); err != nil {
 		return nil, err
 	}
+
 	k := q.Calls.Table.Kind(r.Kind)
 	if k != nil && k.Is == wire.IsGrain && k.Method(r.State) == nil && r.State == wire.AlwaysActive {
 		q.audit("cancel a reminder", r.Kind, r.Key, "method", r.State)
 		ref := wire.NewRef(wire.NewCaller(q.Engine), r.Kind, r.Key)
 		return q.inTime(func() (any, error) { return struct{}{}, explained(wire.ClearAlwaysActive(q.ctx, ref)) })
 	}
+
 	if k == nil || k.Is != wire.IsGrain || k.Method(r.State) == nil || !k.Method(r.State).Reminder || q.Kinds[r.Kind].Grain() == nil {
 		return nil, wrongf("%.100s has no reminder %.100q in this silo's build", r.Kind, r.State)
 	}
+
 	q.audit("cancel a reminder", r.Kind, r.Key, "method", r.State)
-	ref, method := wire.NewRef(wire.NewCaller(q.Engine), r.Kind, r.Key), q.Kinds[r.Kind].Grain().Method(k.Method(r.State).Number)
+	ref := wire.NewRef(wire.NewCaller(q.Engine), r.Kind, r.Key)
+	method := q.Kinds[r.Kind].Grain().Method(k.Method(r.State).Number)
+
 	return q.inTime(func() (any, error) { return struct{}{}, explained(wire.ClearReminder(q.ctx, ref, method)) })
 }
 
@@ -171,14 +191,17 @@ func (q *request) changeLetters() (any, error) {
 	if err := q.decode(&o); err != nil {
 		return nil, err
 	}
+
 	r, known := map[string]operations.LetterRequest{"retry": {Retry: []string{o.ID}}, "drop": {Drop: []string{o.ID}}}[o.Action]
 	if !known {
 		return nil, wrongf("the action must be retry or drop")
 	}
+
 	q.audit(o.Action, "dead letter", o.ID)
 	reply, err := q.admin.AnswerLetters(q.ctx, r)
 	if err == nil && len(reply.Missing) > 0 {
 		err = wrong(link.NoDeadLetters(reply.Missing))
 	}
+
 	return struct{}{}, err
 }

@@ -19,7 +19,10 @@ import (
 
 // This file edits data, and calls grains.
 
-var errConflict = failure{errors.New("this row exists already, or has changed since you opened it, so nothing was saved. Look at its present value, and try again"), http.StatusConflict}
+var errConflict = failure{
+	errors.New("this row exists already, or has changed since you opened it, so nothing was saved. Look at its present value, and try again"),
+	http.StatusConflict,
+}
 
 // put serves POST /put. The body is a row as it was read, with a new value. A new row has the tag "none".
 func (q *request) put() (any, error) {
@@ -27,6 +30,7 @@ func (q *request) put() (any, error) {
 	if err := q.decode(&r); err != nil {
 		return nil, err
 	}
+
 	from := q.auditRow("put", r)
 	return outcomeOf(q.admin.Put(q.ctx, from, r))
 }
@@ -37,18 +41,22 @@ func (q *request) remove() (any, error) {
 	if err := q.decode(&r); err != nil {
 		return nil, err
 	}
+
 	q.auditRow("remove", r)
 	if q.Kinds[r.Kind].Files() == nil {
 		return outcomeOf(q.admin.RemoveEntry(q.ctx, r))
 	}
+
 	var file struct{ Name string }
 	if err := json.Unmarshal(r.Value, &file); err != nil {
 		return nil, wrong(err)
 	}
+
 	err := q.admin.Files.Host.Delete(q.ctx, wire.NewID(r.Kind, r.Key), func(present string) bool { return present == file.Name })
 	if errors.Is(err, seam.ErrChanged) {
 		return nil, errConflict
 	}
+
 	return records.Done{Outcome: records.Replaced}, explained(err)
 }
 
@@ -57,12 +65,14 @@ func (q *request) auditRow(action string, r records.Record) actor.Peer {
 	if r.Is != records.IsEntry {
 		return q.audit(action, r.Kind, r.Key, "state", r.State, "was", r.Tag)
 	}
+
 	var entry map[string]json.RawMessage
 	_ = json.Unmarshal(r.Value, &entry) // The change reports a malformed entry.
 	name := entry["key"]
 	if h := records.HostedAt(q.Engine, r.Kind); h != nil && hasEntries(h.Kind) && h.Value().Type().Lattice != "Map" {
 		name = entry["value"]
 	}
+
 	return q.audit(action, r.Kind, r.Key, "entry", string(name), "was", r.Tag)
 }
 
@@ -77,6 +87,7 @@ func outcomeOf(d records.Done) (any, error) {
 	case d.Unknown:
 		return nil, explained(fmt.Errorf("%s: %w", d.Detail, wire.ErrUnknown))
 	}
+
 	return nil, errors.New(cmp.Or(d.Detail, "no silo can store it now"))
 }
 
@@ -103,10 +114,12 @@ func (q *request) call() (any, error) {
 	if err := q.decode(&c); err != nil {
 		return nil, err
 	}
+
 	q.audit("call", c.Kind, string(c.Key), "method", c.Method)
 	if err := q.checkKey(c.Kind, c.Key); err != nil {
 		return nil, err
 	}
+
 	return q.inTime(func() (any, error) { return q.invoke(c) })
 }
 
@@ -128,6 +141,7 @@ func (q *request) inTime(call func() (any, error)) (any, error) {
 		answer, err = call()
 		ended <- err
 	}()
+
 	select {
 	case err := <-ended:
 		return answer, err
@@ -142,24 +156,38 @@ func (q *request) invoke(c callOrder) (any, error) {
 	elements := []json.RawMessage{}
 	ctx, stop := context.WithCancelCause(q.ctx)
 	defer stop(nil)
-	answer.Result, err = q.Calls.Do(ctx, &front.Request{Op: "call", Name: c.Kind, Key: string(c.Key), Method: c.Method, Body: c.Args}, func(u front.Update) error {
-		if answer.IsCut = len(elements) == mostElements; answer.IsCut {
+
+	answer.Result, err = q.Calls.Do(ctx, &front.Request{
+		Op:     "call",
+		Name:   c.Kind,
+		Key:    string(c.Key),
+		Method: c.Method,
+		Body:   c.Args,
+	}, func(u front.Update) error {
+		answer.IsCut = len(elements) == mostElements
+		if answer.IsCut {
 			return errEnough
 		}
+
 		if len(elements) == 0 { // An iterator that follows something may never end.
 			time.AfterFunc(longestWait, func() { stop(errEnough) })
 		}
+
 		var element struct{ Value json.RawMessage }
 		err := json.Unmarshal(u.JSON, &element)
 		elements = append(elements, element.Value)
+
 		return err
 	})
+
 	answer.IsCut = answer.IsCut || err != nil && errors.Is(context.Cause(ctx), errEnough)
 	if err != nil && !answer.IsCut {
 		return nil, explained(err)
 	}
+
 	if q.Calls.Table.Kind(c.Kind).Method(c.Method).Stream {
 		answer.Result, err = json.Marshal(elements)
 	}
+
 	return answer, err
 }

@@ -111,6 +111,7 @@ func New(c Config) http.Handler {
 	route("POST /run", changes, (*request).controlRun)
 	route("POST /cancel-reminder", changes, (*request).cancelReminder)
 	route("POST /letters", changes, (*request).changeLetters)
+
 	return paths
 }
 
@@ -134,19 +135,27 @@ func (c *Config) serve(w http.ResponseWriter, r *http.Request, needs setting, se
 		http.Error(w, needs.refusal, http.StatusForbidden)
 		return
 	}
+
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
 	defer context.AfterFunc(c.Life, cancel)()
+
 	q := &request{Config: c, w: w, r: r.WithContext(ctx)}
 	q.ctx, cancel = context.WithTimeout(ctx, timeout)
 	defer cancel()
+
 	var answer any
 	var err error
-	if q.query, err = url.ParseQuery(r.URL.RawQuery); err != nil {
+	q.query, err = url.ParseQuery(r.URL.RawQuery)
+	if err != nil {
 		err = wrong(err)
-	} else if q.admin, err = c.Admin(); err == nil {
-		answer, err = serve(q)
+	} else {
+		q.admin, err = c.Admin()
+		if err == nil {
+			answer, err = serve(q)
+		}
 	}
+
 	q.auditOutcome(err)
 	if err != nil {
 		http.Error(w, err.Error(), statusOf(err))
@@ -161,6 +170,7 @@ func writeJSON(w http.ResponseWriter, answer any) {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return
 	}
+
 	w.Header().Set("Content-Type", "application/json")
 	_, _ = w.Write(b) // It fails only if the browser has gone.
 }
@@ -187,6 +197,7 @@ func explained(err error) error {
 	if err == nil {
 		return nil
 	}
+
 	switch p := front.Explain(err); {
 	case p.Fate == front.Unknown:
 		return failure{fmt.Errorf("%w. It may have taken effect, so check before you repeat it", err), http.StatusGatewayTimeout}
@@ -195,6 +206,7 @@ func explained(err error) error {
 	case !p.Retry:
 		return wrong(err)
 	}
+
 	return err
 }
 
@@ -203,9 +215,11 @@ func (q *request) decode(into any) error {
 	if err == nil {
 		err = json.Unmarshal(b, into)
 	}
+
 	if err != nil {
 		return wrongf("the request cannot be read: %w", err)
 	}
+
 	return nil
 }
 
@@ -221,6 +235,7 @@ func (q *request) audit(action, kind, key string, more ...string) actor.Peer {
 	for _, s := range append([]string{"action", action, "kind", kind, "key", key, "principal", from.Principal, "from", from.Addr}, more...) {
 		attrs = append(attrs, wire.Cut(s, longestLogged))
 	}
+
 	q.change = q.Log.With(attrs...)
 	q.change.InfoContext(sparse.Always(q.ctx), "an administrator makes a change on the dashboard")
 	return from
@@ -231,11 +246,13 @@ func (q *request) auditOutcome(err error) {
 	if q.change == nil {
 		return
 	}
+
 	outcome := "done"
 	if err != nil {
 		byStatus := map[int]string{http.StatusBadRequest: "refused", http.StatusConflict: "conflict", http.StatusGatewayTimeout: "unknown"}
 		outcome = cmp.Or(byStatus[statusOf(err)], "failed")
 	}
+
 	q.change.InfoContext(sparse.Always(q.ctx), "a change on the dashboard has ended", "outcome", outcome)
 }
 
@@ -245,10 +262,12 @@ func (q *request) kind(name string) (records.Reader, *records.Kind, error) {
 	if err != nil {
 		return reader, nil, err
 	}
+
 	k, err := reader.Catalog.Find(name)
 	if err != nil {
 		err = wrong(err)
 	}
+
 	return reader, k, err
 }
 

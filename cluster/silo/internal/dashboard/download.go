@@ -44,19 +44,24 @@ func (b *boundedBuffer) Write(p []byte) (int, error) {
 func (q *request) csv() (any, error) {
 	ctx, cancel := context.WithTimeout(q.r.Context(), csvTimeout)
 	defer cancel()
-	name, write := q.query.Get("kind"), q.writeRows
+
+	name := q.query.Get("kind")
+	write := q.writeRows
 	if h := records.HostedAt(q.Engine, name); h != nil && (h.Schema.Is == wire.IsView || hasEntries(h.Kind)) {
 		write = func(ctx context.Context, to *boundedBuffer) error { return q.writeEntries(ctx, to, h) }
 	}
+
 	var table boundedBuffer
 	if err := write(ctx, &table); errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return nil, errTooLarge
 	} else if err != nil {
 		return nil, err
 	}
+
 	q.w.Header().Set("Content-Type", "text/csv; charset=utf-8")
 	q.w.Header().Set("Content-Disposition", mime.FormatMediaType("attachment", map[string]string{"filename": strings.ReplaceAll(name, ":", "-") + ".csv"}))
 	_, _ = table.all.WriteTo(q.w) // It fails only if the browser has gone.
+
 	return written{}, nil
 }
 
@@ -65,6 +70,7 @@ func (q *request) writeRows(ctx context.Context, to *boundedBuffer) error {
 	if err != nil {
 		return err
 	}
+
 	table := files.Table{Kind: k.Schema.Name}
 	switch p, err := k.State(q.query.Get("state")); {
 	case k.Schema.Is == wire.IsVariable && err == nil:
@@ -78,18 +84,22 @@ func (q *request) writeRows(ctx context.Context, to *boundedBuffer) error {
 		table.State = cluster.StoredState{Name: p.Name, Is: string(p.Is), Version: p.Version(), Columns: p.Columns()}
 		q.query.Set("state", p.Name)
 	}
+
 	w, err := files.NewTableWriter(to, table)
 	for page, more := (rowPage{}), true; more && err == nil; more = page.Next != "" {
-		if page, err = q.loadRows(ctx, reader, k, string(page.Next), csvPage); err == nil {
+		page, err = q.loadRows(ctx, reader, k, string(page.Next), csvPage)
+		if err == nil {
 			err = writeAll(w, page.Rows)
 		}
 	}
+
 	return err
 }
 
 func (q *request) writeEntries(ctx context.Context, to *boundedBuffer, h *records.Hosted) (err error) {
 	key := q.query.Get("key")
-	table, whole := files.Table{Kind: h.Schema.Name, Family: h.Schema.Key != ""}, records.Record{Kind: h.Schema.Name, Key: key, Value: []byte("[]")}
+	table := files.Table{Kind: h.Schema.Name, Family: h.Schema.Key != ""}
+	whole := records.Record{Kind: h.Schema.Name, Key: key, Value: []byte("[]")}
 	if h.Schema.Is == wire.IsView {
 		for _, c := range rowForm(h, key).Columns {
 			table.Entries = append(table.Entries, c.EntryColumn)
@@ -100,17 +110,21 @@ func (q *request) writeEntries(ctx context.Context, to *boundedBuffer, h *record
 		table.Entries, _ = h.EntryColumns() // The caller has checked it.
 		err = q.loadWhole(ctx, &whole)
 	}
+
 	if err != nil {
 		return err
 	}
+
 	rows, err := split(h, whole)
 	if err != nil {
 		return err
 	}
+
 	w, err := files.NewTableWriter(to, table)
 	if err != nil {
 		return err
 	}
+
 	return writeAll(w, rows)
 }
 
@@ -120,12 +134,14 @@ func (q *request) loadWhole(ctx context.Context, whole *records.Record) error {
 	if err != nil {
 		return err
 	}
+
 	for r, err := range reader.Get(ctx, whole.Kind, whole.Key) {
 		if err != nil {
 			return err
 		}
 		*whole = r
 	}
+
 	return nil
 }
 
@@ -139,6 +155,7 @@ func writeAll(w files.Writer, rows []records.Record) error {
 			return wrong(err)
 		}
 	}
+
 	return w.Flush()
 }
 
@@ -151,9 +168,11 @@ func (q *request) file() (any, error) {
 	if !ok || q.Kinds[id.Kind()].Files() == nil {
 		return nil, wrongf("this silo's build has no store %.100q", id.Kind())
 	}
+
 	err := server.ServeFile(q.w, q.r, seam.Request{ID: id, Allowed: func() error { return nil }, Pace: func(int) {}})
 	if errors.Is(err, seam.ErrNotFound) {
 		err = failure{fmt.Errorf("%.300v: %w", id, err), http.StatusNotFound}
 	}
+
 	return written{}, err
 }

@@ -53,10 +53,12 @@ func (q *request) kinds() (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	all := []kind{}
 	for _, k := range catalog.Kinds() {
 		all = append(all, q.describe(k))
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(q.Kinds)) {
 		if h := records.HostedAt(q.Engine, name); h != nil && h.Schema.Is == wire.IsView {
 			view := kind{Name: name, Is: string(wire.IsView), HasEntries: true}
@@ -66,6 +68,7 @@ func (q *request) kinds() (any, error) {
 			all = append(all, view)
 		}
 	}
+
 	return all, nil
 }
 
@@ -74,27 +77,32 @@ func (q *request) describe(k *records.Kind) kind {
 	if isFiles {
 		d.Is = "files"
 	}
+
 	for _, p := range k.States() {
 		if _, isDeclared := k.Schema.Part(p.PartSchema); p.Type() != nil {
 			d.States = append(d.States, state{p.Name, string(p.Is), p.Version(), isDeclared && !isFiles && p.Is != wire.IsJournal, p.Form()})
 		}
 	}
+
 	switch value := k.Value(); {
 	case value == nil || value.Type() == nil:
 	case k.Schema.Is == wire.IsSaga:
-		d.Data, d.Signals = new(value.Form()), map[string]records.Form{}
+		d.Data = new(value.Form())
+		d.Signals = map[string]records.Form{}
 		for _, p := range k.Signals() {
 			d.Signals[p.Name] = p.Form()
 		}
 	default:
 		t := value.Type()
-		if d.Lattice, d.HasEntries = t.Lattice, q.showsEntries(k); t.Lattice == "Register" {
+		d.Lattice, d.HasEntries = t.Lattice, q.showsEntries(k)
+		if t.Lattice == "Register" {
 			t = t.Of[0]
 		}
 		if isEditable := d.Lattice == "Register" && q.Kinds[d.Name].Variable() != nil; !d.HasEntries {
 			d.States = []state{{"", records.IsVariable, value.Version(), isEditable, records.FormOf(t).WithConstants(value.Constants)}}
 		}
 	}
+
 	isOfLogins := d.Name == logins.SubjectKind || d.Name == logins.UserKind // Only package login should call those.
 	if own := q.Calls.Table.Kind(d.Name); q.Changes && !isOfLogins && own != nil && own.Is == wire.IsGrain {
 		for _, m := range own.Methods {
@@ -103,6 +111,7 @@ func (q *request) describe(k *records.Kind) kind {
 			}
 		}
 	}
+
 	return d
 }
 

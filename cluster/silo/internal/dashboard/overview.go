@@ -25,7 +25,9 @@ type gap struct {
 func (q *request) gather(r records.Request) (map[string]*activity.Report, []gap) {
 	ctx, cancel := context.WithTimeout(q.Life, live.Patience)
 	defer cancel()
-	reports, gaps := map[string]*activity.Report{}, []gap{}
+
+	reports := map[string]*activity.Report{}
+	gaps := []gap{}
 	var mu sync.Mutex
 	var asking sync.WaitGroup
 	for _, m := range q.admin.Self.Views.Current().Living() {
@@ -33,6 +35,7 @@ func (q *request) gather(r records.Request) (map[string]*activity.Report, []gap)
 			reply, err := q.admin.AskSilo(ctx, m.ID, r)
 			mu.Lock()
 			defer mu.Unlock()
+
 			switch {
 			case err != nil:
 				gaps = append(gaps, gap{m.Addr, "it does not answer"})
@@ -43,6 +46,7 @@ func (q *request) gather(r records.Request) (map[string]*activity.Report, []gap)
 			}
 		})
 	}
+
 	asking.Wait()
 	slices.SortFunc(gaps, func(a, b gap) int { return cmp.Compare(a.Silo, b.Silo) })
 	return reports, gaps
@@ -60,6 +64,7 @@ func (q *request) sumHistory() (any, error) {
 	for _, r := range reports {
 		all = append(all, r.History...)
 	}
+
 	return struct {
 		Points []activity.Point `json:"points"`
 		Gaps   []gap            `json:"gaps"`
@@ -76,6 +81,7 @@ func (q *request) requests() (any, error) {
 			all = append(all, r)
 		}
 	}
+
 	return struct {
 		Requests []activity.Request `json:"requests"`
 		Gaps     []gap              `json:"gaps"`
@@ -95,18 +101,23 @@ func (q *request) graph() (any, error) {
 		if k.Node() == nil || k.Node().Bound.Spec() == nil {
 			continue
 		}
+
 		for _, in := range k.Node().Bound.Spec().Inputs {
 			if in == nil {
 				continue
 			}
-			if inputs[name] = append(inputs[name], in.Name); inputs[in.Name] == nil {
+
+			inputs[name] = append(inputs[name], in.Name)
+			if inputs[in.Name] == nil {
 				inputs[in.Name] = []string{}
 			}
 		}
 	}
+
 	all := []node{}
 	for _, name := range slices.Sorted(maps.Keys(inputs)) {
 		all = append(all, node{name, inputs[name]})
 	}
+
 	return all, nil
 }

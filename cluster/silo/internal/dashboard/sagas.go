@@ -37,15 +37,18 @@ func (q *request) runs() (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	which, known := map[string]txn.Selection{"unfinished": txn.Unfinished, "stuck": txn.Stuck, "finished": txn.Finished}[q.query.Get("which")]
 	if !known {
 		return nil, wrongf("which must be unfinished, stuck or finished")
 	}
+
 	page, err := saga.List(q.ctx, wire.NewCaller(q.Engine), which, q.query.Get("after"), pageSize)
 	runs := []runStatus{}
 	for _, s := range page.Runs {
 		runs = append(runs, statusOfRun(s))
 	}
+
 	return struct {
 		Runs  []runStatus `json:"runs"`
 		Total int         `json:"total"`
@@ -69,18 +72,21 @@ func (q *request) run() (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	status, err := saga.At(wire.NewCaller(q.Engine), d.Record.Key).Status(q.ctx)
 	if errors.Is(err, txn.ErrNoRun) {
 		return nil, wrong(err)
 	} else if err != nil {
 		return nil, err
 	}
+
 	d.Status = statusOfRun(status)
 	for _, m := range q.Kinds[d.Record.Kind].Grain().Methods {
 		if program, ok := m.(interface{ Steps(version uint32) []string }); ok {
 			d.Steps = program.Steps(status.Version)
 		}
 	}
+
 	err = q.loadWhole(q.ctx, &d.Record)
 	d.Record.Tag = tagOfRun(d.Record)
 	return d, err
@@ -111,10 +117,12 @@ func (q *request) controlRun() (any, error) {
 	if err := q.decode(&o); err != nil {
 		return nil, err
 	}
+
 	saga, err := q.saga(o.Kind)
 	if err != nil {
 		return nil, err
 	}
+
 	q.audit(o.Action, o.Kind, string(o.Key))
 	r := &front.Request{Op: "saga", Name: o.Kind, Key: string(o.Key), Method: o.Action, Body: o.Data}
 	run := saga.At(wire.NewCaller(q.Engine), r.Key)
@@ -125,7 +133,9 @@ func (q *request) controlRun() (any, error) {
 		if err := q.checkKey(o.Kind, o.Key); err != nil {
 			return nil, err
 		}
-		if _, err = run.Status(q.ctx); err == nil { // Start would succeed, and ignore the data.
+
+		_, err = run.Status(q.ctx)
+		if err == nil { // Start would succeed, and ignore the data.
 			err = wrongf("a run with this id exists already. Choose another id")
 		} else if errors.Is(err, txn.ErrNoRun) {
 			err = nil
@@ -135,9 +145,11 @@ func (q *request) controlRun() (any, error) {
 			r.Round, err = q.roundOf(o, r.Signal)
 		}
 	}
+
 	if err != nil {
 		return nil, err
 	}
+
 	_, err = q.Calls.Do(q.ctx, r, nil)
 	return struct{}{}, explained(err)
 }
@@ -150,10 +162,14 @@ func (q *request) roundOf(o runOrder, signal string) (int64, error) {
 	if err == nil && record.Value != nil {
 		err = json.Unmarshal(record.Value, &run)
 	}
+
 	return max(run.Rounds[signal], 1), err
 }
 
-var errRunChanged = failure{errors.New("the run has changed since you began the repair, so nothing was saved. Close this dialog, look at the run, and try again"), http.StatusConflict}
+var errRunChanged = failure{
+	errors.New("the run has changed since you began the repair, so nothing was saved. Close this dialog, look at the run, and try again"),
+	http.StatusConflict,
+}
 
 // repair first checks the tag and encodes all values, so that a mistake changes nothing. The check and the writes are not atomic.
 func (q *request) repair(run txn.Run[wire.Encoded], o runOrder) error {
@@ -164,34 +180,42 @@ func (q *request) repair(run txn.Run[wire.Encoded], o runOrder) error {
 	if o.Tag != tagOfRun(present) {
 		return errRunChanged
 	}
+
 	reader, err := q.admin.Reader()
 	if err != nil {
 		return err
 	}
+
 	values := map[string]json.RawMessage{}
 	if o.Data != nil {
 		values[""] = o.Data
 	}
+
 	for signal, value := range o.Signals {
 		values[signal] = value
 	}
+
 	encoded := map[string]wire.Encoded{}
 	for signal, value := range values {
-		if encoded[signal], err = reader.EncodeRepair(q.ctx, strings.TrimPrefix(o.Kind, txn.SagaPrefix), string(o.Key), signal, value); err != nil {
+		encoded[signal], err = reader.EncodeRepair(q.ctx, strings.TrimPrefix(o.Kind, txn.SagaPrefix), string(o.Key), signal, value)
+		if err != nil {
 			return wrong(err)
 		}
 	}
+
 	for signal, value := range encoded {
 		if signal == "" {
 			err = run.Repair(q.ctx, value)
 		} else {
 			err = txn.Signal[wire.Encoded](signal).Repair(q.ctx, run, value)
 		}
+
 		if errors.Is(err, txn.ErrNotPaused) || errors.Is(err, txn.ErrNoRun) {
 			return wrong(err)
 		} else if err != nil {
 			return fmt.Errorf("the run is not resumed: %w", err)
 		}
 	}
+
 	return nil
 }

@@ -39,19 +39,24 @@ func (q *request) rows() (any, error) {
 }
 
 func (q *request) loadRows(ctx context.Context, reader records.Reader, k *records.Kind, from string, size int) (page rowPage, err error) {
-	keys, next := []string{""}, ""
+	keys := []string{""}
+	next := ""
 	if k.Schema.Is != wire.IsVariable || k.Schema.Key != "" {
-		if keys, next, err = reader.Keys(ctx, k.Schema.Name, q.query.Get("prefix"), from, size); err != nil {
+		keys, next, err = reader.Keys(ctx, k.Schema.Name, q.query.Get("prefix"), from, size)
+		if err != nil {
 			return page, err
 		}
 	}
+
 	page = rowPage{Rows: make([]records.Record, len(keys)), Next: text(next)}
 	var loading errgroup.Group
 	loading.SetLimit(loadsAtOnce)
+
 	for i, key := range keys {
 		page.Rows[i] = records.Record{Kind: k.Schema.Name, Key: key, State: q.query.Get("state"), Tag: records.Absent}
 		loading.Go(func() error { return q.load(ctx, reader, k, &page.Rows[i]) })
 	}
+
 	return page, loading.Wait()
 }
 
@@ -64,21 +69,26 @@ func (q *request) load(ctx context.Context, reader records.Reader, k *records.Ki
 			} else if err != nil {
 				return err
 			}
+
 			*row = r
 		}
 	}
+
 	for _, p := range k.States() {
 		if p.Name != row.State || p.Is == wire.IsJournal {
 			continue
 		}
+
 		found, err := reader.State(ctx, k, row.Key, p.Number)
 		if err != nil {
 			return err
 		}
+
 		if len(found) > 0 {
 			*row = found[0]
 		}
 	}
+
 	return nil
 }
 
@@ -105,22 +115,28 @@ func (q *request) entries() (any, error) {
 	if h == nil || h.Schema.Is != wire.IsView && !hasEntries(h.Kind) {
 		return nil, wrongf("this silo's build has no map, set or view %.100q", name)
 	}
+
 	ctx, cancel := context.WithCancel(q.ctx)
 	defer cancel()
+
 	var latest front.Update
 	err := h.Watch(ctx, follow.BuildOf(q.Kinds, name), key, []byte(cmp.Or(q.query.Get("q"), "{}")), func(u front.Update) error {
-		if latest = u; u.Position != q.query.Get("after") {
+		latest = u
+		if u.Position != q.query.Get("after") {
 			return errChanged
 		}
+
 		time.AfterFunc(longestWait, cancel)
 		return nil
 	})
+
 	switch {
 	case errors.Is(err, errChanged) || latest.JSON != nil && ctx.Err() != nil:
 		return entriesOf(h, key, latest)
 	case front.Explain(err).Fate == front.NotRun:
 		return nil, explained(err)
 	}
+
 	return nil, err
 }
 
@@ -132,12 +148,15 @@ func entriesOf(h *records.Hosted, key string, u front.Update) (page entryPage, e
 			Next  string
 		}
 	}
+
 	if err := json.Unmarshal(u.JSON, &update); err != nil {
 		return page, err
 	}
+
 	page = entryPage{Form: rowForm(h, key), Total: update.Value.Total, Next: update.Value.Next, Position: u.Position}
 	rows, err := split(h, records.Record{Kind: h.Schema.Name, Key: key, Value: update.Value.Items})
 	page.Rows = append([]records.Record{}, rows...)
+
 	return page, err
 }
 
@@ -158,9 +177,11 @@ func split(h *records.Hosted, whole records.Record) (all []records.Record, err e
 	if h.Schema.Is != wire.IsView {
 		return h.Entries(whole)
 	}
+
 	err = transcode.Elements(whole.Value, func(element []byte) error {
 		all = append(all, records.Record{Kind: whole.Kind, Key: whole.Key, Is: records.IsView, Value: fmt.Appendf(nil, `{"value":%s}`, element)})
 		return nil
 	})
+
 	return all, err
 }

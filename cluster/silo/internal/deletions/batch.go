@@ -33,22 +33,28 @@ func (d *Deleter) Run() {
 	if d.plan.IsZero() {
 		return
 	}
-	life, pause := d.hosts.Life, pollEvery
+
+	life := d.hosts.Life
+	pause := pollEvery
 	var retryAt time.Time
 	life.Repeat(pollEvery, func() {
 		if !d.isInCharge() {
 			return
 		}
+
 		all, last, err := d.queue.read()
 		if err != nil || len(all) == 0 { // Examine reports the error.
 			return
 		}
+
 		if !last.Includes.IsZero() { // That batch has ended, perhaps by a crash. If this write fails, the next poll repeats it.
 			_ = d.queue.updateBatch(life.Context(), last.Began, func(b *batch) { b.Includes = time.Time{} })
 		}
+
 		if time.Now().Before(retryAt) && !slices.ContainsFunc(all, func(a account) bool { return a.Urgent }) {
 			return
 		}
+
 		if d.attempt(life.Context(), all, last) {
 			pause = pollEvery
 		} else {
@@ -63,11 +69,13 @@ func (d *Deleter) dueOf(a account, last batch) time.Time {
 	if a.Urgent {
 		return due
 	}
+
 	for _, at := range []time.Time{a.Deleted.Add(min(settleTime, d.plan.Every)), last.Began.Add(d.plan.Every)} {
 		if at.After(due) && time.Until(at) <= 2*d.plan.Every {
 			due = at
 		}
 	}
+
 	return due
 }
 
@@ -82,27 +90,33 @@ func (d *Deleter) attempt(ctx context.Context, all []account, last batch) bool {
 			e.passes(ctx, a, d.endLogin(soon, a.Principal, false))
 			cancel()
 		case a.LoginEnded && (at.Equal(a.Deleted) || !at.After(time.Now())):
-			if due = append(due, a); !a.Urgent {
+			due = append(due, a)
+			if !a.Urgent {
 				e.includes = a.Deleted
 			}
 		}
 	}
+
 	if len(due) == 0 {
 		return !e.failed
 	}
+
 	err := e.erase(ctx, due)
 	if errors.Is(err, errOvertaken) || ctx.Err() != nil {
 		return false
 	}
+
 	// If one of these writes fails, the next attempt repeats it.
 	if obstacle := textOf(err); obstacle != e.last.Obstacle {
 		_ = d.queue.updateBatch(ctx, e.last.Began, func(b *batch) { b.Obstacle = obstacle })
 	}
+
 	for _, a := range due {
 		if a.Urgent && err != nil {
 			_ = d.queue.update(ctx, a.Principal, func(a *account) { a.Urgent = false })
 		}
 	}
+
 	return err == nil && !e.failed
 }
 
@@ -126,9 +140,12 @@ func (e *erasure) passes(ctx context.Context, a account, err error) bool {
 	if err == nil {
 		return true
 	}
-	if e.failed = true; a.Urgent || a.Obstacle != textOf(err) { // If this write fails, the next attempt repeats it.
+
+	e.failed = true
+	if a.Urgent || a.Obstacle != textOf(err) { // If this write fails, the next attempt repeats it.
 		_ = e.queue.update(ctx, a.Principal, func(a *account) { a.Urgent, a.Obstacle = false, textOf(err) })
 	}
+
 	return false
 }
 
@@ -170,10 +187,12 @@ func (e *erasure) keysOf(accounts ...account) (keys []records.Grain) {
 		for _, kind := range e.plan.Keyed {
 			keys = append(keys, records.Grain{Kind: kind, Key: []byte(a.Principal)})
 		}
+
 		if hasLogins && logins.IsPrincipal(a.Principal) && !slices.Contains(e.plan.Keyed, logins.UserKind) {
 			keys = append(keys, records.Grain{Kind: logins.UserKind, Key: []byte(a.Principal)})
 		}
 	}
+
 	return keys
 }
 
@@ -184,6 +203,7 @@ func (e *erasure) check(ctx context.Context, a account) error {
 			return fmt.Errorf("%s: %w", key.Kind, err)
 		}
 	}
+
 	return nil
 }
 
@@ -211,28 +231,34 @@ func (e *erasure) deleteFiles(ctx context.Context, accounts []account) ([]accoun
 		for _, a := range accounts {
 			owners = append(owners, a.Principal)
 		}
+
 		left, err := e.hosts.Files.DeleteOwned(ctx, store, owners)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", store, err)
 		}
+
 		accounts = slices.DeleteFunc(accounts, func(a account) bool { return !e.passes(ctx, a, left[a.Principal]) })
 	}
+
 	return accounts, nil
 }
 
 // deleteKeys deletes the grains and variables of some accounts, and returns those for which that has succeeded.
 func (e *erasure) deleteKeys(ctx context.Context, accounts []account) (deleted []account, _ error) {
-	keys, found := e.keysOf(accounts...), map[[2]string][]records.Found{}
+	keys := e.keysOf(accounts...)
+	found := map[[2]string][]records.Found{}
 	nameOf := func(key records.Grain) [2]string { return [2]string{key.Kind, string(key.Key)} }
 	for ledger := range 1 + e.hosts.Ledgers.Layout.Count {
 		done, err := e.steps.StepAtAny(ctx, records.Erase{Step: records.StepFind, Ledger: ledger, Grains: keys})
 		if err != nil {
 			return nil, err
 		}
+
 		for i, some := range done.Found {
 			found[nameOf(keys[i])] = append(found[nameOf(keys[i])], some...)
 		}
 	}
+
 	for _, a := range accounts {
 		var failure error
 		for _, key := range e.keysOf(a) {
@@ -240,15 +266,19 @@ func (e *erasure) deleteKeys(ctx context.Context, accounts []account) (deleted [
 				failure = cmp.Or(failure, fmt.Errorf("%s: %w", key.Kind, err))
 			}
 		}
+
 		if !e.passes(ctx, a, failure) {
 			continue
 		}
+
 		if a.Obstacle != "" { // It would only hide a later obstacle.
 			_ = e.queue.update(ctx, a.Principal, func(a *account) { a.Obstacle = "" })
 			a.Obstacle = ""
 		}
+
 		deleted = append(deleted, a)
 	}
+
 	return deleted, nil
 }
 
@@ -259,39 +289,47 @@ func (e *erasure) purge(ctx context.Context, accounts []account) error {
 	if err := e.queue.updateBatch(ctx, e.last.Began, func(b *batch) { *b = batch{Began: now, Includes: e.includes} }); err != nil {
 		return err
 	}
+
 	e.last = batch{Began: now}
 	keys := e.keysOf(accounts...)
 	swept, err := e.steps.StepAtAny(ctx, records.Erase{Step: records.StepSweep, Grains: keys, AwaitsRegions: true})
 	if err != nil {
 		return err
 	}
+
 	purged, err := e.steps.StepAtAll(ctx, records.Erase{Step: records.StepPurge, Grains: keys, Stores: e.plan.Stores})
 	if err != nil {
 		return err
 	}
+
 	// A silo that has replaced its files may have received old ones from a silo that had not.
 	if surveyed, err := e.steps.StepAtAll(ctx, records.Erase{Step: records.StepSurvey}); err != nil || !records.SameStamps(purged, surveyed) {
 		return cmp.Or(err, errors.New("a silo has started or fetched a ledger during the last batch"))
 	}
+
 	for _, done := range purged {
 		accounts = slices.DeleteFunc(accounts, func(a account) bool {
 			why, inUse := done.InUse[a.Principal]
 			return inUse && !e.passes(ctx, a, errors.New(why))
 		})
 	}
+
 	if len(accounts) == 0 {
 		return nil
 	}
+
 	for _, a := range accounts {
 		if err := e.queue.remove(ctx, a); err != nil {
 			return err
 		}
 	}
+
 	log := e.hosts.Self.Log
 	log.InfoContext(sparse.Always(ctx), "deleted accounts are erased", "accounts", len(accounts))
 	if swept.Regions != nil && len(swept.Regions.Linked) > 0 {
 		log.Warn("linked regions erase only the logins and global variables of these accounts. If they have other data there, delete the accounts there too",
 			"regions", swept.Regions.Linked)
 	}
+
 	return nil
 }

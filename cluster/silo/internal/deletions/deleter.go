@@ -70,9 +70,11 @@ func (d *Deleter) Check(principal string) error {
 		return ErrNoPlan
 	case principal == "" || len(principal) > longestPrincipal || !utf8.ValidString(principal):
 		return &wire.Invalid{
-			What: "the principal", Value: fmt.Sprintf("%.40q", principal), Reason: "it must have 1 to 256 bytes of UTF-8", Example: "grains.OriginOf(ctx).Principal",
+			What: "the principal", Value: fmt.Sprintf("%.40q", principal),
+			Reason: "it must have 1 to 256 bytes of UTF-8", Example: "grains.OriginOf(ctx).Principal",
 		}
 	}
+
 	return nil
 }
 
@@ -84,13 +86,17 @@ func (d *Deleter) Delete(ctx context.Context, principal string, urgent bool) err
 	if err := d.queue.add(ctx, principal); err != nil {
 		return err
 	}
+
 	// The end of the caller's own session cancels ctx.
 	deadline, _ := ctx.Deadline()
 	ctx, cancel := context.WithDeadline(d.hosts.Life.Context(), deadline)
 	defer cancel()
+
 	if err := d.endLogin(ctx, principal, urgent); err != nil {
-		return fmt.Errorf("the request is stored, but the login may not have ended yet: %s. The cluster keeps retrying: %w", wire.WithoutFate(err.Error()), wire.ErrUnknown)
+		return fmt.Errorf("the request is stored, but the login may not have ended yet: %s. The cluster keeps retrying: %w",
+			wire.WithoutFate(err.Error()), wire.ErrUnknown)
 	}
+
 	return nil
 }
 
@@ -101,22 +107,30 @@ func (d *Deleter) endLogin(ctx context.Context, principal string, urgent bool) e
 	if err != nil {
 		return err
 	}
+
 	all := append(slices.DeleteFunc(found.Aliases, func(alias string) bool { return alias == principal }), principal)
 	for _, alias := range all[:len(all)-1] {
 		if err := d.queue.add(ctx, alias); err != nil {
 			return err
 		}
 	}
+
 	for _, one := range all {
 		if _, err := d.steps.StepAtAny(ctx, records.Erase{Step: records.StepEndLogin, Principal: one}); err != nil {
 			return err
 		}
 	}
+
 	for _, one := range all {
-		if err := d.queue.update(ctx, one, func(a *account) { a.LoginEnded, a.Urgent, a.Obstacle = true, a.Urgent || urgent, "" }); err != nil {
+		if err := d.queue.update(ctx, one, func(a *account) {
+			a.LoginEnded = true
+			a.Urgent = a.Urgent || urgent
+			a.Obstacle = ""
+		}); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -125,13 +139,16 @@ func (d *Deleter) List(ctx context.Context, principal string, most int) (records
 	if err := d.hosts.Leaders.CatchUp(ctx); err != nil {
 		return records.DeletedAccounts{}, err
 	}
+
 	all, last, err := d.queue.read()
 	if principal != "" {
 		all = slices.DeleteFunc(all, func(a account) bool { return a.Principal != principal })
 	}
+
 	list := records.DeletedAccounts{Count: len(all), Accounts: []records.DeletedAccount{}}
 	region := d.hosts.Ledgers.Ledger.Region()
 	list.Unconfirmed = region.Unpurged()
+
 	for _, a := range all[:min(most, len(all))] {
 		one := records.DeletedAccount{Principal: a.Principal, Deleted: a.Deleted, Urgent: a.Urgent, Obstacle: d.obstacleOf(a, last)}
 		if !a.Deleted.After(last.Includes) {
@@ -139,8 +156,10 @@ func (d *Deleter) List(ctx context.Context, principal string, most int) (records
 		} else if !d.plan.IsZero() {
 			one.Due = d.dueOf(a, last)
 		}
+
 		list.Accounts = append(list.Accounts, one)
 	}
+
 	return list, err
 }
 
@@ -152,6 +171,7 @@ func (d *Deleter) obstacleOf(a account, last batch) string {
 	case a.Obstacle != "":
 		return a.Obstacle
 	}
+
 	return last.Obstacle
 }
 
@@ -192,19 +212,25 @@ func (d *Deleter) Examine(f *wire.Findings) {
 	if !d.isInCharge() {
 		return
 	}
+
 	all, last, err := d.queue.read()
 	warning := wire.Trouble{
 		Area: wire.AreaSilo, Name: "accounts", What: "deleted accounts cannot be erased",
 		Next: "Run siloctl deleted-accounts to see what each waits for. The cluster keeps retrying",
 	}
+
 	if err != nil {
-		warning.Count, warning.Cause = 1, "their queue cannot be read: "+err.Error()
+		warning.Count = 1
+		warning.Cause = "their queue cannot be read: " + err.Error()
 	}
+
 	for _, a := range slices.Backward(all) {
 		if obstacle := d.obstacleOf(a, last); obstacle != "" {
-			warning.Count, warning.Cause = warning.Count+1, obstacle
+			warning.Count = warning.Count + 1
+			warning.Cause = obstacle
 		}
 	}
+
 	if warning.Count > 0 {
 		f.Trouble(warning)
 	}

@@ -76,11 +76,14 @@ func (q queue) read() (all []account, _ batch, _ error) {
 		if err != nil {
 			return nil, batch{}, err
 		}
+
 		all = append(all, some...)
 	}
+
 	slices.SortStableFunc(all, func(a, b account) int { return a.Deleted.Compare(b.Deleted) })
 	_, value, _ := q.ledger.Get(batchKey)
 	last, err := decodeBatch(value)
+
 	return all, last, err
 }
 
@@ -91,9 +94,11 @@ func (q queue) swap(ctx context.Context, principal string, change func(all []acc
 		if err == nil {
 			all, err = change(all, slices.IndexFunc(all, func(a account) bool { return a.Principal == principal }))
 		}
+
 		if err != nil || len(all) == 0 {
 			return nil, err
 		}
+
 		return json.Marshal(all)
 	})
 }
@@ -109,6 +114,7 @@ func (q queue) add(ctx context.Context, principal string) error {
 		case len(all) >= mostPerShard:
 			return nil, errFull
 		}
+
 		return append(all, account{Principal: principal, Deleted: time.Now().UTC()}), nil
 	})
 }
@@ -145,6 +151,7 @@ func (q queue) updateBatch(ctx context.Context, began time.Time, change func(*ba
 		if !b.Began.Equal(began) {
 			return nil, errOvertaken
 		}
+
 		change(&b)
 		return json.Marshal(b)
 	})

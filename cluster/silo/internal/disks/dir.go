@@ -29,7 +29,8 @@ const probeEvery = 2 * time.Second
 // ProbeStreams writes a small file into the directory of Config.Streams now and then, if that may be on a disk of its own.
 // The server of the events does not write through the watched file system, so a stall of its disk would go unnoticed.
 func (d Dir) ProbeStreams(life *lifetime.Life) {
-	on, dir := d.FS, d.Below("streams")
+	on := d.FS
+	dir := d.Below("streams")
 	life.Repeat(probeEvery, func() {
 		data, err := on.Stat(d.Path)
 		streams, err2 := on.Stat(dir)

@@ -57,9 +57,11 @@ type dataDisk struct {
 // CheckDisk implements OwnDisk.
 func (d dataDisk) CheckDisk(passed, limit time.Duration) (string, error) {
 	longest := d.watched.Pass(passed)
-	if d.longest.Store(&longest); longest.For >= limit {
+	d.longest.Store(&longest)
+	if longest.For >= limit {
 		return d.path, &longest
 	}
+
 	return d.path, nil
 }
 
@@ -78,12 +80,15 @@ func Watch(c Config) *Disks {
 	if c.Watched == nil && len(c.Providers) == 0 {
 		return &Disks{unwatch: func() {}}
 	}
+
 	stalled, stall := context.WithCancelCause(context.Background())
 	watching, unwatch := context.WithCancel(context.Background())
-	d, all := &Disks{stalled: stalled, givenUp: make(chan struct{}), unwatch: unwatch}, c.Providers
+	d := &Disks{stalled: stalled, givenUp: make(chan struct{}), unwatch: unwatch}
+	all := c.Providers
 	if c.Watched != nil {
 		all = append([]OwnDisk{dataDisk{c.Path, c.Watched, &d.longest}}, all...)
 	}
+
 	go func() {
 		if err := c.awaitStall(watching, all); err != nil {
 			stall(err) // the Raft groups halt, so that other silos take the lead
@@ -91,6 +96,7 @@ func Watch(c Config) *Disks {
 			c.CutOff(err)
 		}
 	}()
+
 	return d
 }
 
@@ -107,6 +113,7 @@ func (c Config) awaitStall(ctx context.Context, all []OwnDisk) error {
 	every := max(limit/looksPerTimeout, time.Millisecond)
 	tick := time.NewTicker(every)
 	defer tick.Stop()
+
 	for {
 		select {
 		case <-c.IdleClock.Tick(tick):
@@ -114,6 +121,7 @@ func (c Config) awaitStall(ctx context.Context, all []OwnDisk) error {
 		case <-ctx.Done():
 			return nil
 		}
+
 		for _, d := range all {
 			if dir, err := d.CheckDisk(every, limit); err != nil {
 				return &consensus.DiskFailed{Dir: dir, Cause: err}
@@ -136,12 +144,14 @@ func (d *Disks) UnlessStalled(f func() error) error {
 	if d.stalled == nil {
 		return f()
 	}
+
 	done := make(chan error, 1) // one: the caller may have stopped waiting
 	go func() {
 		d.busy.Lock()
 		defer d.busy.Unlock()
 		done <- f()
 	}()
+
 	select {
 	case err := <-done:
 		return err
@@ -153,7 +163,10 @@ func (d *Disks) UnlessStalled(f func() error) error {
 // Try is UnlessStalled for work that is left out after a stall. All that Stop waits for must go through one of the two.
 func (d *Disks) Try(f func()) {
 	if d.Stall() == nil {
-		_ = d.UnlessStalled(func() error { f(); return nil }) // close tells of a stall
+		_ = d.UnlessStalled(func() error {
+			f()
+			return nil
+		}) // close tells of a stall
 	}
 }
 

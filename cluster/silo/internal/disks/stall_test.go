@@ -17,12 +17,16 @@ type pausing struct {
 }
 
 func (p *pausing) CheckDisk(passed, limit time.Duration) (string, error) {
-	if p.looks++; p.looks == 2 {
+	p.looks++
+	if p.looks == 2 {
 		time.Sleep(time.Hour)
 	}
-	if p.waited += passed; p.waited >= limit {
+
+	p.waited += passed
+	if p.waited >= limit {
 		return "data", &disk.Stalled{For: p.waited}
 	}
+
 	return "data", nil
 }
 
@@ -30,7 +34,8 @@ func (p *pausing) CheckDisk(passed, limit time.Duration) (string, error) {
 func TestAPauseIsNoStall(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		r, began := Config{Timeout: 15 * time.Second}, time.Now()
+		r := Config{Timeout: 15 * time.Second}
+		began := time.Now()
 		require.ErrorAs(t, r.awaitStall(t.Context(), []OwnDisk{&pausing{}}), new(*disk.Stalled))
 		require.InDelta(t, 15, (time.Since(began) - time.Hour).Seconds(), 1)
 	})

@@ -19,9 +19,11 @@ func (s *Edges) presence(kind string) gateway.Presence {
 			return gateway.Elsewhere
 		}
 	}
+
 	if s.allHaveHad(kind) {
 		return gateway.Dropped
 	}
+
 	return gateway.Unheard
 }
 
@@ -31,10 +33,12 @@ func (s *Edges) allHaveHad(kind string) bool {
 	if s.Ledger.Changed(kind) { // the ledger takes no change of a variable that a silo lacks
 		return true
 	}
+
 	known, err := builds.Read(s.Ledger.Get)
 	if h, entered := known.Kinds[kind]; err != nil || entered {
 		return h.Everywhere
 	}
+
 	stored, _ := s.Variables.UndeclaredKinds() // by an earlier release, which entered no builds
 	return slices.Contains(stored, kind)
 }

@@ -82,22 +82,31 @@ func New(c Config) *Edges {
 func (s *Edges) Host() *gateway.Host {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.host == nil && !s.closed {
 		// The filter hides the addresses of silos, and the amounts of counters, in the errors that sessions get. Without
 		// AuthorizeRead every session may read every counter, so amounts stay.
 		filter := conceal.New(s.Self.Views, s.Self.Log)
 		filter.Activity = s.Activity
 		filter.Counters = s.AuthorizeRead == nil
+
 		s.host = &gateway.Host{
 			Errors: filter, Cluster: s.Self.Store.Cluster(), MaxMessage: s.MaxMessage, Logger: s.Self.Log,
 			Authorize: s.Authorize, AuthorizeRead: s.afterRelayed(s.AuthorizeRead), Parts: s.edgeParts(),
 			Quotas: s.newQuotas(), Logins: s.Logins, Activity: s.Activity, KeepWorkers: !s.Simulated,
-			Keys: idempotency.New(blocks.Directory{Blocks: s.Hosts.Blocks, Ledger: s.Ledger, Applied: s.LedgerLog.WaitApplied, Self: s.Self.Run()}, s.Self.Views),
+			Keys: idempotency.New(blocks.Directory{
+				Blocks:  s.Hosts.Blocks,
+				Ledger:  s.Ledger,
+				Applied: s.LedgerLog.WaitApplied,
+				Self:    s.Self.Run(),
+			}, s.Self.Views),
 		}
+
 		if s.missed || s.Self.Incarnation > 1 { // A silo that was down has missed the orders of that time.
 			s.host.ReadFresh()
 		}
 	}
+
 	return s.host
 }
 
@@ -136,6 +145,7 @@ func (s *Edges) Close(ctx context.Context) {
 	host := s.host
 	s.closed = true
 	s.mu.Unlock()
+
 	if host != nil {
 		host.Drain(ctx)
 		host.Close()
@@ -162,6 +172,7 @@ func (s *Edges) Examine(f *wire.Findings) {
 	for _, source := range s.Logins.Sources() {
 		source.Examine(f)
 	}
+
 	if s.Friends != nil {
 		s.tally.Examine(f)
 	}

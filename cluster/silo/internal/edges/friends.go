@@ -27,6 +27,7 @@ func (s *Edges) friends() *gateway.FriendsConfig {
 	if s.Friends == nil {
 		return nil
 	}
+
 	return &gateway.FriendsConfig{
 		Friends: *s.Friends, Cluster: s.Self.Store.Cluster(), Ledger: s.Ledger, Logger: s.Self.Log, Tally: &s.tally,
 		Office: s.signerAndBulletin, CatchUp: s.Past.CatchUp, Applied: s.LedgerLog.WaitApplied, Lineage: s.lineage, Logins: s.Logins,
@@ -43,15 +44,19 @@ func (s *Edges) signerAndBulletin(ctx context.Context) (authority grant.Signer, 
 			return b
 		})
 	}
+
 	if err == nil {
 		err = s.Past.CatchUp(ctx)
 	}
+
 	if err != nil {
 		return authority, b, fmt.Errorf("serving friends requires a majority of the silos: %w", err)
 	}
+
 	_, value, _ := s.Ledger.Get(bulletinRecord)
 	b, err = grant.DecodeBulletin(value)
 	b.Lineage = s.lineage(s.Ledger.Pos())
+
 	return signing.NewAuthority(key, s.Self.Store.Cluster()), b, err
 }
 
@@ -66,12 +71,15 @@ func (s *Edges) hasBulletin() bool {
 func (s *Edges) lineage(position uint64) (l grant.Lineage) {
 	for _, era := range slices.Backward(s.Eras.History().Eras) {
 		if era.After < position && len(l) < grant.MaxLineage {
-			l, position = append(l, grant.Point{Era: era.ID, Position: position}), era.After
+			l = append(l, grant.Point{Era: era.ID, Position: position})
+			position = era.After
 		}
 	}
+
 	if len(l) < grant.MaxLineage {
 		l = append(l, grant.Point{Position: position}) // what came before the first era
 	}
+
 	return l
 }
 
@@ -92,17 +100,24 @@ func (s *Edges) endGrants(ctx context.Context, of grant.Subject) (noted bool, er
 	if s.Friends != nil && !s.hasBulletin() {
 		err = s.Past.CatchUp(ctx)
 	}
-	if noted = err == nil && s.hasBulletin(); noted {
+
+	noted = err == nil && s.hasBulletin()
+	if noted {
 		err = s.changeBulletin(ctx, func(b grant.Bulletin) grant.Bulletin {
-			if b = b.Revoke(of, time.Now().UnixNano()); of == everySubject {
-				b.Floor, b.Revocations = b.Serial, nil
+			b = b.Revoke(of, time.Now().UnixNano())
+			if of == everySubject {
+				b.Floor = b.Serial
+				b.Revocations = nil
 			}
+
 			return b
 		})
 	}
+
 	if err != nil {
 		return false, fmt.Errorf("ending the grants for friends: %w", err)
 	}
+
 	return noted, nil
 }
 
@@ -114,6 +129,7 @@ func (s *Edges) EndGrants(ctx context.Context, variable wire.ID) error {
 	if noted, err := s.endGrants(ctx, grant.OfVariable(signing.Scheme{}, variable)); !noted {
 		return err
 	}
+
 	// With the empty principal, which has no tickets, the order only sends devices the new revocations. Earlier releases know it.
 	return s.OrderAll(ctx, orderRenewTickets, wire.ID{})
 }

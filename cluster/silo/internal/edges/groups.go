@@ -52,9 +52,11 @@ func (s *Edges) changeRecord(ctx context.Context, key commit.StateKey, change fu
 		if err == nil {
 			value, err = change(value)
 		}
+
 		if err != nil {
 			return err
 		}
+
 		_, err = s.Hosts.Blocks.Write(ctx, []commit.Read{{Key: key, Version: version}}, []commit.Write{{Key: key, Value: value}})
 		if !errors.Is(err, blocks.ErrStale) {
 			return err

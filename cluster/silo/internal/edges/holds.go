@@ -48,6 +48,7 @@ func (s *Edges) holds(clients *gateway.Clients) *gateway.Holds {
 			if err != nil {
 				return nil, err
 			}
+
 			s.Eras.HearOfEra(reply)
 			return reply.Result, nil
 		},

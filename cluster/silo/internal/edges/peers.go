@@ -34,6 +34,7 @@ func (s *Edges) PeerPart() gateway.Part {
 			p.Relayed(b)
 		}
 	})
+
 	return p
 }
 
@@ -52,14 +53,18 @@ func (s *Edges) PeerKey(ctx context.Context) ([]byte, error) {
 	if _, key, ok := s.Ledger.Get(ledgers.PeerKeyRecord); ok {
 		return key, nil
 	}
+
 	ctx, cancel := link.Bounded(ctx)
 	defer cancel()
+
 	for {
 		if _, key, err := s.Hosts.Blocks.Load(ctx, ledgers.PeerKeyRecord); err != nil || len(key) > 0 {
 			return key, err
 		}
+
 		key := make([]byte, 32)
 		_, _ = rand.Read(key) // it never fails
+
 		// The write has read that there is none, so the first of several wins.
 		switch _, err := s.Hosts.Blocks.Write(ctx, []commit.Read{{Key: ledgers.PeerKeyRecord}}, []commit.Write{{Key: ledgers.PeerKeyRecord, Value: key}}); {
 		case err == nil:
@@ -85,10 +90,12 @@ func epochRecordOf(hash [sha256.Size]byte) commit.StateKey {
 func (s *Edges) ticketEpoch(ctx context.Context, principal string) ([]byte, error) {
 	ctx, cancel := link.Bounded(ctx)
 	defer cancel()
+
 	_, epoch, err := s.Hosts.Blocks.Load(ctx, epochRecord(principal))
 	if err != nil || s.Kinds[builtin.Revocations].Variable() == nil {
 		return epoch, err
 	}
+
 	_, common, err := s.Hosts.Blocks.Load(ctx, epochRecordOf(revocation{}.Epoch)) // It changes when all tickets end.
 	return slices.Concat(epoch, common), err
 }
@@ -100,15 +107,18 @@ func (s *Edges) EndTickets(ctx context.Context, principal string) error {
 	if err == nil && len(key) == 0 && !s.HasStaff { // nobody has ever had a ticket or an address
 		return nil
 	}
+
 	if err == nil {
 		_, err = s.endGrants(ctx, grant.OfPrincipal(signing.Scheme{}, principal))
 	}
 	if err == nil {
 		err = s.replaceEpoch(ctx, epochRecord(principal))
 	}
+
 	if err != nil {
 		return fmt.Errorf("ending the tickets for peers: %w", err)
 	}
+
 	return s.OrderAll(ctx, orderRenewTickets, wire.NewID("", principal))
 }
 
@@ -123,9 +133,11 @@ func (s *Edges) loginRefused(ctx context.Context, principal string) {
 		try, cancel := link.Bounded(ctx)
 		err := s.EndTickets(try, principal)
 		cancel()
+
 		if err == nil || ctx.Err() != nil {
 			return
 		}
+
 		s.Self.Log.Warn("a login was refused, and its ticket for peers has not ended yet", "principal", principal, "error", err)
 		if !backoff.Sleep(ctx, pause) {
 			return

@@ -33,5 +33,6 @@ func (g *diskGauge) full() bool {
 			}
 		}()
 	}
+
 	return g.short.Load()
 }

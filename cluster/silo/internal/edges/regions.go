@@ -99,18 +99,22 @@ func (s *Edges) TellRegions(ctx context.Context, order byte, about wire.ID) erro
 	if len(regions.Linked()) == 0 {
 		return nil
 	}
+
 	ctx = wire.WithConsistency(ctx, func(c *wire.Consistency) { *c = wire.Consistency{} }) // The caller's level and token are for its own variables.
 	kind, _ := wire.SplitGroup(about.Kind())                                               // the whole view is rechecked
 	r := revocation{
 		Origin: uint64(regions.Actor()), Time: time.Now().UnixNano(), Order: order, Kind: gateway.HashOf(kind), Key: gateway.HashOf(about.Key()),
 		Written: wire.WrittenOf(about), Subject: grant.OfVariable(signing.Scheme{}, about), Epoch: sha256.Sum256([]byte(about.Key())),
 	}
+
 	end, _ := ctx.Deadline()
 	half, cancel := context.WithTimeout(ctx, time.Until(end)/2) // leaves time to store it
 	defer cancel()
+
 	if s.sendUntilDone(half, r) == nil {
 		return nil
 	}
+
 	err := s.changeRecord(ctx, unsentRecord, func(record []byte) ([]byte, error) {
 		unsent := append(elementsOf(record), r.encode())
 		if len(unsent) > mostRevocations { // One that ends all sessions replaces the oldest two.
@@ -121,10 +125,12 @@ func (s *Edges) TellRegions(ctx context.Context, order byte, about wire.ID) erro
 	if err != nil {
 		return fmt.Errorf("storing it for the other regions: %w", err)
 	}
+
 	// Later writes can overtake a revocation that waits in the record. That only counts as success if it cannot be sent at all.
 	if err := s.sendUntilDone(ctx, r); err != nil && err != errNotShared {
 		return fmt.Errorf("the other regions may get it only after later writes (%s). Try again: %w", wire.WithoutFate(err.Error()), wire.ErrUnknown)
 	}
+
 	return nil
 }
 
@@ -138,9 +144,11 @@ func (s *Edges) sendUntilDone(ctx context.Context, r revocation) error {
 		if err == nil && !s.Hosts.Regions.ServesNow(builtin.Revocations) {
 			return errNotShared
 		}
+
 		if err == nil {
 			err = s.send(ctx, []string{r.encode()})
 		}
+
 		if err == nil || !backoff.Sleep(ctx, orderAgain) {
 			return err
 		}
@@ -154,6 +162,7 @@ func (s *Edges) send(ctx context.Context, elements []string) error {
 	if err != nil {
 		return err
 	}
+
 	own := slices.DeleteFunc(without(all, elements), func(one string) bool { return !s.isOwn(one) })
 	return builtin.Change(ctx, here, revocationsID, elements, own[:max(0, len(own)+len(elements)-mostRevocations)])
 }
@@ -168,9 +177,11 @@ func (s *Edges) FollowRegions() {
 	if s.Kinds[builtin.Revocations].Variable() == nil {
 		return
 	}
+
 	s.revoked.Store(true)
 	s.startRelay()
 	s.Hosts.Ledgers.FSM.Watch(s.applying)
+
 	failing := new(wire.Failing)
 	s.Hosts.Health.Watch(func(f *wire.Findings) {
 		failing.Report(f, wire.Trouble{
@@ -178,6 +189,7 @@ func (s *Edges) FollowRegions() {
 			Next: "Finish the upgrade of all regions, or see the cause. Until then, call Revoke and Recheck in each region",
 		})
 	})
+
 	s.Hosts.Life.Go(func() {
 		s.Hosts.Life.Repeat(time.Second, func() { failing.Note(s.tendRevocations(s.Hosts.Life.Context())) })
 	})
@@ -190,32 +202,40 @@ func (s *Edges) applying(deltas []variables.Delta, snapshot bool) {
 	if r.IsGlobal(builtin.Revocations) && (snapshot || r.Stage.Whole && !s.joining) {
 		arrived = append(arrived, revocation{})
 	}
+
 	s.joining = r.Stage.Whole
 	for _, d := range deltas {
 		if d.Variable != revocationsID {
 			continue
 		}
+
 		added, err := builtin.Added(d.Bytes)
 		if err != nil {
 			arrived = append(arrived, revocation{})
 		}
+
 		for _, element := range slices.DeleteFunc(added, s.isOwn) {
 			arrived = append(arrived, decodeRevocation(element))
 		}
 	}
+
 	if len(arrived) == 0 {
 		return
 	}
+
 	s.revoked.Store(true)
 	if !snapshot { // Otherwise it is this silo that was behind.
 		s.relay(s.Ledger.Pos(), arrived)
 	}
+
 	s.carryOut(arrived)
 }
 
 // carryOut ends or rechecks the sessions of this silo that revocations of other regions concern.
 func (s *Edges) carryOut(revocations []revocation) {
-	all, principals, rechecks := false, map[uint64]bool{}, map[gateway.HashedID]wire.Written{}
+	all := false
+	principals := map[uint64]bool{}
+	rechecks := map[gateway.HashedID]wire.Written{}
 	for _, one := range revocations {
 		switch one.Order {
 		case OrderEndSessions:
@@ -226,6 +246,7 @@ func (s *Edges) carryOut(revocations []revocation) {
 			all = true
 		}
 	}
+
 	s.endHashed(principals)
 	switch host := s.hostForOrder(); {
 	case host == nil:
@@ -241,16 +262,20 @@ func (s *Edges) tendRevocations(ctx context.Context) error {
 	if !s.LedgerLog.IsLeader() {
 		return nil
 	}
+
 	ctx, cancel := link.Bounded(ctx)
 	defer cancel()
+
 	unsent := s.sendUnsent(ctx)
 	if !s.Hosts.Regions.Has(builtin.Revocations) || !s.revoked.Swap(false) {
 		return unsent
 	}
+
 	err := s.endForeignTickets(ctx)
 	if err != nil {
 		s.revoked.Store(true)
 	}
+
 	return errors.Join(unsent, err)
 }
 
@@ -267,10 +292,12 @@ func (s *Edges) sendUnsent(ctx context.Context) error {
 	if !regions.ServesNow(builtin.Revocations) {
 		return regions.MayShare(builtin.Revocations)
 	}
+
 	sent := elementsOf(record)
 	if err := s.send(ctx, sent); err != nil {
 		return err
 	}
+
 	return s.changeRecord(ctx, unsentRecord, func(now []byte) ([]byte, error) { return recordOf(without(elementsOf(now), sent)), nil })
 }
 
@@ -282,10 +309,12 @@ func (s *Edges) endForeignTickets(ctx context.Context) error {
 	if _, _, has := s.Ledger.Get(ledgers.PeerKeyRecord); !has && !s.HasStaff { // nobody has ever had a ticket or a grant
 		return nil
 	}
+
 	all, err := builtin.Read(variable.WithLevel(ctx, variable.Majority), wire.NewPlace(&s.Hosts.Engine), revocationsID)
 	if err != nil {
 		return err
 	}
+
 	_, record, _ := s.Ledger.Get(doneRecord)
 	done := elementsOf(record)
 	foreign := slices.DeleteFunc(all, s.isOwn)
@@ -295,18 +324,21 @@ func (s *Edges) endForeignTickets(ctx context.Context) error {
 		}
 		return s.changeRecord(ctx, doneRecord, func([]byte) ([]byte, error) { return recordOf(foreign), nil })
 	}
+
 	for some := range slices.Chunk(without(foreign, done), 32) {
 		for _, element := range some {
 			if err := s.endTicketsOf(ctx, decodeRevocation(element)); err != nil {
 				return err
 			}
 		}
+
 		trimmed := without(done, foreign)
 		done = append(without(done, trimmed), some...)
 		if err := s.changeRecord(ctx, doneRecord, func([]byte) ([]byte, error) { return recordOf(done), nil }); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -320,6 +352,7 @@ func mayHaveMissed(all, done []string) bool {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -328,16 +361,19 @@ func (s *Edges) endTicketsOf(ctx context.Context, r revocation) error {
 	if r.Order != OrderEndSessions && r.Order != OrderRecheck {
 		r = revocation{} // Its key, subject and epoch stand for everybody.
 	}
+
 	noted, err := s.endGrants(ctx, r.Subject)
 	if err == nil && noted {
 		err = s.OrderAll(ctx, orderRenewTickets, wire.ID{})
 	}
+
 	if err != nil || r.Order == OrderRecheck {
 		return err
 	}
 	if err := s.replaceEpoch(ctx, epochRecordOf(r.Epoch)); err != nil {
 		return err
 	}
+
 	// A device that has connected again in the meantime has the old ticket.
 	return s.OrderAll(ctx, orderEndHashed, wire.NewID("", strconv.FormatUint(r.Key, 10)))
 }

@@ -37,6 +37,7 @@ func (s *Edges) startRelay() {
 	life.Go(func() {
 		var sent sync.WaitGroup
 		defer sent.Wait()
+
 		for {
 			select {
 			case order := <-s.toRelay:
@@ -59,6 +60,7 @@ func (s *Edges) relay(pos uint64, revocations []revocation) {
 		for _, one := range some {
 			record = append(record, one.encode()...)
 		}
+
 		select {
 		case s.toRelay <- link.Revocation{Order: orderRelayed, About: wire.NewID(strconv.FormatUint(pos, 10), string(record))}.Append(nil):
 		default:
@@ -72,10 +74,12 @@ func (s *Edges) takeRelayed(about wire.ID) error {
 	if err != nil || pos <= s.Hosts.Ledgers.FSM.Drained() {
 		return err
 	}
+
 	var revocations []revocation
 	for _, element := range elementsOf([]byte(about.Key())) {
 		revocations = append(revocations, decodeRevocation(element))
 	}
+
 	s.early.add(pos, revocations, s.Hosts.Ledgers.FSM.Drained())
 	s.carryOut(revocations)
 	return nil
@@ -86,6 +90,7 @@ func (s *Edges) afterRelayed(hook func(context.Context, wire.Reading) error) fun
 	if hook == nil {
 		return nil
 	}
+
 	return func(ctx context.Context, r wire.Reading) error {
 		if pos := s.early.position(r, s.Hosts.Ledgers.FSM.Drained()); pos != 0 {
 			soon, cancel := context.WithTimeout(ctx, earlyWait)
@@ -94,6 +99,7 @@ func (s *Edges) afterRelayed(hook func(context.Context, wire.Reading) error) fun
 				return fmt.Errorf("the silo has yet to apply a revocation of another region. Try again, or at another silo: %w", wire.ErrNotExecuted)
 			}
 		}
+
 		return hook(ctx, r)
 	}
 }
@@ -110,9 +116,12 @@ type earlyRevocations struct {
 func (e *earlyRevocations) add(pos uint64, revocations []revocation, applied uint64) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+
 	if e.latest <= applied {
-		e.principals, e.kinds = map[uint64]uint64{}, map[uint64]uint64{}
+		e.principals = map[uint64]uint64{}
+		e.kinds = map[uint64]uint64{}
 	}
+
 	e.latest = max(e.latest, pos)
 	for _, one := range revocations {
 		switch one.Order {
@@ -130,15 +139,19 @@ func (e *earlyRevocations) add(pos uint64, revocations []revocation, applied uin
 func (e *earlyRevocations) position(r wire.Reading, applied uint64) uint64 {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+
 	if e.latest <= applied {
 		return 0
 	}
+
 	pos := max(e.everybody, e.principals[gateway.HashOf(r.Principal)], e.kinds[gateway.HashOf(r.Variable.Kind())])
 	if r.View != "" {
 		pos = max(pos, e.views)
 	}
+
 	if pos <= applied {
 		return 0
 	}
+
 	return pos
 }

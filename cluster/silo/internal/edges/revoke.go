@@ -51,6 +51,7 @@ func (s *Edges) orderOthers(ctx context.Context, b []byte) error {
 	for i, m := range members {
 		sent.Go(func() { failures[i] = s.orderOne(ctx, m, b) })
 	}
+
 	sent.Wait()
 	return errors.Join(failures...)
 }
@@ -61,6 +62,7 @@ func (s *Edges) orderOne(ctx context.Context, m view.Member, b []byte) error {
 		try, cancel := context.WithTimeout(ctx, time.Second)
 		_, err := s.Self.Peers.With(link.ServiceRevoke).Request(try, m.ID, b)
 		cancel()
+
 		if now, ok := s.Self.Views.Current().Member(m.ID); err == nil || !ok || !now.Alive() {
 			return nil
 		}
@@ -76,25 +78,31 @@ func (s *Edges) ServeRevoke(ctx context.Context, b []byte) ([]byte, error) {
 	if err == nil && r.Order == orderCatchUp {
 		return nil, s.catchUp(ctx)
 	}
+
 	if err == nil && r.Order == OrderEndSessions {
 		s.endHashed(map[uint64]bool{gateway.HashOf(r.About.Key()): true})
 		return nil, nil
 	}
+
 	if err == nil && r.Order == orderEndHashed {
 		hash, err := strconv.ParseUint(r.About.Key(), 10, 64)
 		s.endHashed(map[uint64]bool{hash: true})
 		return nil, err
 	}
+
 	if err == nil && r.Order == orderRelayed {
 		return nil, s.takeRelayed(r.About)
 	}
+
 	if err == nil && r.Order == orderRenewTickets && r.About.Key() != "" {
 		s.transfers.end(map[uint64]bool{gateway.HashOf(r.About.Key()): true})
 	}
+
 	host := s.hostForOrder()
 	if err != nil || host == nil {
 		return nil, err
 	}
+
 	switch r.Order {
 	case orderRenewTickets:
 		host.RenewTickets(r.About.Key())
@@ -103,6 +111,7 @@ func (s *Edges) ServeRevoke(ctx context.Context, b []byte) ([]byte, error) {
 	default:
 		return nil, fmt.Errorf("order %d about sessions: %w: upgrade this silo", r.Order, wire.ErrUnsupported)
 	}
+
 	return nil, nil
 }
 
@@ -111,12 +120,15 @@ func (s *Edges) endHashed(principals map[uint64]bool) {
 	if len(principals) == 0 {
 		return
 	}
+
 	is := func(principal string) bool { return principals[gateway.HashOf(principal)] }
 	s.Hosts.Grains.EndStreamsWhere(is) // Also without sessions here: one on another silo may read this silo's iterators.
 	s.transfers.end(principals)
+
 	for _, source := range s.Logins.Sources() {
 		source.(logins.Cache).ForgetWhere(is)
 	}
+
 	if host := s.hostForOrder(); host != nil {
 		host.EndHashed(principals)
 	}

@@ -26,6 +26,7 @@ func timeOfEpoch(epoch []byte) time.Time {
 	if err != nil {
 		return time.Time{}
 	}
+
 	return time.Unix(seconds, 0)
 }
 

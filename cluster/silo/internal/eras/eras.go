@@ -57,10 +57,12 @@ func (s *Eras) readHistory() *readHistory {
 	if known := s.read.Load(); known != nil && known.version == version {
 		return known
 	}
+
 	h, err := history.Decode(value)
 	if err != nil {
 		s.Self.Log.Warn("this silo takes the cluster for one that was never restored", "error", err)
 	}
+
 	known := &readHistory{h, version}
 	s.read.Store(known)
 	return known
@@ -81,6 +83,7 @@ func (s *Eras) markAt(pos uint64) history.Mark {
 	if told := s.told.Load(); told != nil && told.Position >= pos {
 		return *told
 	}
+
 	return s.Mark() // the leader is of an earlier release
 }
 
@@ -137,6 +140,7 @@ func (s *Eras) Begin(ctx context.Context, group *consensus.Group) error {
 	if s.begun.Load() {
 		return nil
 	}
+
 	select {
 	case try := <-s.beginning.DoChan("", func() (any, error) { return nil, s.begin(group) }):
 		return try.Err
@@ -154,8 +158,11 @@ func (s *Eras) begin(group *consensus.Group) error {
 	if err := group.Barrier(context.Background()); err != nil { // it also settles the entry of an earlier try
 		return err
 	}
-	after, known := s.Ledger.Pos(), s.readHistory()
+
+	after := s.Ledger.Pos()
+	known := s.readHistory()
 	next := known.Begin(after, time.Now(), rand.Uint64())
+
 	// The ledger may have gone back if this store has run before, because it may be a copy. Entries before the first era are
 	// of an earlier release, which has noted nothing.
 	next.Resumed = known.Resumed || s.Self.Before.Number != 0 || len(known.Eras) == 0 && after > 0
@@ -163,11 +170,13 @@ func (s *Eras) begin(group *consensus.Group) error {
 	if err != nil {
 		return err
 	}
+
 	// The era has begun if the history now has it at the position after+1. If not, its entry may be in doubt. But the
 	// caller's entry was not submitted, so the error must not say "in doubt".
 	if _, err := entry.Wait(context.Background()); err != nil || s.History().Mark(after+1) != next.Mark(after+1) {
 		return &consensus.NotLeader{}
 	}
+
 	s.begun.Store(true)
 	return nil
 }

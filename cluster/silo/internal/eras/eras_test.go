@@ -22,15 +22,19 @@ import (
 func TestIDsStayShortBesideAnEarlierRelease(t *testing.T) {
 	s := New(Config{Self: &identity.Self{Config: identity.Config{Views: &view.Holder{}}}, Ledger: commit.NewLedger(commit.Config{})})
 	s.Ledger.Apply(1, history.History{Resumed: true}.Begin(0, time.Now(), 1).Entry(commit.Attempt{}, s.Ledger.NextClient()))
+
 	after := func() uint64 {
 		var reply link.LeaderReply
 		s.TellOfEra(commit.EncodeEntry(commit.Register{}), &reply)
 		return reply.After
 	}
 	require.NotZero(t, after())
-	a, b := view.Member{Run: view.Run{ID: "a"}, Versions: []view.Pair{builds.Shown}}, view.Member{Run: view.Run{ID: "b"}}
+
+	a := view.Member{Run: view.Run{ID: "a"}, Versions: []view.Pair{builds.Shown}}
+	b := view.Member{Run: view.Run{ID: "b"}}
 	s.Self.Views.Set(view.Frozen(1, nil, a, b))
 	require.Zero(t, after())
+
 	b.Versions = a.Versions
 	s.Self.Views.Set(view.Frozen(2, nil, a, b))
 	require.NotZero(t, after())
@@ -59,12 +63,14 @@ func TestCallersThatGiveUpBeginOneEra(t *testing.T) {
 func beginImpatiently(t *testing.T, later, longer time.Duration) {
 	synctest.Test(t, func(t *testing.T) {
 		s := New(Config{Ledger: commit.NewLedger(commit.Config{}), Self: &identity.Self{}})
-		ledger, self := &slowLedger{eras: s}, consensus.Server{ID: "a", Addr: "a:1"}
+		ledger := &slowLedger{eras: s}
+		self := consensus.Server{ID: "a", Addr: "a:1"}
 		group, err := consensus.Open(t.Context(), consensus.Config{
 			Self: self, Founders: []consensus.Server{self}, ClusterID: "c", Network: &consensus.Network{}, FSM: ledger, Logger: slog.New(slog.DiscardHandler),
 		})
 		require.NoError(t, err)
 		defer func() { require.NoError(t, group.Close()) }()
+
 		_, err = group.AwaitLeader(t.Context())
 		require.NoError(t, err)
 		_, err = group.Submit(commit.EncodeEntry(commit.Register{})) // the callers gather behind it
@@ -79,11 +85,14 @@ func beginImpatiently(t *testing.T, later, longer time.Duration) {
 				_ = s.Begin(ctx, group)
 			})
 		}
+
 		callers.Wait()
 		require.NoError(t, group.Barrier(t.Context()))
+
 		for _, mark := range ledger.marks {
 			require.Equal(t, history.Same, s.History().Judge("c", s.Ledger.Pos(), "c", mark).Relation, "%+v in %+v", mark, s.History().Eras)
 		}
+
 		require.True(t, s.Begun())
 		require.Len(t, s.History().Eras, 1)
 		require.EqualValues(t, 2, s.Ledger.Pos())

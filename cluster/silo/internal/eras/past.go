@@ -50,7 +50,10 @@ func NewPast(c PastConfig) *Past {
 }
 
 // Entered notes that the incarnation has entered the cluster. Call it once, before the incarnation serves.
-func (s *Past) Entered() { s.first, s.since = s.Eras.Mark().Era, time.Now() }
+func (s *Past) Entered() {
+	s.first = s.Eras.Mark().Era
+	s.since = time.Now()
+}
 
 // uptime is for how long the cluster has had at least one silo up without a break.
 func (s *Past) uptime() time.Duration {
@@ -64,6 +67,7 @@ func (s *Past) JudgeMark(ctx context.Context, cluster string, m history.Mark) (h
 		pos := s.Ledger.Pos()
 		return s.Eras.History().Judge(s.Self.Store.Cluster(), pos, cluster, m)
 	}
+
 	eras := s.Eras.History().Eras
 	over := len(eras) > 0 && eras[len(eras)-1].ID > m.Era // the replica has all of the mark's era that the ledger will ever have
 	if v := judge(); v.Relation != history.WentBack || over {
@@ -72,6 +76,7 @@ func (s *Past) JudgeMark(ctx context.Context, cluster string, m history.Mark) (h
 	if err := s.CatchUp(ctx); err != nil {
 		return history.Verdict{}, err
 	}
+
 	return judge(), nil
 }
 
@@ -82,6 +87,7 @@ const StragglerTime = 20 * time.Second
 func (s *Past) AskUptime() {
 	ctx, cancel := context.WithTimeout(s.Life.Context(), identity.AskTimeout)
 	defer cancel()
+
 	others := slices.DeleteFunc(s.Self.Views.Current().Living(), func(m view.Member) bool { return m.ID == s.Self.ID })
 	_ = lifetime.AtOnce(others[:min(len(others), identity.AskedAtOnce)], func(m view.Member) error { // without an answer, this incarnation's own time counts
 		b, err := s.Self.Peers.With(link.ServiceUptime).Request(ctx, m.ID, nil)
@@ -90,6 +96,7 @@ func (s *Past) AskUptime() {
 		for had := s.uptimeBefore.Load(); had < uptimeBefore; had = s.uptimeBefore.Load() {
 			s.uptimeBefore.CompareAndSwap(had, uptimeBefore)
 		}
+
 		return err
 	})
 }
@@ -118,35 +125,44 @@ func (s *Past) Judge(ctx context.Context, past *device.Past) (device.Verdict, er
 			stores = append(stores, variables.Progress{Store: m.Store, Run: m.Era, Position: m.Position})
 			continue
 		}
+
 		v, err := s.JudgeMark(ctx, past.Cluster, history.Mark{Era: m.Era, Position: m.Position})
 		if v.Relation == history.WentBack {
 			s.Self.Log.Warn(lacksWhatWasSeen, "era", m.Era, "seen", m.Position, "kept", v.Position)
 		}
+
 		if err != nil || v.Relation != history.Same {
 			return verdicts[v.Relation], err
 		}
+
 		oldest = min(cmp.Or(oldest, m.Era), m.Era)
 	}
+
 	if oldest >= s.first { // this incarnation has lived ever since, so the cluster has not started from copies
 		return device.Same, nil
 	}
+
 	var lost atomic.Bool
 	err := lifetime.AtOnce(stores, func(p variables.Progress) error {
 		ctx, cancel := context.WithTimeout(ctx, identity.AskTimeout)
 		defer cancel()
+
 		is, err := s.Variables.Lost(ctx, p)
 		if is {
 			s.Self.Log.Warn(lacksWhatWasSeen, "store", p.Store, "run", p.Run, "seen", p.Position)
 			lost.Store(true)
 		}
+
 		return err
 	})
+
 	switch {
 	case lost.Load():
 		return device.WentBack, nil
 	case err != nil && s.uptime() < StragglerTime:
 		return 0, err
 	}
+
 	return device.Same, nil
 }
 
@@ -156,15 +172,18 @@ func (s *Past) Serve(ctx context.Context, _ actor.Peer, payload []byte) ([]byte,
 	if !s.Membership.IsServing() {
 		return nil, identity.ErrStarting
 	}
+
 	past, err := device.DecodePast(payload)
 	if err != nil {
 		return nil, err
 	}
+
 	past.Cluster = s.Self.Store.Cluster()
 	verdict, err := s.Judge(ctx, &past)
 	if err != nil {
 		return nil, err
 	}
+
 	marks := []device.Mark{s.Eras.MarkForDevices(0), gateway.MarkOf(s.Variables.Progress())}
 	return (&device.Past{Marks: marks, Verdict: verdict}).Append(nil), nil
 }

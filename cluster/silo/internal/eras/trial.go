@@ -64,15 +64,19 @@ func (t *Trial) serve(_ context.Context, from actor.Peer, payload []byte) ([]byt
 	if !from.Silo {
 		return nil, identity.ErrSilosOnly
 	}
+
 	theirs, err := variables.DecodeSeen(payload)
 	if err != nil {
 		return nil, err
 	}
+
 	state := byte(starts)
+
 	// A silo that asks is still on trial, so it does not serve.
 	if t.judge(from, theirs, false) {
 		state = serves
 	}
+
 	return t.Variables.Seen().Append([]byte{state}), nil
 }
 
@@ -80,9 +84,11 @@ func (t *Trial) serve(_ context.Context, from actor.Peer, payload []byte) ([]byt
 func (t *Trial) judge(other actor.Peer, theirs variables.Seen, theyServe bool) (over bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	if t.Variables.IsTrusted() {
 		return true
 	}
+
 	switch own := t.Variables.Seen(); {
 	case t.refusal != nil:
 		return false
@@ -96,6 +102,7 @@ func (t *Trial) judge(other actor.Peer, theirs variables.Seen, theyServe bool) (
 	default:
 		return false
 	}
+
 	t.Life.Refuse(t.refusal)
 	return false
 }
@@ -105,6 +112,7 @@ func Misfit(dir, witness string, older bool) error {
 	if !older {
 		return consensus.NewerCopy(dir, "it has writes to variables that the silo at "+witness+" has lost")
 	}
+
 	return &consensus.MixedCopies{
 		Dir: dir, Proof: "it lacks writes to variables that it has made, and that the silo at " + witness + " has",
 		Advice: "If a majority of the other silos starts, run siloctl remove with this silo's address, and start it with a new directory. " +
@@ -120,16 +128,22 @@ func (t *Trial) Pass(ctx context.Context, past *Past, stores consensus.Members) 
 	if t.Variables.IsTrusted() {
 		return nil
 	}
+
 	own := t.Variables.Seen()
 	for {
 		asking, cancel := context.WithTimeout(ctx, link.DefaultTimeout)
 		verdict, err := past.JudgeMark(asking, t.Self.Store.Cluster(), history.Mark{Era: own.Era, Position: own.Position})
-		if cancel(); verdict.Relation == history.WentBack {
-			return consensus.NewerCopy(t.Dir, fmt.Sprintf("its variables have changes up to position %d of the ledger, which the cluster has only up to %d", own.Position, verdict.Position))
+		cancel()
+
+		if verdict.Relation == history.WentBack {
+			return consensus.NewerCopy(t.Dir,
+				fmt.Sprintf("its variables have changes up to position %d of the ledger, which the cluster has only up to %d", own.Position, verdict.Position))
 		}
+
 		if err == nil {
 			err = t.askOthers(ctx, own, stores)
 		}
+
 		switch {
 		case err == nil:
 			return t.end()
@@ -146,30 +160,39 @@ func (t *Trial) Pass(ctx context.Context, past *Past, stores consensus.Members) 
 func (t *Trial) askOthers(ctx context.Context, own variables.Seen, stores consensus.Members) error {
 	ctx, cancel := context.WithTimeout(ctx, identity.AskTimeout)
 	defer cancel()
+
 	var answered atomic.Bool
 	err := lifetime.AtOnce(stores.List, func(m consensus.Member) error {
 		other := actor.Peer{Addr: t.Self.Store.Where(m.ID), Silo: true, Store: m.ID}
 		known, _ := t.Self.Views.Current().Member(view.SiloID(m.ID))
-		if other.Addr = cmp.Or(other.Addr, known.Addr); m.ID == string(t.Self.ID) || other.Addr == "" {
+		other.Addr = cmp.Or(other.Addr, known.Addr)
+		if m.ID == string(t.Self.ID) || other.Addr == "" {
 			return nil
 		}
+
 		b, err := t.Self.Node.RequestPeer(ctx, other, link.ServiceSeen, own.Append(nil))
 		if err != nil && known.Format() < versions.FormatOfTrials { // its build notes nothing
-			b, err = []byte{starts}, nil
+			b = []byte{starts}
+			err = nil
 		}
+
 		if err != nil || len(b) == 0 {
 			return err
 		}
+
 		theirs, err := variables.DecodeSeen(b[1:])
 		if err == nil {
 			answered.Store(true)
 			t.judge(other, theirs, b[0] == serves)
 		}
+
 		return err
 	})
+
 	if answered.Load() || stores.Voters() <= 1 {
 		return nil
 	}
+
 	return err
 }
 
@@ -177,8 +200,10 @@ func (t *Trial) askOthers(ctx context.Context, own variables.Seen, stores consen
 func (t *Trial) end() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	if t.refusal == nil {
 		t.Variables.Trust()
 	}
+
 	return t.refusal
 }

@@ -60,8 +60,10 @@ func (s *Feeds) Answer(ctx context.Context, q records.FeedRequest) (*records.Fee
 				reply.Provided = append(reply.Provided, kind)
 			}
 		})
+
 		return reply, nil
 	}
+
 	r, t := s.keep(q.Ledger)
 	switch {
 	case q.Op == records.FeedKeep:
@@ -72,10 +74,12 @@ func (s *Feeds) Answer(ctx context.Context, q records.FeedRequest) (*records.Fee
 	case q.Ledger == 0:
 		s.tellOthers()
 	}
+
 	leader, _ := s.Self.LeaderIn(r.Group)
 	reply.Leader = leader.Addr
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
+
 	switch q.Op {
 	case records.FeedBegin:
 		_, err := s.catchUp(ctx, r, false)
@@ -86,22 +90,29 @@ func (s *Feeds) Answer(ctx context.Context, q records.FeedRequest) (*records.Fee
 	case records.FeedCopy:
 		return reply, copyPage(ctx, r, q, reply)
 	}
+
 	return nil, fmt.Errorf("%.50q is no step of a feed that this build knows", q.Op)
 }
 
 // readTrail answers records.FeedRead with a page of the entries after q.After. It first waits for the position q.Until. If
 // that is 0, it catches up, and tells the reader which position that was. Lost says that the trail does not pass q.After.
 func (s *Feeds) readTrail(ctx context.Context, r *ledgers.Replica, t *trail, q records.FeedRequest, reply *records.FeedReply) (err error) {
-	if reply.Until = q.Until; q.Until == 0 {
+	reply.Until = q.Until
+	if q.Until == 0 {
 		reply.Until, err = s.catchUp(ctx, r, q.Settled)
 	} else {
 		err = reach(ctx, r, q.Until)
 	}
+
 	if err != nil {
 		return err
 	}
+
 	entries, reached, ok := t.page(q.After)
-	reply.Entries, reply.Reached, reply.Lost = concerning(entries, q.Kinds), reached, !ok
+	reply.Entries = concerning(entries, q.Kinds)
+	reply.Reached = reached
+	reply.Lost = !ok
+
 	return nil
 }
 
@@ -115,6 +126,7 @@ func (s *Feeds) catchUp(ctx context.Context, r *ledgers.Replica, settled bool) (
 	if err == nil && settled {
 		err = r.Ledger.AwaitPrepared(ctx)
 	}
+
 	return r.Ledger.Pos(), err
 }
 
@@ -126,6 +138,7 @@ func reach(ctx context.Context, r *ledgers.Replica, pos uint64) error {
 	if r.Ledger.Pos() < pos || r.Ledger.Halted() != nil {
 		return fmt.Errorf("its replica of ledger %d has halted", r.Number)
 	}
+
 	return nil
 }
 
@@ -135,8 +148,13 @@ func copyPage(ctx context.Context, r *ledgers.Replica, q records.FeedRequest, re
 	if err := reach(ctx, r, q.After.Pos); err != nil {
 		return err
 	}
-	from, within, room := q.From.StateKey(), commit.OfKind(q.From.Kind), records.FeedPage
-	within.From, within.Sorted = from.Grain.Key(), true
+
+	from := q.From.StateKey()
+	within := commit.OfKind(q.From.Kind)
+	room := records.FeedPage
+	within.From = from.Grain.Key()
+	within.Sorted = true
+
 	return r.Ledger.Scan(within, func(w commit.Write) bool {
 		// The scan begins at the grain of q.From, so it skips that grain's earlier states. Next is the first state without
 		// room.
@@ -147,6 +165,7 @@ func copyPage(ctx context.Context, r *ledgers.Replica, q records.FeedRequest, re
 		default:
 			reply.Next = &records.Stored{Kind: state.Kind, Key: state.Key, Number: state.Number}
 		}
+
 		return reply.Next == nil
 	})
 }
@@ -156,19 +175,23 @@ func copyPage(ctx context.Context, r *ledgers.Replica, q records.FeedRequest, re
 func (s *Feeds) keep(number int) (found *ledgers.Replica, its *trail) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.read = time.Now(); s.trails == nil {
+
+	s.read = time.Now()
+	if s.trails == nil {
 		s.trails = map[*commit.Ledger]*trail{}
 		go func() { // ends with the incarnation, or after the last reader
 			for backoff.Sleep(s.Life.Context(), time.Minute) && s.age() {
 			}
 		}()
 	}
+
 	all := s.Ledgers.All()
 	for ledger := range s.trails {
 		if !slices.ContainsFunc(all, func(r *ledgers.Replica) bool { return r.Ledger == ledger }) {
 			delete(s.trails, ledger) // the replica has moved away
 		}
 	}
+
 	limit := max(trailBytes/len(all), leastTrail)
 	for _, r := range all {
 		t := s.trails[r.Ledger]
@@ -177,10 +200,14 @@ func (s *Feeds) keep(number int) (found *ledgers.Replica, its *trail) {
 			s.trails[r.Ledger] = t
 			r.Ledger.SetTrail(t)
 		}
-		if t.resize(limit); r.Number == number {
-			found, its = r, t
+
+		t.resize(limit)
+		if r.Number == number {
+			found = r
+			its = t
 		}
 	}
+
 	return found, its
 }
 
@@ -190,8 +217,10 @@ func (s *Feeds) Erase(grains []wire.ID) {
 	for _, id := range grains {
 		erased[id] = true
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	for _, t := range s.trails {
 		t.erase(erased)
 	}
@@ -201,15 +230,19 @@ func (s *Feeds) Erase(grains []wire.ID) {
 func (s *Feeds) age() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	isRead := time.Since(s.read) < keptMinutes*time.Minute
 	for ledger, t := range s.trails {
-		if t.age(keptMinutes); !isRead {
+		t.age(keptMinutes)
+		if !isRead {
 			ledger.SetTrail(nil)
 		}
 	}
+
 	if !isRead {
 		s.trails = nil
 	}
+
 	return isRead
 }
 
@@ -217,15 +250,18 @@ func (s *Feeds) age() bool {
 func (s *Feeds) tellOthers() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if time.Since(s.spread) < spreadEvery {
 		return
 	}
+
 	s.spread = time.Now()
 	request, _ := json.Marshal(records.Request{Feed: &records.FeedRequest{Op: records.FeedKeep}}) // numbers and texts
 	for _, m := range s.Self.Views.Current().Living() {
 		if m.ID == s.Self.ID {
 			continue
 		}
+
 		go func() {
 			ctx, cancel := context.WithTimeout(s.Life.Context(), patience)
 			defer cancel()

@@ -28,7 +28,11 @@ type trail struct {
 func (t *trail) Begin(at commit.Point) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.base, t.entries, t.size, t.ages = at, nil, 0, nil
+
+	t.base = at
+	t.entries = nil
+	t.size = 0
+	t.ages = nil
 }
 
 func (t *trail) Add(at commit.Point, steps []commit.TrailStep) {
@@ -38,18 +42,23 @@ func (t *trail) Add(at commit.Point, steps []commit.TrailStep) {
 		if from.Stage != commit.StageAlone {
 			step.Block = slices.Clone(from.Sum[:])
 		}
+
 		for _, w := range from.Writes {
 			if commit.OfApplication(w.Key.State) && !commit.IsCopy(w.Key.State) {
 				step.Writes = append(step.Writes, records.StoredOf(w))
 			}
+
 			// A new home or a new record of builds may change the answer to FeedSchemas, so the reader is told.
 			_, isHome := blocks.HomeOf(commit.Write{Key: w.Key})
 			e.Schemas = e.Schemas || isHome || w.Key == builds.Key
 		}
+
 		e.Steps = append(e.Steps, step)
 	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	t.entries, t.size = append(t.entries, e), t.size+e.Size()
 	t.trim(0)
 }
@@ -74,7 +83,9 @@ func (t *trail) resize(limit int) {
 func (t *trail) age(calls int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.ages = append(t.ages, t.before(len(t.entries)).Pos); len(t.ages) > calls {
+
+	t.ages = append(t.ages, t.before(len(t.entries)).Pos)
+	if len(t.ages) > calls {
 		t.trim(t.ages[0])
 		t.ages = t.ages[1:]
 	}
@@ -85,6 +96,7 @@ func (t *trail) age(calls int) {
 func (t *trail) erase(grains map[wire.ID]bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	deleted := map[commit.StateKey]bool{}
 	for i, e := range slices.Backward(t.entries) {
 		for s, step := range slices.Backward(e.Steps) {
@@ -96,8 +108,10 @@ func (t *trail) erase(grains map[wire.ID]bool) {
 				case deleted[key]:
 					steps := slices.Clone(t.entries[i].Steps)
 					steps[s].Writes = slices.Clone(steps[s].Writes)
-					steps[s].Writes[n].Value, steps[s].Writes[n].Deleted = nil, true
-					t.entries[i].Steps, t.size = steps, t.size-len(w.Value)
+					steps[s].Writes[n].Value = nil
+					steps[s].Writes[n].Deleted = true
+					t.entries[i].Steps = steps
+					t.size = t.size - len(w.Value)
 				}
 			}
 		}
@@ -122,14 +136,17 @@ func (t *trail) end() commit.Point {
 func (t *trail) page(after commit.Point) (_ []records.Entry, reached commit.Point, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	from := sort.Search(len(t.entries), func(i int) bool { return t.entries[i].Pos > after.Pos })
 	if t.before(from) != after {
 		return nil, after, false
 	}
+
 	to := from
 	for room := records.FeedPage; room > 0 && to < len(t.entries); to++ {
 		room -= t.entries[to].Size()
 	}
+
 	return slices.Clone(t.entries[from:to]), t.before(to), true
 }
 
@@ -146,9 +163,12 @@ func concerning(entries []records.Entry, kinds []string) (some []records.Entry) 
 				steps = append(steps, step)
 			}
 		}
-		if e.Steps = steps; len(steps) > 0 || e.Schemas {
+
+		e.Steps = steps
+		if len(steps) > 0 || e.Schemas {
 			some = append(some, e)
 		}
 	}
+
 	return some
 }

@@ -11,7 +11,8 @@ import (
 )
 
 func TestATrailIsBoundedAndHasNoGaps(t *testing.T) {
-	ledger, kept := commit.NewLedger(commit.Config{}), &trail{limit: 35_000}
+	ledger := commit.NewLedger(commit.Config{})
+	kept := &trail{limit: 35_000}
 	ledger.Apply(1, commit.EncodeEntry(commit.Register{}))
 	ledger.SetTrail(kept)
 	marks := []commit.Point{kept.end()}
@@ -58,12 +59,14 @@ func TestATrailIsBoundedAndHasNoGaps(t *testing.T) {
 }
 
 func TestErasingLeavesWhatWasStoredSince(t *testing.T) {
-	kept, key := &trail{limit: 1 << 20}, commit.StateKey{Grain: wire.NewID("shop.Note", "ada"), State: 1}
+	kept := &trail{limit: 1 << 20}
+	key := commit.StateKey{Grain: wire.NewID("shop.Note", "ada"), State: 1}
 	kept.Add(commit.Point{Pos: 1}, []commit.TrailStep{
 		{Writes: []commit.Write{{Key: key, Value: []byte("old")}}},
 		{Writes: []commit.Write{{Key: key, Delete: true}}},
 		{Writes: []commit.Write{{Key: key, Value: []byte("new")}}},
 	})
+
 	sent := kept.entries[0]
 	kept.erase(map[wire.ID]bool{key.Grain: true})
 	require.Equal(t, sent.Steps[1], kept.entries[0].Steps[0])

@@ -49,12 +49,15 @@ func (d *Directory) create(ctx context.Context, name string, write func(path str
 		err = disk.MakeDir(d.FS, d.FS.PathDir(path))
 		d.making.Unlock()
 	}
+
 	if err == nil {
 		err = write(path)
 	}
+
 	if err != nil {
 		return err
 	}
+
 	return disk.SyncDir(d.FS, d.FS.PathDir(path))
 }
 
@@ -77,9 +80,12 @@ func (d *Directory) fill(f disk.File, content io.Reader) error {
 		if err != nil {
 			return err
 		}
-		if size += n; n < writeBytes {
+
+		size += n
+		if n < writeBytes {
 			return f.Sync()
 		}
+
 		if size%flushBytes == 0 {
 			if _, err := f.SyncTo(size); err != nil {
 				return err
@@ -95,9 +101,11 @@ var errNoRoom = errors.New("the disk is nearly full")
 func (d *Directory) writePiece(f disk.File, content io.Reader, buffer []byte) (int64, error) {
 	claimed := uint64(d.claimed.Add(writeBytes))
 	defer d.claimed.Add(-writeBytes)
+
 	if u, err := d.FS.GetDiskUsage(d.Path); err == nil && u.AvailBytes < min(u.TotalBytes/spareShare, mostSpare)+claimed {
 		return 0, fmt.Errorf("%w: %s has only %d bytes left, which files do not take. Make room", errNoRoom, d.Path, u.AvailBytes)
 	}
+
 	return io.CopyBuffer(struct{ io.Writer }{f}, io.LimitReader(content, writeBytes), buffer)
 }
 
@@ -106,6 +114,7 @@ func (d *Directory) link(ctx context.Context, from, name string) error {
 	if !disk.IsOS(d.FS) {
 		return errors.ErrUnsupported
 	}
+
 	return d.create(ctx, name, func(path string) error {
 		_ = d.FS.Remove(path) // An earlier try may have made it. If it stays, Link fails.
 		return d.FS.Link(from, path)
@@ -118,6 +127,7 @@ func (d *Directory) Get(_ context.Context, name string, offset int64) (io.ReadCl
 	if err != nil {
 		return nil, err
 	}
+
 	return struct {
 		io.Reader
 		io.Closer
@@ -131,6 +141,7 @@ func (d *Directory) Delete(_ context.Context, name string) error {
 	if err == nil || errors.Is(err, fs.ErrNotExist) { // An earlier try may have ended before its sync.
 		err = disk.SyncDir(d.FS, d.FS.PathDir(path))
 	}
+
 	return err
 }
 

@@ -60,6 +60,7 @@ func StoreIn(kinds map[string]wire.Kind) *seam.Store {
 			return store
 		}
 	}
+
 	return nil
 }
 
@@ -71,6 +72,7 @@ func New(c Config) *Files {
 			Life: c.Life.Context(), Kinds: c.Kinds, Provider: s.Storage, Change: s.change, Scan: s.scan, InUse: s.inUse,
 		})
 	}
+
 	return s
 }
 
@@ -83,6 +85,7 @@ func (s *Files) Check(ctx context.Context) error {
 	if elsewhere, is := errors.AsType[*Elsewhere](s.Storage.check(ctx)); is {
 		return elsewhere
 	}
+
 	return nil
 }
 
@@ -91,6 +94,7 @@ func (s *Files) Start() {
 	if s.Host == nil {
 		return
 	}
+
 	s.Health.Watch(s.Host.Examine)
 	s.Health.Watch(func(f *wire.Findings) {
 		s.Storage.timeouts.stalls.Report(f, wire.Trouble{
@@ -98,11 +102,14 @@ func (s *Files) Start() {
 			Next: "Check the load of the servers or the disk of Config.Files, and the network between them and this silo",
 		})
 	})
+
 	s.Health.Poll(health.ExamineEvery, wire.Trouble{
 		Area: wire.AreaProvider, Name: "files", What: "the storage of files does not answer, so nothing is uploaded or downloaded",
 		Next: "See whether the servers or the disk of Config.Files work, and whether this silo reaches them",
 	}, func(ctx context.Context, _ *wire.Findings) error { return s.Storage.ping(ctx) })
+
 	sweeping := s.Health.Chore("files", "the bytes of deleted files cannot be removed", "See whether all silos answer, and may delete at Config.Files")
+
 	// All silos run this loop, and the first of those with a store sweeps. Tidy removes what this silo itself replaces or
 	// deletes. Sweep removes what any silo has left behind.
 	sweep := func() {
@@ -112,6 +119,7 @@ func (s *Files) Start() {
 		}
 		sweeping.NoteFor(err, 3*sweepEvery)
 	}
+
 	for _, loop := range []func(){s.Host.Tidy, func() { s.Life.Repeat(sweepEvery, sweep) }} {
 		s.Life.Go(func() { wire.RunOrAbandon(s.Life.Context(), loop) }) // A provider may hang.
 	}
@@ -128,6 +136,7 @@ func (s *Files) hosting() []view.Member {
 func (s *Files) inUse(ctx context.Context, names []string) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, askTime)
 	defer cancel()
+
 	var mu sync.Mutex
 	var asking errgroup.Group
 	used := s.usedHere(names)
@@ -135,17 +144,21 @@ func (s *Files) inUse(ctx context.Context, names []string) ([]string, error) {
 		if m.ID == s.Self.ID {
 			continue
 		}
+
 		asking.Go(func() error {
 			answer, err := s.Self.Node.RequestPeer(ctx, actor.Peer{Addr: m.Addr, Silo: true}, link.ServiceFiles, []byte(strings.Join(names, " ")))
 			if err != nil {
 				return fmt.Errorf("silo %s does not say which files it reads: %w", m.Addr, err)
 			}
+
 			mu.Lock()
 			defer mu.Unlock()
+
 			used = append(used, strings.Fields(string(answer))...)
 			return nil
 		})
 	}
+
 	err := asking.Wait()
 	return used, err
 }
@@ -158,6 +171,7 @@ func (s *Files) usedHere(names []string) []string {
 	case s.Host == nil:
 		return nil
 	}
+
 	return s.Host.InUse(names)
 }
 

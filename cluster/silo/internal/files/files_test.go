@@ -68,6 +68,7 @@ func TestConcurrentUploadsLeaveTheReserve(t *testing.T) {
 				assert.ErrorIs(t, d.Put(makingFolder(t.Context()), fmt.Sprint("c/", i), content, 3<<20), errNoRoom)
 			})
 		}
+
 		uploads.Wait()
 		require.EqualValues(t, 20<<20, on.free.Load())
 		require.Zero(t, d.claimed.Load())
@@ -100,8 +101,12 @@ func storageOn(p seam.Provider) *Storage {
 func TestATransferThatMovesHasNoTimeLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		slow := func(r io.Reader, pause time.Duration) io.Reader {
-			return readerFunc(func(p []byte) (int, error) { time.Sleep(pause); return r.Read(p[:1]) })
+			return readerFunc(func(p []byte) (int, error) {
+				time.Sleep(pause)
+				return r.Read(p[:1])
+			})
 		}
+
 		const text = "many slow bytes"
 		s := storageOn(scripted{
 			get: func(offset int64) io.Reader { return slow(strings.NewReader(text[offset:]), 9*time.Second) },
@@ -113,9 +118,11 @@ func TestATransferThatMovesHasNoTimeLimit(t *testing.T) {
 		})
 		require.NoError(t, s.Put(t.Context(), someName, slow(strings.NewReader(text), time.Hour), -1), "a slow client")
 		require.NoError(t, s.Put(t.Context(), someName, bytes.NewReader(make([]byte, 4<<20)), -1), "a slow provider")
+
 		content, err := s.Get(t.Context(), someName, 0)
 		require.NoError(t, err)
 		defer content.Close()
+
 		got, err := io.ReadAll(io.MultiReader(io.LimitReader(content, 10), slow(content, time.Hour)))
 		require.NoError(t, err)
 		require.Equal(t, text, string(got))
@@ -127,11 +134,13 @@ func TestAnUploadIsRepeatedOnlyWhileItsContentIsUnread(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var readers []io.Reader
 		s := storageOn(scripted{put: func(content io.Reader) error {
-			if readers = append(readers, content); len(readers) == 2 {
+			readers = append(readers, content)
+			if len(readers) == 2 {
 				_, err := readers[0].Read(make([]byte, 1))
 				assert.Error(t, err, "the first attempt takes bytes of the second")
 				_, _ = content.Read(make([]byte, 1))
 			}
+
 			return io.ErrUnexpectedEOF
 		}})
 		require.ErrorIs(t, s.Put(t.Context(), someName, strings.NewReader("bytes"), 5), io.ErrUnexpectedEOF)
@@ -144,9 +153,16 @@ func TestAProviderThatHangsIsAbandoned(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		repaired := make(chan struct{})
 		s := storageOn(scripted{
-			put: func(io.Reader) error { <-repaired; return nil },
-			get: func(int64) io.Reader { <-repaired; panic("a bug") },
+			put: func(io.Reader) error {
+				<-repaired
+				return nil
+			},
+			get: func(int64) io.Reader {
+				<-repaired
+				panic("a bug")
+			},
 		})
+
 		upload := func() error { return s.Put(t.Context(), someName, strings.NewReader(""), 0) }
 		download := func() error {
 			content, _ := s.Get(t.Context(), someName, 0)
@@ -154,11 +170,13 @@ func TestAProviderThatHangsIsAbandoned(t *testing.T) {
 			_, err := io.ReadAll(content)
 			return err
 		}
+
 		began := time.Now()
 		var all sync.WaitGroup
 		for range maxBlocked - 1 {
 			all.Go(func() { assert.ErrorIs(t, upload(), errStalled) })
 		}
+
 		require.ErrorIs(t, download(), errStalled)
 		all.Wait()
 		require.ErrorContains(t, upload(), "restart the silo")

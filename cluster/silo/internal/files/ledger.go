@@ -31,10 +31,12 @@ func (s *Files) change(caller context.Context, f func(seam.Values) error) error 
 	ctx, cancel := context.WithTimeout(s.Life.Context(), link.DefaultTimeout)
 	defer cancel()
 	defer context.AfterFunc(caller, cancel)()
+
 	for pause := firstPause; ; pause = backoff.Next(pause, lastPause) {
 		t := &try{ctx: ctx, blocks: s.Ledger.Blocks, read: map[wire.ID]link.Stored{}, set: map[wire.ID][]byte{}}
 		refusal := f(t)
 		err := t.end(refusal == nil)
+
 		// The reads were current if err is nil. A commit in doubt may have happened, so it is not repeated. After any other
 		// error nothing has changed, and only a conflict (ErrStale) is tried again.
 		switch {
@@ -61,12 +63,14 @@ func (t *try) Get(id wire.ID) ([]byte, error) {
 	if value, isSet := t.set[id]; isSet {
 		return value, nil
 	}
+
 	stored, isRead := t.read[id]
 	if !isRead && t.err == nil {
 		stored.Key = commit.StateKey{Grain: id, State: seam.State}
 		stored.Version, stored.Value, t.err = t.blocks.Load(t.ctx, stored.Key)
 		t.read[id] = stored
 	}
+
 	return stored.Value, t.err
 }
 
@@ -77,8 +81,10 @@ func (t *try) end(write bool) error {
 	if t.err != nil {
 		return t.err
 	}
+
 	var reads []commit.Read
 	var writes []commit.Write
+
 	// Set requires a Get of the same id before it, so this loop meets all changes.
 	for id, stored := range t.read {
 		reads = append(reads, commit.Read{Key: stored.Key, Version: stored.Version})
@@ -86,10 +92,12 @@ func (t *try) end(write bool) error {
 			writes = append(writes, t.blocks.Replacing(stored.Key, value))
 		}
 	}
+
 	if len(writes) > 0 {
 		_, err := t.blocks.Write(t.ctx, reads, writes)
 		return err
 	}
+
 	return t.blocks.Confirm(t.ctx, reads)
 }
 
@@ -99,11 +107,14 @@ func (s *Files) scan(ctx context.Context, kind string, each func(key string, val
 		all := view.SlotsWhere(func(int) bool { return true })
 		return s.Ledger.Blocks.ScanSaved(ctx, kind, seam.State, all, func(k commit.StateKey, value []byte) { each(k.Grain.Key(), value) })
 	}
+
 	ctx, cancel := link.Bounded(ctx)
 	defer cancel()
+
 	if err := s.Ledger.CatchUp(ctx); err != nil {
 		return err
 	}
+
 	return s.Ledger.Ledger.Scan(commit.OfKind(kind), func(w commit.Write) bool {
 		each(w.Key.Grain.Key(), w.Value)
 		return true

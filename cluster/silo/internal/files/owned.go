@@ -22,24 +22,29 @@ func (s *Files) DeleteOwned(ctx context.Context, store string, owners []string) 
 		if err != nil {
 			return nil, err
 		}
+
 		if used > 0 {
 			isOwner[owner] = true
 		}
 	}
+
 	if len(isOwner) == 0 {
 		return left, nil
 	}
+
 	tags := map[string]string{}
 	var unreadable error
 	err := s.scan(ctx, store, func(key string, value []byte) {
 		r, err := seam.DecodeRecord(value)
-		if unreadable = cmp.Or(unreadable, err); isOwner[r.Owner] {
+		unreadable = cmp.Or(unreadable, err)
+		if isOwner[r.Owner] {
 			tags[key] = r.Name
 		}
 	})
 	if err := cmp.Or(err, unreadable); err != nil {
 		return nil, err
 	}
+
 	for key, tag := range tags {
 		// Somebody else may have replaced the file since the scan.
 		err := s.Host.Delete(ctx, wire.NewID(store, key), func(present string) bool { return present == tag })
@@ -47,21 +52,27 @@ func (s *Files) DeleteOwned(ctx context.Context, store string, owners []string) 
 			return nil, err
 		}
 	}
+
 	if err := s.Host.Sweep(ctx); err != nil {
 		return nil, err
 	}
+
 	// Bytes count towards their owner's quota until they are removed. So this also finds files that the scan has missed.
 	for owner := range isOwner {
 		used, err := s.Host.Used(ctx, store, owner)
 		if err != nil {
 			return nil, err
 		}
+
 		if used > 0 {
 			left[owner] = fmt.Errorf("%s: %w", store, errStillRead)
 		}
 	}
+
 	if keeps, err := s.Storage.KeepsDeleted(ctx); err != nil || keeps {
-		s.Self.Log.Warn("the files of deleted accounts are deleted, but their storage may keep versions. Remove those with its tools", "store", store, "error", err)
+		s.Self.Log.Warn("the files of deleted accounts are deleted, but their storage may keep versions. Remove those with its tools",
+			"store", store, "error", err)
 	}
+
 	return left, nil
 }

@@ -20,23 +20,28 @@ func (s *Storage) Restore(ctx context.Context, dir string) error {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
+
 		name := s.cluster + "/" + r.Name
 		if d, is := s.provider.(*Directory); is && d.link(ctx, path, name) == nil {
 			return nil
 		}
+
 		return retry(ctx, restoreAttempts, func() (outcome, error) {
 			f, err := os.Open(path)
 			if err != nil {
 				return final, err
 			}
+
 			err = s.timeouts.run(ctx, idleTime, func(w *watchdog) error {
 				return s.provider.Put(w, name, watchedReader{newUpload(f), w, w}, int64(r.Size))
 			})
+
 			return failed, errors.Join(err, f.Close())
 		})
 	})
 	if err != nil {
 		return fmt.Errorf("silo: founding a cluster from a backup: its files: %w", err)
 	}
+
 	return nil
 }

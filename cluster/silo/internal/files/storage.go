@@ -79,12 +79,15 @@ func (s *Storage) mark(ctx context.Context) error {
 	if isOwn(s.marker()) {
 		return nil
 	}
+
 	ctx, cancel := link.Bounded(ctx)
 	defer cancel()
+
 	name := s.newName()
 	if err := s.provider.Put(makingFolder(ctx), name, strings.NewReader(markerText), int64(len(markerText))); err != nil {
 		return err
 	}
+
 	err := s.ledger.Change(ctx, []commit.StateKey{markerKey}, func(values [][]byte) error {
 		if !isOwn(string(values[0])) {
 			values[0] = []byte(name)
@@ -94,6 +97,7 @@ func (s *Storage) mark(ctx context.Context) error {
 	if err == nil && s.marker() != name { // Another upload was first.
 		err = s.provider.Delete(ctx, name)
 	}
+
 	return err
 }
 
@@ -106,6 +110,7 @@ func (s *Storage) ping(ctx context.Context) error {
 			return err
 		}
 	}
+
 	marker := s.marker()
 	content, err := s.provider.Get(ctx, cmp.Or(marker, s.newName()), 0)
 	switch {
@@ -119,6 +124,7 @@ func (s *Storage) ping(ctx context.Context) error {
 		s.marked.Store(false)
 		return &Elsewhere{marker}
 	}
+
 	return nil
 }
 
@@ -138,9 +144,11 @@ func (s *Storage) at(ctx context.Context, name string, use func(name string) err
 			return err
 		}
 	}
+
 	err := use(s.cluster + "/" + name)
 	if errors.Is(err, fs.ErrNotExist) { // The whole storage may have gone since the last ping.
 		return cmp.Or(s.ping(ctx), err)
 	}
+
 	return err
 }

@@ -49,6 +49,7 @@ func (t *timeouts) watch(ctx context.Context, limit time.Duration) *watchdog {
 			t.stalls.NoteFor(errStalled, stallWarningTime)
 		}
 	}
+
 	return &watchdog{ctx, cancel, limit, time.AfterFunc(limit/2, note), time.AfterFunc(limit, func() {
 		note()
 		cancel(errStalled)
@@ -87,8 +88,10 @@ func (t *timeouts) run(ctx context.Context, limit time.Duration, f func(*watchdo
 	if t.blocked.Load() >= maxBlocked {
 		return fmt.Errorf("%w, in %d calls. Repair the storage, or restart the silo", errBlocked, maxBlocked)
 	}
+
 	w := t.watch(ctx, limit)
 	defer w.stop()
+
 	result := make(chan error, 1) // so that an abandoned f can end
 	if wire.RunOrAbandon(w, func() {
 		var err error
@@ -98,14 +101,17 @@ func (t *timeouts) run(ctx context.Context, limit time.Duration, f func(*watchdo
 			}
 			result <- err
 		}()
+
 		err = f(w)
 	}) {
 		return w.explain(<-result)
 	}
+
 	t.blocked.Add(1)
 	go func() { // ends with f
 		<-result
 		t.blocked.Add(-1)
 	}()
+
 	return fmt.Errorf("%w: %w", context.Cause(w), errBlocked)
 }

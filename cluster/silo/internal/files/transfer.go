@@ -49,10 +49,14 @@ func retry(ctx context.Context, attempts int, attempt func() (outcome, error)) e
 		if err == nil || next == final || isPermanent(err) || ctx.Err() != nil {
 			return err
 		}
+
 		if next == progressed {
 			failures = 0
-		} else if failures++; failures == attempts || !backoff.Sleep(ctx, backoff.Doubled(firstBackoff, failures-1, maxBackoff)) {
-			return err
+		} else {
+			failures++
+			if failures == attempts || !backoff.Sleep(ctx, backoff.Doubled(firstBackoff, failures-1, maxBackoff)) {
+				return err
+			}
 		}
 	}
 }
@@ -68,15 +72,20 @@ func (s *Storage) Put(ctx context.Context, name string, content io.Reader, size 
 	if err := seam.CheckName(name); err != nil {
 		return err
 	}
+
 	from := newUpload(content)
 	defer from.isBegun() // After a cancellation, this waits for a read of the content that is under way.
+
 	return s.timeouts.run(ctx, idleTime, func(w *watchdog) error {
 		return retry(w, maxAttempts, func() (outcome, error) {
 			attempt, end := context.WithCancel(w)
 			err := s.at(w, name, func(name string) error { return s.provider.Put(w, name, watchedReader{from, attempt, w}, size) })
-			if end(); from.isBegun() {
+			end()
+
+			if from.isBegun() {
 				return final, err
 			}
+
 			return failed, err
 		})
 	})
@@ -112,13 +121,16 @@ type watchedReader struct {
 func (r watchedReader) Read(p []byte) (int, error) {
 	r.turn <- struct{}{}
 	defer func() { <-r.turn }()
+
 	if err := context.Cause(r.attempt); err != nil {
 		return 0, err
 	}
+
 	r.watchdog.pause()
 	n, err := r.content.Read(p)
 	r.begun, r.taken = true, r.taken+int64(n)
 	r.watchdog.restart(min(time.Duration(r.taken/slowestRate)*time.Second, maxSendTime))
+
 	return n, err
 }
 
@@ -127,10 +139,12 @@ func (s *Storage) Get(ctx context.Context, name string, offset int64) (io.ReadCl
 	if err := seam.CheckName(name); err != nil {
 		return nil, err
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	from, to := io.Pipe()
 	context.AfterFunc(ctx, func() { to.CloseWithError(context.Cause(ctx)) })
 	go func() { to.CloseWithError(s.copy(ctx, to, name, offset, idleTime, maxAttempts)) }()
+
 	return download{from, cancel}, nil
 }
 
@@ -153,10 +167,12 @@ func (s *Storage) BackUp(ctx context.Context, to io.Writer, name string) error {
 	if err := seam.CheckName(name); err != nil {
 		return err
 	}
+
 	err := s.copy(ctx, to, name, 0, backupIdleTime, math.MaxInt)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) && ctx.Err() == nil && s.check(ctx) == nil {
 		return fmt.Errorf("%w: %w", ErrUnreadable, err)
 	}
+
 	return err
 }
 
@@ -167,6 +183,7 @@ func (s *Storage) copy(ctx context.Context, to io.Writer, name string, offset in
 		return retry(transfer, attempts, func() (outcome, error) {
 			request := s.timeouts.watch(transfer, requestIdleTime)
 			defer request.stop()
+
 			var content io.ReadCloser
 			err := s.at(request, name, func(name string) (err error) {
 				content, err = s.provider.Get(request, name, offset)
@@ -176,14 +193,18 @@ func (s *Storage) copy(ctx context.Context, to io.Writer, name string, offset in
 				return failed, request.explain(err)
 			}
 			defer content.Close()
+
 			watched := &watchedWriter{to: to, watchdogs: []*watchdog{transfer, request}}
 			n, err := io.CopyBuffer(watched, content, buffer)
-			switch offset += n; {
+			offset += n
+
+			switch {
 			case watched.err != nil:
 				return final, watched.err
 			case n > 0:
 				return progressed, request.explain(err)
 			}
+
 			return failed, request.explain(err)
 		})
 	})
@@ -201,6 +222,7 @@ func (w *watchedWriter) Write(p []byte) (n int, _ error) {
 		each.pause()
 		defer each.restart(0)
 	}
+
 	n, w.err = w.to.Write(p)
 	return n, w.err
 }
@@ -210,6 +232,7 @@ func (s *Storage) Delete(ctx context.Context, name string) error {
 	if err := seam.CheckName(name); err != nil {
 		return err
 	}
+
 	return s.timeouts.run(ctx, idleTime, func(w *watchdog) error {
 		return s.at(w, name, func(name string) error { return s.provider.Delete(w, name) })
 	})
@@ -225,5 +248,6 @@ func (s *Storage) KeepsDeleted(ctx context.Context) (bool, error) {
 	if err != nil { // An abandoned call may still set keeps.
 		return false, err
 	}
+
 	return keeps, nil
 }

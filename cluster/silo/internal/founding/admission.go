@@ -63,6 +63,7 @@ func Admitting(admission func() *Admission) actor.Handler {
 		if s := admission(); s != nil {
 			return s.serve(ctx, from, payload)
 		}
+
 		return nil, errFounding
 	}
 }
@@ -72,10 +73,12 @@ func (s *Admission) serve(ctx context.Context, from actor.Peer, payload []byte) 
 	if len(payload) == 0 || s.admits[payload[0]] == nil {
 		return nil, actor.Refuse("there is no such group here")
 	}
+
 	a, err := consensus.DecodeApplication(payload[1:])
 	if err != nil {
 		return nil, err
 	}
+
 	group := s.admits[payload[0]]
 	if s.Restore.Active() {
 		return nil, errFounding
@@ -83,6 +86,7 @@ func (s *Admission) serve(ctx context.Context, from actor.Peer, payload []byte) 
 	if a.ID != string(s.Self.ID) && s.OwnFiles() {
 		return nil, actor.Refuse(ownFiles)
 	}
+
 	// The applicant's build must be of the previous release at least, and must know the format that the cluster writes.
 	if a.Format < view.Oldest || s.Self.IsOldApplicant(a.ID) {
 		err := &view.TooOld{Addr: from.Addr}
@@ -91,16 +95,19 @@ func (s *Admission) serve(ctx context.Context, from actor.Peer, payload []byte) 
 		}
 		return nil, actor.Refuse(err.Error())
 	}
+
 	t := s.Self.Views.Current()
 	if err := t.AdmitsAt(t.FormatOf(s.Membership.HasCopy), view.SiloID(a.ID), a.Format); err != nil {
 		return nil, actor.Refuse(err.Error())
 	}
+
 	admission, err := group.Admit(ctx, a)
 	// Another member has the applicant's address. Vacate frees it if that member is dead or has moved. That is done for a
 	// store that has been a member (Joined), and for a new one only with Config.Rejoin.
 	if errors.As(err, new(*consensus.AddressTaken)) && (a.Joined || s.Rejoin) && s.Membership.Vacate(ctx, group, a.Server) {
 		admission, err = group.Admit(ctx, a)
 	}
+
 	if elsewhere := (*consensus.NotLeader)(nil); errors.As(err, &elsewhere) && elsewhere.Leader.Addr != "" {
 		addr, wrong := address.OfSilo(elsewhere.Leader.Addr)
 		if wrong != nil || addr == from.Addr {
@@ -108,9 +115,11 @@ func (s *Admission) serve(ctx context.Context, from actor.Peer, payload []byte) 
 		}
 		return s.Self.Node.RequestPeer(ctx, actor.Peer{Addr: addr, Silo: true}, link.ServiceAdmit, payload)
 	}
+
 	if err != nil {
 		return nil, err
 	}
+
 	return consensus.EncodeAdmission(admission)
 }
 
@@ -121,11 +130,13 @@ func (s *Admission) Readmit(ctx context.Context) {
 	if s.Self.Before.Addr != s.Self.Addr {
 		pause = readmitMoved // and the others may have moved, too
 	}
+
 	for ; ; pause = readmitEvery {
 		s.Self.Views.Lull.Await(ctx.Done())
 		if !backoff.Sleep(ctx, pause) {
 			return
 		}
+
 		for number, group := range s.admits {
 			if _, known := group.Leader(); !known {
 				s.readmitTo(ctx, number, group)
@@ -144,28 +155,34 @@ func (s *Admission) readmitTo(ctx context.Context, number byte, group *consensus
 
 	ctx, cancel := context.WithTimeout(ctx, readmitEvery)
 	defer cancel()
+
 	own, err := address.OfLog(s.Self.Addr)
 	if err != nil {
 		return // it was checked at the start
 	}
+
 	store := s.Self.Store
 	if number == ledgers.LedgerGroup {
-		if store, err = s.Self.Store.Part(ledgers.LedgerPart); err != nil {
+		store, err = s.Self.Store.Part(ledgers.LedgerPart)
+		if err != nil {
 			return
 		}
 	}
+
 	a := store.Application(own)
 	a.Format = view.Format
 	b, err := consensus.EncodeApplication(a)
 	if err != nil {
 		return
 	}
+
 	members, _ := group.Members()
 	for _, m := range members.List {
 		if addr, err := address.OfSilo(m.Addr); err == nil {
 			addrs = append(addrs, addr)
 		}
 	}
+
 	slices.Sort(addrs)
 	addrs, _, _ = s.Joiner.probeSeeds(ctx, s.Joiner.others(slices.Compact(addrs)), s.Self.Cluster())
 	for _, addr := range addrs {
@@ -173,12 +190,14 @@ func (s *Admission) readmitTo(ctx context.Context, number byte, group *consensus
 		if err != nil {
 			continue
 		}
+
 		// A store that was removed while it was away hears that from the members that it knows. They may be gone too.
 		told, err := consensus.DecodeAdmission(answer)
 		removed := err == nil && told.Standing == consensus.Removed && told.ClusterID == s.Self.Cluster()
 		if removed && members.Self != consensus.Removed && !s.Membership.IsServing() {
 			s.Self.Dismiss()
 		}
+
 		return
 	}
 }

@@ -16,23 +16,29 @@ func (s *Joiner) Announce() {
 	if !takes || s.announced {
 		return
 	}
+
 	s.announced = true
-	failing := s.Health.Chore("discovery", "the silo cannot announce itself, so others find it only if somebody else names it", "See whether it may write to the source of Config.Join")
+	failing := s.Health.Chore("discovery", "the silo cannot announce itself, so others find it only if somebody else names it",
+		"See whether it may write to the source of Config.Join")
 	s.Life.Go(func() {
 		for said, pause := "", time.Second; ; pause = backoff.Next(pause, announceAgain) {
 			withdraw, err := to.Announce(s.Life.Context(), s.Self.Addr)
-			if failing.Note(err); err == nil {
+			failing.Note(err)
+			if err == nil {
 				<-s.Life.Done()
 				s.withdraw(withdraw)
 				return
 			}
+
 			if s.Life.Err() != nil {
 				return
 			}
+
 			if text := err.Error(); text != said {
 				said = text
 				s.Self.Log.Warn("this silo cannot announce itself: others find it only if somebody else names it", "error", err)
 			}
+
 			if !backoff.Sleep(s.Life.Context(), pause) {
 				return
 			}

@@ -28,6 +28,7 @@ func (s *Joiner) Invitable(list []string) *link.AdminReply {
 		reply.Status, reply.Detail = status, fmt.Sprintf(format, args...)
 		return reply
 	}
+
 	if reply.Cluster != "" {
 		return no(link.AdminMember, "silo %s belongs to cluster %s", s.Self.Addr, reply.Cluster)
 	}
@@ -38,7 +39,8 @@ func (s *Joiner) Invitable(list []string) *link.AdminReply {
 		return no(link.AdminList, "%v", err)
 	}
 	if promised := promisedWith(s.Self.Store); promised != nil && !slices.Equal(promised, slices.Sorted(slices.Values(list))) {
-		return no(link.AdminList, "silo %s has promised to found with %v: give that list, or give all of those new directories; they have stored nothing yet", s.Self.Addr, promised)
+		return no(link.AdminList,
+			"silo %s has promised to found with %v: give that list, or give all of those new directories; they have stored nothing yet", s.Self.Addr, promised)
 	}
 	if written, is := s.Source.(discovery.Static); s.Expect > 0 || is && slices.Contains(written, s.Self.Addr) {
 		return no(link.AdminList, "silo %s founds by itself with the silos of its Config.Join, when all have been started: it needs no init", s.Self.Addr)
@@ -46,6 +48,7 @@ func (s *Joiner) Invitable(list []string) *link.AdminReply {
 	if !reply.Waiting {
 		return no(link.AdminLater, "silo %s is starting", s.Self.Addr)
 	}
+
 	return reply
 }
 
@@ -55,6 +58,7 @@ func (s *Joiner) Invite(from actor.Peer, list []string) *link.AdminReply {
 	if reply.Status != link.AdminOK {
 		return reply
 	}
+
 	s.Self.Log.Info("an administrator has this silo found a cluster", "of", list, "from", from.Addr, "principal", from.Principal)
 	for {
 		select {
@@ -62,6 +66,7 @@ func (s *Joiner) Invite(from actor.Peer, list []string) *link.AdminReply {
 			return reply
 		default:
 		}
+
 		select { // the newest one counts
 		case <-s.invited:
 		default:
@@ -84,9 +89,11 @@ func promisedWith(store *consensus.Store) (addrs []string) {
 func (s *Joiner) joinOrFound(ctx context.Context, giveUp context.CancelCauseFunc) (founders []consensus.Server, cluster string, err error) {
 	s.waits.Store(true)
 	defer s.waits.Store(false)
+
 	list := promisedWith(s.Self.Store)
 	for {
 		attempt, interrupt := context.WithCancel(ctx)
+
 		// told yields the list of an invitation that has interrupted this attempt, or nil.
 		told := make(chan []string, 1) // one: sent once
 		go func() {
@@ -98,11 +105,13 @@ func (s *Joiner) joinOrFound(ctx context.Context, giveUp context.CancelCauseFunc
 				told <- nil
 			}
 		}()
+
 		if list == nil {
 			cluster, err = s.join(attempt, giveUp, s.Self.Store, ledgers.MembershipGroup)
 		} else {
 			founders, cluster, err = s.agree(attempt, list, giveUp)
 		}
+
 		interrupt()
 		next := <-told
 		switch {

@@ -76,11 +76,13 @@ func (s *Joiner) Belong(ctx context.Context) (founders []consensus.Server, clust
 	// A foreign silo does not become one of ours by being asked again.
 	ctx, giveUp := context.WithCancelCause(ctx)
 	defer giveUp(nil)
+
 	defer func() {
 		if foreign := (*actor.Foreign)(nil); err != nil && errors.As(context.Cause(ctx), &foreign) {
 			err = foreign
 		}
 	}()
+
 	f, founded := s.Self.Store.Founded()
 	list, written := s.Source.(discovery.Static)
 	switch {
@@ -93,18 +95,22 @@ func (s *Joiner) Belong(ctx context.Context) (founders []consensus.Server, clust
 		for _, founder := range f.Founders {
 			list = append(list, founder.Addr)
 		}
+
 		if !slices.Contains(list, s.Self.Addr) {
 			return f.Founders, f.ClusterID, nil
 		}
+
 		return s.agree(ctx, list, giveUp)
 	case s.Self.Cluster() != "" || s.WasRemoved(): // it has begun to join, or replaces a removed directory: a cluster exists
 	case written && slices.Contains(list, s.Self.Addr): // Join is a list of founders with this silo
-		if founders, cluster, err = s.agree(ctx, list, giveUp); !tooLate(err) {
+		founders, cluster, err = s.agree(ctx, list, giveUp)
+		if !tooLate(err) {
 			return founders, cluster, err
 		}
 	case s.Expect > 0:
 		return s.foundOrJoin(ctx, giveUp)
 	}
+
 	return s.joinOrFound(ctx, giveUp)
 }
 
@@ -114,6 +120,7 @@ func (s *Joiner) BelongToLedger(ctx context.Context, cluster string, founders []
 	if len(founders) > 0 {
 		return s.Self.Store.FoundPart(ledgers.LedgerPart, founders)
 	}
+
 	part, err := s.Self.Store.Part(ledgers.LedgerPart)
 	if err != nil {
 		return nil, "", err
@@ -121,12 +128,15 @@ func (s *Joiner) BelongToLedger(ctx context.Context, cluster string, founders []
 	if f, joined := part.Founded(); joined {
 		return part, f.ClusterID, nil
 	}
+
 	ctx, giveUp := context.WithCancelCause(ctx)
 	defer giveUp(nil)
+
 	id, err := s.join(ctx, giveUp, part, ledgers.LedgerGroup)
 	if err == nil && id != consensus.PartOf(cluster, ledgers.LedgerPart) {
 		err = fmt.Errorf("it is that of another cluster, %s", id)
 	}
+
 	return part, id, err
 }
 
@@ -157,13 +167,16 @@ type silent struct {
 func (s *silent) note(addr string, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if err == nil {
 		delete(s.addrs, addr)
 		return
 	}
+
 	if s.addrs == nil {
 		s.addrs = map[string]error{}
 	}
+
 	s.addrs[addr] = err
 }
 
@@ -171,9 +184,11 @@ func (s *silent) note(addr string, err error) {
 func (s *silent) attrs() []any {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if len(s.addrs) == 0 {
 		return nil
 	}
+
 	addrs := slices.Sorted(maps.Keys(s.addrs))
 	return []any{slog.String("start", strings.Join(addrs, ",")), slog.Any("cause", s.addrs[addrs[0]])}
 }
@@ -200,6 +215,7 @@ func (s *Joiner) agree(ctx context.Context, list []string, giveUp context.Cancel
 		if err != nil {
 			return consensus.Answer{}, err
 		}
+
 		return consensus.DecodeAnswer(b)
 	})
 }
@@ -216,39 +232,50 @@ func (s *Joiner) foundOrJoin(ctx context.Context, giveUp context.CancelCauseFunc
 		if ctx.Err() != nil { // the context's error would hide the real reason
 			break
 		}
+
 		if promised := promisedWith(s.Self.Store); wrong != nil && promised != nil { // more have come since
-			list, wrong = promised, nil
+			list = promised
+			wrong = nil
 		}
+
 		if wrong == nil {
 			if err := s.CheckPorts(list); err != nil {
 				return nil, "", err
 			}
+
 			bounded, cancel := context.WithTimeout(ctx, resolveAgain)
 			founders, id, err := s.agree(bounded, list, giveUp)
 			cancel()
+
 			if tooLate(err) {
 				return s.joinOrFound(ctx, giveUp)
 			}
 			if !errors.As(err, new(*consensus.NotFounded)) || ctx.Err() != nil {
 				return founders, id, err
 			}
+
 			continue
 		}
+
 		_, founded, err := s.probeSeeds(ctx, s.others(list), "")
 		if founded {
 			return s.joinOrFound(ctx, giveUp)
 		}
+
 		if errors.As(err, new(*actor.Foreign)) {
 			wrong = fmt.Errorf("%w; %w", wrong, err)
 		}
+
 		if wrong.Error() != last.Error() {
 			last = wrong
 			what := fmt.Sprintf("for a silo of a cluster, or for the %d silos that found one: by %s (%v)", s.Expect, s.Source, wrong)
 			s.Awaited.Store(&what)
 			s.Self.Log.Info("waiting " + what)
 		}
+
 		backoff.Sleep(ctx, resolvePause)
 	}
+
 	return nil, "", s.Unresolved(last, context.Cause(ctx))
 }
 
@@ -265,6 +292,7 @@ func (s *Joiner) expected(ctx context.Context) ([]string, error) {
 	case !slices.Contains(seeds, s.Self.Addr):
 		err = fmt.Errorf("it lacks this silo's own address %s (Config.Advertise): %.500v", s.Self.Addr, seeds)
 	}
+
 	return seeds, s.withIgnored(err, ignored)
 }
 
@@ -296,6 +324,7 @@ func (s *Joiner) join(ctx context.Context, giveUp context.CancelCauseFunc, store
 	if err != nil {
 		return "", s.Invalid("Advertise", err.Error())
 	}
+
 	request := s.asker(giveUp)
 	var refusal error // set if no retry can succeed
 	apply := func(ctx context.Context, seed string, a consensus.Application) (consensus.Admission, error) {
@@ -304,27 +333,34 @@ func (s *Joiner) join(ctx context.Context, giveUp context.CancelCauseFunc, store
 		if err == nil {
 			b, err = request(ctx, seed, link.ServiceAdmit, append([]byte{group}, b...))
 		}
+
 		if err != nil && strings.Contains(err.Error(), ownFiles) {
 			refusal = s.Invalid("Files", ownFiles)
 			giveUp(refusal)
 		}
+
 		if err != nil {
 			return consensus.Admission{}, err
 		}
+
 		return consensus.DecodeAdmission(b)
 	}
+
 	explain := s.explainWait()
 	for {
 		seeds, ignored, err := s.resolveJoin(ctx)
-		if seeds = s.others(seeds); err == nil && len(seeds) == 0 {
+		seeds = s.others(seeds)
+		if err == nil && len(seeds) == 0 {
 			err = fmt.Errorf("%s yields no silo but this one", s.Source)
 		}
+
 		if err == nil {
 			seeds, _, err = s.probeSeeds(ctx, seeds, s.Self.Cluster())
 			if foreign := (*actor.Foreign)(nil); errors.As(err, &foreign) {
 				giveUp(foreign)
 			}
 		}
+
 		// A build that would misread the cluster's data is refused before it becomes a member. Two seeds are asked for the
 		// schemas.
 		if err == nil && group == ledgers.MembershipGroup {
@@ -332,19 +368,23 @@ func (s *Joiner) join(ctx context.Context, giveUp context.CancelCauseFunc, store
 				return "", err
 			}
 		}
+
 		if err == nil {
 			bounded, cancel := context.WithTimeout(ctx, resolveAgain)
 			var cluster string
 			cluster, err = consensus.Join(bounded, store, own, seeds, apply)
 			cancel()
-			if err = cmp.Or(refusal, err); err == nil || !errors.As(err, new(*consensus.NotJoined)) {
+			err = cmp.Or(refusal, err)
+			if err == nil || !errors.As(err, new(*consensus.NotJoined)) {
 				return cluster, err
 			}
 		}
+
 		err = s.withIgnored(err, ignored)
 		if !backoff.Sleep(ctx, joinPause) {
 			return "", fmt.Errorf("%w (%w)", err, context.Cause(ctx))
 		}
+
 		explain(err)
 	}
 }

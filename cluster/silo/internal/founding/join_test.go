@@ -40,6 +40,7 @@ func TestExpectCountsOneFamilyOfAName(t *testing.T) {
 // Who waits for the addresses of all silos says what is wrong with those that there are.
 func TestAddressesThatAreMissing(t *testing.T) {
 	t.Parallel()
+
 	resolve := func(source discovery.Source) error {
 		_, err := joinerAt("a:1", source, 2).expected(t.Context())
 		return err

@@ -49,6 +49,7 @@ func (s *Joiner) RestoreAlone(ctx context.Context) error {
 	if _, founded := s.Self.Store.Founded(); founded || !s.Restore.Pending() {
 		return nil
 	}
+
 	m, err := backup.Read(backup.Pending(s.Dir.Path))
 	if err != nil {
 		return fmt.Errorf("silo: founding a cluster from a backup: %w", err)
@@ -56,6 +57,7 @@ func (s *Joiner) RestoreAlone(ctx context.Context) error {
 	if other := s.rival(ctx, m.Cluster); other != nil {
 		return other
 	}
+
 	return nil
 }
 
@@ -98,16 +100,19 @@ func (s *Joiner) WatchRivals(from string) {
 	if f, _ := s.Self.Store.Founded(); from == "" || len(f.Founders) == 0 {
 		return
 	}
+
 	t := wire.Trouble{
 		Area: wire.AreaSilo, Name: "restore", What: "Config.Join names a silo of another cluster, so the backup may have been restored twice",
 		Next: "Keep one cluster. Stop the silos of the other, set their directories aside, and start them with empty ones",
 	}
+
 	s.Health.Poll(RivalsEvery, t, func(ctx context.Context, f *wire.Findings) error {
 		if other := s.rival(ctx, from); other != nil && other.Cluster != "" {
 			found := t
 			found.Cause = fmt.Sprintf("%s belongs to cluster %s", other.Addr, other.Cluster)
 			f.Trouble(found)
 		}
+
 		return nil
 	})
 }

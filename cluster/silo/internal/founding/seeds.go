@@ -35,27 +35,35 @@ func (s *Joiner) probeSeeds(ctx context.Context, seeds []string, of string) (_ [
 		answer consensus.Answer
 		err    error
 	}
+
 	asking, enough := context.WithCancel(ctx)
 	defer enough()
+
 	all := make(chan heard, len(seeds)) // none waits
 	go func() {
 		defer close(all)
+
 		var asks errgroup.Group
 		asks.SetLimit(identity.AskedAtOnce)
+
 		for _, i := range rand.Perm(len(seeds)) {
 			asks.Go(func() error {
 				limited, cancel := context.WithTimeout(asking, identity.AskTimeout)
 				defer cancel()
+
 				h := heard{addr: seeds[i], err: asking.Err()}
 				if h.err == nil {
 					h.answer, h.err = s.askSeed(limited, seeds[i])
 				}
+
 				all <- h
 				return nil
 			})
 		}
+
 		_ = asks.Wait() // the results are in the channel
 	}()
+
 	var members, others, strangers []string
 	var foreign *actor.Foreign
 	reasons := map[string]string{}
@@ -67,13 +75,15 @@ func (s *Joiner) probeSeeds(ctx context.Context, seeds []string, of string) (_ [
 		case h.answer.ClusterID != "" && of != "" && h.answer.ClusterID != of:
 			strangers = append(strangers, h.addr)
 		case h.answer.ClusterID != "":
-			if members = append(members, h.addr); len(members) == 1 {
+			members = append(members, h.addr)
+			if len(members) == 1 {
 				time.AfterFunc(seedGrace, enough) // if it has not ended by itself
 			}
 		default:
 			others = append(others, h.addr)
 		}
 	}
+
 	rand.Shuffle(len(members), func(i, j int) { members[i], members[j] = members[j], members[i] })
 	switch {
 	case len(members)+len(others) > 0:
@@ -83,6 +93,7 @@ func (s *Joiner) probeSeeds(ctx context.Context, seeds []string, of string) (_ [
 	case foreign != nil && ctx.Err() == nil:
 		return nil, false, foreign
 	}
+
 	return nil, false, &consensus.NotJoined{Reasons: reasons, Cause: errNoSeed}
 }
 
@@ -94,10 +105,12 @@ func (s *Joiner) askSeed(ctx context.Context, addr string) (consensus.Answer, er
 	if err != nil {
 		return consensus.Answer{}, err
 	}
+
 	answer, err := consensus.DecodeAnswer(b)
 	if err == nil {
 		s.Self.Store.Seen(answer.StoreID, addr)
 	}
+
 	return answer, err
 }
 

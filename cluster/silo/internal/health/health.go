@@ -62,32 +62,41 @@ func (h *Health) Examine() ([]trouble.Trouble, []wire.Figure) {
 	h.mu.Lock()
 	sources := h.sources
 	h.mu.Unlock()
+
 	var f wire.Findings
 	for _, examine := range sources {
 		examine(&f)
 	}
+
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	now, before := time.Now(), h.found
+
+	now := time.Now()
+	before := h.found
 	h.found = map[trouble.ID]time.Time{}
 	var all []trouble.Trouble
 	for _, t := range f.Troubles {
 		one := trouble.Trouble{Area: t.Area, Name: t.Name, What: t.What, Next: t.Next, Cause: t.Cause, Count: t.Count}
 		found := cmp.Or(before[one.ID()], now)
-		if h.found[one.ID()] = found; t.Since.IsZero() || t.Since.After(now) { // a stored time may be from a clock that was ahead
+		h.found[one.ID()] = found
+
+		if t.Since.IsZero() || t.Since.After(now) { // a stored time may be from a clock that was ahead
 			t.Since = found
 		}
+
 		if age := now.Sub(t.Since); age >= TroubleAfter {
 			one.Seconds = age.Seconds()
 			all = append(all, one)
 		}
 	}
+
 	all = trouble.Merge(all)
 	for i, t := range all {
 		if short := fmt.Sprintf("%.*s", causeLength, t.Cause); len(short) < len(t.Cause) {
 			all[i].Cause = short + "…"
 		}
 	}
+
 	return all, f.Figures
 }
 
@@ -116,21 +125,27 @@ func (l *troubleLog) tell(all []trouble.Trouble) {
 	lines := 0
 	for _, t := range all {
 		said := before[t.ID()]
-		if delete(before, t.ID()); time.Since(said) >= remindEvery && lines < linesAtOnce {
+		delete(before, t.ID())
+		if time.Since(said) >= remindEvery && lines < linesAtOnce {
 			lines++
 			said = time.Now()
-			l.Warn("a trouble lasts", "area", t.Area, "name", t.Name, "what", t.What, "affected", t.Count, "for", t.Age().Round(time.Second), "cause", t.Cause, "next", t.Next)
+			l.Warn("a trouble lasts", "area", t.Area, "name", t.Name, "what", t.What, "affected",
+				t.Count, "for", t.Age().Round(time.Second), "cause", t.Cause, "next", t.Next)
 		}
+
 		if !said.IsZero() {
 			l.said[t.ID()] = said
 		}
 	}
+
 	lines = 0
 	for id, said := range before {
-		if lines++; lines > linesAtOnce {
+		lines++
+		if lines > linesAtOnce {
 			l.said[id] = said // for the next time
 			continue
 		}
+
 		l.Info("a trouble has ended on this silo", "area", id.Area, "name", id.Name, "what", id.What)
 	}
 }

@@ -25,12 +25,14 @@ func TestEachOfManyTroublesIsLogged(t *testing.T) {
 		for i := range 50 {
 			all = append(all, trouble.Trouble{Name: fmt.Sprint(i)})
 		}
+
 		for _, now := range [][]trouble.Trouble{all, nil} {
 			for range 12 {
 				log.tell(now)
 				time.Sleep(ExamineEvery)
 			}
 		}
+
 		synctest.Wait()
 		require.Equal(t, len(all), strings.Count(out.String(), `msg="a trouble lasts"`))
 		require.Equal(t, len(all), strings.Count(out.String(), `msg="a trouble has ended`))

@@ -26,21 +26,27 @@ func (h *Health) Poll(every time.Duration, t wire.Trouble, ask func(context.Cont
 			f.Troubles, f.Figures = append(f.Troubles, found.Troubles...), append(f.Figures, found.Figures...)
 		}
 	})
+
 	once := func() (err error) {
 		ctx, cancel := context.WithTimeout(h.life.Context(), pollTime)
 		defer cancel()
 		defer time.AfterFunc(pollTime+ExamineEvery, func() { failing.Note(errPollHangs) }).Stop()
+
 		defer func() {
 			if p := recover(); p != nil {
 				err = fmt.Errorf("it panicked: %v", p)
 			}
 		}()
+
 		found := new(wire.Findings)
-		if err = ask(ctx, found); err == nil {
+		err = ask(ctx, found)
+		if err == nil {
 			last.Store(found)
 		}
+
 		return err
 	}
+
 	h.life.Go(func() {
 		wire.RunOrAbandon(h.life.Context(), func() {
 			h.life.Repeat(every, func() { failing.NoteFor(once(), 2*idle.Longest) })

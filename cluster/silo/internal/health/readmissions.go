@@ -26,9 +26,12 @@ type Readmissions struct {
 func (r *Readmissions) Note(removed time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if removed.Sub(r.last) >= StableAfter {
-		r.count, r.first = 0, removed
+		r.count = 0
+		r.first = removed
 	}
+
 	r.count++
 	r.last = time.Now()
 }
@@ -37,9 +40,11 @@ func (r *Readmissions) Note(removed time.Time) {
 func (r *Readmissions) Examine(f *wire.Findings) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if r.count < 2 || time.Since(r.last) >= StableAfter {
 		return
 	}
+
 	f.Trouble(wire.Trouble{
 		Area: wire.AreaSilo, Name: "flapping", What: "it is repeatedly removed from the cluster and readmitted, and calls to its grains fail each time",
 		Next:  "Check its links for latency and packet loss, and its process for pauses. If that takes long, and the other silos are a majority, stop it",

@@ -23,13 +23,18 @@ import (
 // openBackfill makes the service that converts and moves stored values.
 func (s *Hosts) openBackfill() {
 	s.Backfill = backfill.New(backfill.Config{
-		States: s.indexed.Providers, Copies: s.indexed.Backfills(), Builds: (&olderBuilds{ledger: s.Ledgers.Ledger, views: s.Self.Views, kinds: s.Kinds}).of, Limit: s.MaxMessage, Logger: s.Self.Log,
+		States: s.indexed.Providers, Copies: s.indexed.Backfills(), Builds: (&olderBuilds{
+			ledger: s.Ledgers.Ledger,
+			views:  s.Self.Views,
+			kinds:  s.Kinds,
+		}).of, Limit: s.MaxMessage, Logger: s.Self.Log,
 		Ledgers: s.Ledgers.Layout, Events: s.Events, IsOutside: func(kind string) bool { return len(blocks.Outside(s.States, kind)) > 0 },
 		Replica: func(number int) (backfill.Replica, bool) {
 			r := s.Ledgers.Replica(number)
 			if r == nil {
 				return backfill.Replica{}, false
 			}
+
 			leader, _ := s.Self.LeaderIn(r.Group)
 			return backfill.Replica{Ledger: r.Ledger, Applied: r.Group.WaitApplied, Leader: leader.ID}, true
 		},
@@ -41,6 +46,7 @@ func (s *Hosts) StartBackfill() {
 	ctx, cancel := context.WithCancel(s.Life.Context())
 	var running sync.WaitGroup
 	running.Go(func() { s.Backfill.Run(ctx) })
+
 	s.Life.Opened(func(context.Context) error {
 		cancel()
 		running.Wait()
@@ -68,27 +74,35 @@ type olderBuilds struct {
 func (b *olderBuilds) of(kind string, part wire.PartSchema) (round uint64, older []string, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	if version, _, _ := b.ledger.Get(builds.Key); version != b.version {
-		if b.known, err = builds.Read(b.ledger.Get); err != nil {
+		b.known, err = builds.Read(b.ledger.Get)
+		if err != nil {
 			return 0, nil, err
 		}
 		b.version = version
 	}
+
 	own, _ := schema.Of(b.kinds[kind])
-	table, stores := b.views.Current(), b.ledger.Silos()
+	table := b.views.Current()
+	stores := b.ledger.Silos()
 	for _, m := range table.Living() {
 		stores = append(stores, string(m.ID))
 	}
+
 	slices.Sort(stores)
 	for _, store := range slices.Compact(stores) {
 		if b.known.Lowest(own, part, []string{store}, table) >= part.Version() {
 			continue
 		}
+
 		if m, ok := table.Member(view.SiloID(store)); ok {
 			store = m.Addr
 		}
+
 		older = append(older, store)
 	}
+
 	return b.known.Kinds[kind].Setbacks, older, nil
 }
 
@@ -100,17 +114,21 @@ const checkStatesTime = 2 * time.Second
 func (s *Hosts) CheckStates(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, checkStatesTime)
 	defer cancel()
+
 	for _, kind := range slices.Sorted(maps.Keys(s.Kinds)) {
 		var misplaced *blocks.Misplaced
 		err := s.Backfill.States.Check(ctx, kind)
 		if errors.As(err, &misplaced) { // this silo's replica may be behind
-			if err = s.Leaders.CatchUp(ctx); err == nil {
+			err = s.Leaders.CatchUp(ctx)
+			if err == nil {
 				err = s.Backfill.States.Check(ctx, kind)
 			}
 		}
+
 		if errors.As(err, &misplaced) && len(s.Backfill.States.DurableFields(kind)) > 0 {
 			return s.Invalid("States", "does not fit: "+misplaced.Error())
 		}
 	}
+
 	return nil
 }

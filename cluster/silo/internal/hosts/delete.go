@@ -30,6 +30,7 @@ func (s *Hosts) CheckDeletion(id wire.ID) error {
 	case id.Kind() == record.Name: // its name is longer than that of its variable, which may be at the limit
 		return nil
 	}
+
 	return variables.CheckID(id)
 }
 
@@ -39,21 +40,26 @@ func (s *Hosts) DeleteVariable(ctx context.Context, id wire.ID) error {
 	if err := s.CheckDeletion(id); err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, link.DefaultTimeout)
 	defer cancel()
+
 	if s.Kinds[id.Kind()].Variable().Global {
 		if err := s.Regions.MayDelete(ctx, id.Kind()); err != nil {
 			return err
 		}
 	}
+
 	reply, err := s.Leaders.Link.Do(ctx, &link.LeaderRequest{Op: link.OpPropose, Entry: commit.EncodeEntry(commit.Erase{Grain: id, Variable: true})})
 	if err == nil {
 		s.Variables.Committed(id, reply.Applied)
 		err = s.Ledgers.LedgerLog.WaitApplied(ctx, reply.Applied)
 	}
+
 	if err != nil {
 		return fmt.Errorf("deleting variable %v: %s. Delete it again: %w", id, wire.WithoutFate(err.Error()), wire.ErrUnknown)
 	}
+
 	return nil
 }
 
@@ -62,17 +68,21 @@ func (s *Hosts) KeysToDelete(ctx context.Context, prefix wire.ID) ([]string, err
 	if err := s.CheckDeletion(prefix); err != nil {
 		return nil, err
 	}
+
 	ctx, cancel := link.Bounded(ctx)
 	defer cancel()
+
 	var keys []string
 	committed, err := s.Blocks.Position(ctx, 0)
 	if err == nil {
 		keys, err = s.Variables.Written(ctx, prefix, committed)
 	}
+
 	if err != nil {
 		return nil, fmt.Errorf("deleting the variables that begin with %v: %s. Try again when each silo is up or removed: %w",
 			prefix, wire.WithoutFate(err.Error()), wire.ErrNotExecuted)
 	}
+
 	return keys, nil
 }
 
@@ -85,17 +95,21 @@ func (s *Hosts) FinishDeletions() {
 	var left map[wire.ID]bool
 	for pause := 2 * time.Second; backoff.Sleep(ctx, pause); pause = backoff.Next(pause, time.Minute) {
 		if left == nil {
-			if left = s.deletedWithRecords(ctx); left == nil {
+			left = s.deletedWithRecords(ctx)
+			if left == nil {
 				continue
 			}
 		}
+
 		maps.DeleteFunc(left, func(id wire.ID, _ bool) bool {
 			records, _ := s.Flows.RecordsOf(id)
 			return len(slices.DeleteFunc(records, s.Variables.IsDeleted)) == 0
 		})
+
 		if len(left) == 0 {
 			return
 		}
+
 		for id := range left {
 			if s.DeleteVariable(ctx, id) != nil {
 				break // until the next round
@@ -115,17 +129,23 @@ func (s *Hosts) deletedWithRecords(ctx context.Context) map[wire.ID]bool {
 		if s.Leaders.CatchUp(ctx) != nil { // or an erased key could get into the log again
 			return nil
 		}
+
 		note := func(key string) {
 			if id := wire.NewID(p.Of, key); s.Variables.IsDeleted(id) {
 				found[id] = true
 			}
 		}
+
 		// A record is a state in a ledger, under the name of the process.
 		for _, r := range s.Ledgers.All() {
-			if r.Ledger.Scan(commit.OfKind(name), func(w commit.Write) bool { note(w.Key.Grain.Key()); return ctx.Err() == nil }) != nil {
+			if r.Ledger.Scan(commit.OfKind(name), func(w commit.Write) bool {
+				note(w.Key.Grain.Key())
+				return ctx.Err() == nil
+			}) != nil {
 				return nil
 			}
 		}
+
 		// A move keeps its records as variables of the hidden family record.Name, under the name p.Progress.
 		if p.Progress != "" {
 			s.Variables.Names(record.Name, func(id wire.ID) {
@@ -135,5 +155,6 @@ func (s *Hosts) deletedWithRecords(ctx context.Context) map[wire.ID]bool {
 			})
 		}
 	}
+
 	return found
 }

@@ -21,9 +21,11 @@ func (s *Hosts) WatchHealth() {
 	s.Health.Watch(func(f *wire.Findings) { blocks.Examine(s.Blocks, f) })
 	s.Health.Watch(s.Backfill.Examine)
 	s.Health.Watch(s.Backfill.States.Examine)
+
 	if log, ok := s.Events.(interface{ Examine(*wire.Findings) }); ok {
 		s.Health.Watch(log.Examine)
 	}
+
 	s.pollProviders()
 	s.pollSagas()
 }
@@ -40,19 +42,23 @@ func (s *Hosts) pollProviders() {
 			Next: "See whether the servers of Config.Streams run, and whether this silo reaches them",
 		})
 	}
+
 	var pinged []wire.Pinger
 	for name, k := range s.Kinds {
 		if k.Grain() == nil {
 			continue
 		}
+
 		at, to := blocks.Ends(s.States, name)
 		if to != nil {
 			at = to
 		}
+
 		p, ok := at.(wire.Pinger)
 		if !ok || slices.ContainsFunc(pinged, func(o wire.Pinger) bool { return samePinger(p, o) }) {
 			continue
 		}
+
 		pinged = append(pinged, p)
 		ping(p, wire.Trouble{
 			Area: wire.AreaProvider, Name: "states", What: "the storage of states does not answer, so its grains cannot load or save",
@@ -72,6 +78,7 @@ func (s *Hosts) pollSagas() {
 			Area: wire.AreaSaga, Name: runs.SagaName(), What: "its runs cannot be listed, so nobody sees those that are stuck",
 			Next: "See with siloctl status whether each ledger has a leader, and whether the silos reach each other",
 		}
+
 		s.Health.Poll(health.ExamineEvery, t, func(ctx context.Context, f *wire.Findings) error {
 			runs.ExamineLimits(f)
 			if _, holds := s.Membership.Standing().Holds(wire.NewID(txn.SagaPrefix+runs.SagaName(), "")); !holds {

@@ -104,36 +104,44 @@ func Open(c Config) (*Hosts, error) {
 	s.Streams.Pin, s.Streams.LostSilo = s.pins.add, s.lostSilo
 	s.openGrains()
 	s.Variables.SetLeaderPosition(blocks.Positions{Blocks: s.Blocks}.Shared)
+
 	s.Regions = regions.Open(regions.Config{
 		Cluster: s.Self.Store.Cluster, Views: s.Self.Views, Logger: s.Self.Log, Life: s.Life, Health: s.Health, Kinds: s.Kinds,
 		Builds: s.Policy.Builds, Format: s.Membership.Format, Variables: s.Variables, Blocks: s.Blocks, Settings: s.Region,
 		Ledger: s.Ledgers.Ledger, Log: s.Ledgers.LedgerLog, History: s.Ledgers.Eras.History, Lead: s.Leaders.Lead,
 	})
+
 	if err := s.openFlows(); err != nil {
 		return nil, err
 	}
+
 	events, err := streams.Open(s.Streams, streams.Notes{Blocks: s.Blocks}) // which grains publish to until they have stopped
 	if err != nil {
 		return nil, err
 	}
+
 	s.Provider = events
 	s.Events = events.Events
 	s.Deletions = events.NewDeletions(s.Ledgers, s.Leaders, func() *deadletter.Store { return s.Letters })
 	s.Life.Opened(s.Grains.Stop)
+
 	if err := s.Restore.CheckArchive(s.Events); err != nil {
 		return nil, err
 	}
+
 	s.Engine = engine.Engine{
 		Route: s.Grains.Call, Variables: s.Variables, Flows: views{s}, Blocks: s.Blocks, Kinds: s.Kinds, Outgoing: s.Limits.Outgoing, Observers: &s.Observers,
 		Log:     events.Serve(s.Deletions),
 		Deleter: s, Revoker: s.Revoker, Accounts: s.Accounts, MaxMessage: s.MaxMessage,
 	}
+
 	s.openLetters()
 	events.Deliver(s.Engine.Log, untrackedCaller{&s.Engine})
 	s.startReminders()
 	s.settler = newSettler(s.finishing, s.Reminders)
 	s.Life.Opened(s.stopReminders)
 	s.openBackfill()
+
 	return s, nil
 }
 
@@ -145,20 +153,31 @@ func (s *Hosts) openGrains() {
 		end(fmt.Errorf("this incarnation of silo %s has ended: %w", s.Self.Addr, wire.ErrNoLease))
 		return nil
 	})
+
 	router := &link.Router{
 		Peers: s.Self.Peers.With(link.ServiceCalls), Refresh: s.Self.AwaitView, PeerCalls: s.PeerCalls,
 		Leased: func() bool { return s.Membership.Standing().Leased(s.Membership.Now()) },
 		Barred: func() error { return context.Cause(routing) },
 	}
+
 	s.Observers = link.Observers{Node: s.Self.Node, Limit: s.MaxMessage, Logger: s.Self.Log, Known: s.isKnown}
 	s.Life.Opened(s.Observers.Close)
 	c := s.Limits
-	c.Self, c.Addr, c.Views, c.Logger = s.Self.ID, s.Self.Addr, s.Self.Views, s.Self.Log
+	c.Self = s.Self.ID
+	c.Addr = s.Self.Addr
+	c.Views = s.Self.Views
+	c.Logger = s.Self.Log
 	c.Standing, c.Now, c.Format = s.Membership.Standing, s.Membership.Clock(), s.Membership.Format
-	c.Kinds, c.Engine, c.Prepare, c.Observers = s.Kinds, &s.Engine, s.Engine.Prepare, &s.Observers
-	c.Router, c.HandOver = router, s.Self.Peers.With(link.ServiceHandover).Request
+	c.Kinds = s.Kinds
+	c.Engine = &s.Engine
+	c.Prepare = s.Engine.Prepare
+	c.Observers = &s.Observers
+	c.Router = router
+	c.HandOver = s.Self.Peers.With(link.ServiceHandover).Request
 	c.CutOff = s.finishing.Done()
-	c.Authorize, c.MayUse = s.Policy.ForGrains(), s.Policy.MayUse
+	c.Authorize = s.Policy.ForGrains()
+	c.MayUse = s.Policy.MayUse
+
 	// The time of the restore, but only for a kind whose states an outside provider has.
 	c.Restored = func(kind string) time.Time {
 		if len(blocks.Outside(s.States, kind)) == 0 {
@@ -166,32 +185,40 @@ func (s *Hosts) openGrains() {
 		}
 		return s.Ledgers.Eras.History().Founding().At
 	}
+
 	s.Grains = grainhost.New(c)
 	s.Blocks = blocks.New(blocks.Config{
 		Addr: s.Self.Addr, Silo: true, Tell: s.tell, Ask: s.ask, Views: s.Self.Views, Logger: s.Self.Log,
 		Format: s.Membership.Format, Committed: s.Variables.Committed, Check: s.Policy.CheckDecision,
 		Replica: s.Ledgers.Ledger, Leader: s.Leaders.Link, Kinds: s.Kinds, Placement: s.Placement,
 	})
+
 	s.Grains.Blocks, s.Grains.Schedulable = s.Blocks, func(when wire.Schedule) error { return reminder.CheckIn(s.Self.Views.Current(), when) }
 	s.Grains.CommitPosition = blocks.Positions{Blocks: s.Blocks}.OfCommits
 	directory := blocks.Directory{Blocks: s.Blocks, Ledger: s.Ledgers.Ledger, Applied: s.Ledgers.LedgerLog.WaitApplied, Self: s.Self.Run(), Host: s.Grains}
 	s.Grains.Directory, router.Slot = directory, s.Grains.Slot
 	s.openIndexes(blocks.NewProviders(directory, s.States).(*blocks.Providers))
 	s.Grains.States = s.indexed
-	s.Life.Opened(func(context.Context) error { s.Blocks.Stop(); return nil })
+	s.Life.Opened(func(context.Context) error {
+		s.Blocks.Stop()
+		return nil
+	})
 }
 
 func (s *Hosts) openFlows() (err error) {
-	if s.Flows, err = dataflow.New(dataflow.Config{
+	s.Flows, err = dataflow.New(dataflow.Config{
 		Self: s.Self.ID, Incarnation: s.Self.Incarnation, Views: s.Self.Views, Standing: s.Membership.Standing, Now: s.Membership.Now,
 		Kinds: s.Kinds, Variables: s.Variables, Engine: &s.Engine, Copies: s.Copies, Mailbox: s.Self.Node.Mailbox, Lag: s.Lag, CheckID: variables.CheckID,
 		CrossingSuffix: s.Ledgers.Eras.CrossingSuffix, OnDemand: s.Pages.Has, IsDeleted: s.Variables.IsDeleted, Stored: s.Pages, Unready: s.indexed.CheckView,
-		Stores: s.Ledgers.Ledger.Silos, HasData: s.Variables.HasData, AwaitSpread: s.Variables.AwaitSpread, CutOff: s.finishing.Done(), AwaitSources: s.Regions.AwaitView,
+		Stores: s.Ledgers.Ledger.Silos, HasData: s.Variables.HasData, AwaitSpread: s.Variables.AwaitSpread,
+		CutOff: s.finishing.Done(), AwaitSources: s.Regions.AwaitView,
 		Indexes: s.indexed.Source(), Records: &blocks.States{Blocks: s.Blocks, Ledger: s.Ledgers.Ledger, Applied: s.Ledgers.LedgerLog.WaitApplied},
 		Transport: link.Transport{Peers: s.Self.Peers.With(link.ServiceSnapshots), Notified: link.ServiceDataflow}, Limit: s.MaxMessage, Logger: s.Self.Log,
-	}); err != nil {
+	})
+	if err != nil {
 		return fmt.Errorf("silo: %w", err)
 	}
+
 	s.Life.Opened(func(ctx context.Context) error { return s.Flows.Stop(ctx) })
 	return nil
 }
@@ -207,5 +234,6 @@ func (s *Hosts) openLetters() {
 			return ok && !s.isMoving(id)
 		},
 	})
+
 	s.Life.Opened(s.Letters.Stop)
 }

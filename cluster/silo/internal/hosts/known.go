@@ -18,9 +18,11 @@ func (s *Hosts) isKnown(ctx context.Context, addr string) bool {
 	if _, member := t.At(addr); member || s.Self.Node.Knows(addr) {
 		return true
 	}
+
 	others := slices.DeleteFunc(t.Living(), func(m view.Member) bool { return m.ID == s.Self.ID })
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	answers := make(chan bool, len(others)) // nobody waits to send
 	for _, m := range others {
 		go func() {
@@ -28,11 +30,13 @@ func (s *Hosts) isKnown(ctx context.Context, addr string) bool {
 			answers <- err == nil && len(b) > 0
 		}()
 	}
+
 	for range others {
 		if <-answers {
 			return true
 		}
 	}
+
 	return false
 }
 

@@ -13,6 +13,7 @@ func (s *Hosts) Directory() *logins.Directory {
 	if s.Kinds[builtin.Logins].Variable() == nil {
 		return nil
 	}
+
 	return &logins.Directory{
 		Region: s.Regions, Place: wire.NewPlace(&s.Engine), Secrets: s.Regions.Settings.Secrets,
 		IsDeleted: s.Variables.IsDeleted, IsTagDeleted: s.Variables.IsTagDeleted,

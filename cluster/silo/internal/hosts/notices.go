@@ -16,6 +16,7 @@ func (s *Hosts) tell(addr string, n link.Notice) {
 		s.Told(addr, n)
 		return
 	}
+
 	// A receiver that misses a notice asks for the attempt's status.
 	var room [40]byte
 	_ = s.Self.Node.NotifyCopy(addr, link.ServiceBlocks, n.Append(room[:0]))
@@ -27,9 +28,11 @@ func (s *Hosts) Told(from string, n link.Notice) {
 		s.Blocks.Wounded(from, n.Attempt)
 		return
 	}
+
 	if n.Kind == link.NoticeAborted {
 		s.Grains.Over(from, n.Attempt)
 	}
+
 	s.Grains.Tell(n)
 }
 

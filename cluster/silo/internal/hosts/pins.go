@@ -32,9 +32,11 @@ func (p *pins) add(g view.Grant, leave func(), busy func() bool) (release func()
 	one := &pin{g.Kind, g.Slot, leave, busy, make(chan struct{})}
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if p.all == nil {
 		p.all = map[*pin]struct{}{}
 	}
+
 	p.all[one] = struct{}{}
 	return func() {
 		p.mu.Lock()
@@ -47,12 +49,14 @@ func (p *pins) add(g view.Grant, leave func(), busy func() bool) (release func()
 func (p *pins) byPlace(table *view.Table) map[view.Place][]*pin {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	at := map[view.Place][]*pin{}
 	for one := range p.all {
 		if row, ok := table.OfSlot(one.kind, one.slot); ok {
 			at[row.Place] = append(at[row.Place], one)
 		}
 	}
+
 	return at
 }
 
@@ -90,6 +94,7 @@ func (s *Hosts) sealPins(grace context.Context, rows []view.Row, drained func([]
 			free = append(free, r)
 			continue
 		}
+
 		s.Life.Go(func() {
 			awaitPins(grace, pinned)
 			if s.Life.Err() == nil {
@@ -97,5 +102,6 @@ func (s *Hosts) sealPins(grace context.Context, rows []view.Row, drained func([]
 			}
 		})
 	}
+
 	drained(free)
 }

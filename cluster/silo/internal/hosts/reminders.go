@@ -39,6 +39,7 @@ func (s *Hosts) startReminders() {
 		Rewritten: s.Grains.UnloadReminders, LostSilo: s.lostSilo, Pin: func(g view.Grant) func() { return s.pins.add(g, nil, nil) },
 		HasLetter: s.Letters.Has, DropLetter: s.Letters.TakeBack, View: func() uint64 { return s.Membership.Standing().Table().Number },
 	})
+
 	s.Grains.Work = s.Reminders
 }
 
@@ -55,17 +56,21 @@ const pingTime = 2 * time.Second
 // The last case covers the seconds until the membership notices a crash. The zero ID stands for any grain. So does an ID
 // without a slot, such as that of a variable or a stream.
 func (s *Hosts) lostSilo(ctx context.Context, id wire.ID, before *view.Table) bool {
-	now, suspects := s.Self.Views.Current(), before.Living()
+	now := s.Self.Views.Current()
+	suspects := before.Living()
 	if _, hasSlot := before.Of(id); hasSlot {
 		slot := s.Grains.Slot(id)
 		was, _ := before.OwnerOfSlot(id.Kind(), slot)
 		if is, ok := now.OwnerOfSlot(id.Kind(), slot); !ok || is.Run != was.Run {
 			return true
 		}
+
 		suspects = []view.Member{was}
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, pingTime)
 	defer cancel()
+
 	return lifetime.AtOnce(suspects, func(m view.Member) error {
 		if is, ok := now.Has(m.Run); !ok || !is.Alive() {
 			return wire.ErrNoLease
@@ -73,10 +78,12 @@ func (s *Hosts) lostSilo(ctx context.Context, id wire.ID, before *view.Table) bo
 		if m.ID == s.Self.ID {
 			return nil
 		}
+
 		_, err := s.Self.Peers.With(link.ServiceControlEcho).Request(ctx, m.ID, nil)
 		if err != nil && strings.Contains(err.Error(), actor.Waits) { // the service has no handler, so a refusal is the answer
 			return nil
 		}
+
 		return err
 	}) != nil
 }

@@ -29,12 +29,14 @@ func sagasOf(kinds map[string]wire.Kind) map[string]saga {
 		if k.Grain() == nil {
 			continue
 		}
+
 		for _, m := range k.Grain().Methods {
 			if runs, ok := m.(saga); ok {
 				all[runs.RunsView()] = runs
 			}
 		}
 	}
+
 	return all
 }
 
@@ -47,14 +49,17 @@ func (s views) Follow(ctx context.Context, node string) (wire.Followed, error) {
 	if runs == nil || q == nil {
 		return s.Flows.Follow(ctx, node)
 	}
+
 	ctx, cancel := link.Bounded(ctx)
 	defer cancel()
+
 	return nil, runs.AnswerRuns(q, s.MaxMessage/2, func(wanted func(string) bool, order int64, id string, each func(id, brief string)) (int, bool, error) {
 		from := commit.ListQuery{Kind: txn.SagaPrefix + runs.SagaName(), State: records.RunState, Order: order, Key: id, Size: q.Size}
 		page, total, err := s.Leaders.List(ctx, from, wanted)
 		for _, run := range page.States {
 			each(run.Key, run.Brief)
 		}
+
 		return total, page.More, err
 	})
 }

@@ -36,11 +36,13 @@ func drainedBy(n int, drained func([]view.Row)) func([]view.Row) {
 		mu.Lock()
 		var done []view.Row
 		for _, r := range rows {
-			if reports[r.Place]++; reports[r.Place] == n {
+			reports[r.Place]++
+			if reports[r.Place] == n {
 				done = append(done, r)
 			}
 		}
 		mu.Unlock()
+
 		if len(done) > 0 {
 			drained(done)
 		}
@@ -54,7 +56,8 @@ const restLooks, restPause = 20, 5 * time.Millisecond
 func (s *Hosts) Rest(ctx context.Context, places []view.Place) (busy []view.Place, end func()) {
 	working := slices.Clone(places)
 	for range restLooks {
-		acting, pinned := s.Flows.Acting(), s.pins.byPlace(s.Membership.Standing().Table())
+		acting := s.Flows.Acting()
+		pinned := s.pins.byPlace(s.Membership.Standing().Table())
 		working = slices.DeleteFunc(working, func(at view.Place) bool {
 			return !acting[at] && !slices.ContainsFunc(pinned[at], func(p *pin) bool { return p.busy == nil || p.busy() })
 		})
@@ -97,13 +100,17 @@ func (s *Hosts) Finish(ctx context.Context) {
 	if end, ok := ctx.Deadline(); ok {
 		within = min(within, time.Until(end)/2)
 	}
+
 	patient, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
+
 	var finishing sync.WaitGroup
 	defer finishing.Wait()
+
 	finishing.Go(func() { s.Flows.FinishActions(patient) })
 	for _, pinned := range s.pins.byPlace(s.Membership.Standing().Table()) {
 		finishing.Go(func() { awaitPins(patient, pinned) })
 	}
+
 	_ = s.stopReminders(ctx) // it only logs what it cuts off
 }

@@ -57,20 +57,24 @@ func (s *Hosts) PollStores() {
 		if to != nil {
 			at = to
 		}
+
 		store, ok := at.(states.Pinger)
 		if !ok || len(s.Backfill.States.DurableFields(kind)) == 0 {
 			continue
 		}
+
 		if to == nil {
 			if slices.ContainsFunc(watched, func(other states.Pinger) bool { return samePinger(store, other) }) {
 				continue
 			}
 			watched = append(watched, store)
 		}
+
 		p := &stamper{notes: streams.Notes{Blocks: s.Blocks}, store: store, id: wire.NewID("martinelli.stamps", kind)}
 		p.wentBack = func(ctx context.Context) error {
 			return s.indexed.Distrust(ctx, func(other string) bool { return other == kind || s.mayKeep(store, other) })
 		}
+
 		// Values that expire have reminders in the ledger, which may not match a store of another age.
 		p.differs = s.Backfill.CheckExpiries
 		hangs := wire.Trouble{Area: wire.AreaProvider, Name: kind, What: "the storage of states cannot be stamped", Next: "Fix Load and Save of its provider"}
@@ -79,16 +83,20 @@ func (s *Hosts) PollStores() {
 			if _, holds := s.Membership.Standing().Holds(wire.NewID(kind, "")); !holds && to == nil {
 				return nil
 			}
+
 			// Errors are left to the pings, and to the next try.
 			if now := s.Self.Views.Lull.Now(); now.After(p.next) && p.stamp(ctx, to != nil) == nil {
 				p.next = now.Add(stampEvery - time.Second)
 			}
+
 			if time.Since(p.noted.Found) < showOlder {
 				f.Trouble(wire.Trouble{
-					Area: wire.AreaProvider, Name: "states", What: "the storage of states is older than the cluster expects", Cause: p.noted.Cause, Since: p.noted.Found,
+					Area: wire.AreaProvider, Name: "states", What: "the storage of states is older than the cluster expects",
+					Cause: p.noted.Cause, Since: p.noted.Found,
 					Next: "Stop the silos and restore a later backup of that storage, or repair what depends on the saves that it lacks",
 				})
 			}
+
 			return nil
 		})
 	}
@@ -116,14 +124,17 @@ func (p *stamper) stamp(ctx context.Context, onlyFirst bool) error {
 	if err == nil && b != nil {
 		err = json.Unmarshal(b, &noted)
 	}
+
 	if err != nil {
 		return err
 	}
+
 	by, field := states.Owner{Grain: p.id, Token: 1}, states.Field{Number: 1, Name: "stamp"} // all silos share it
 	found, err := p.store.Load(ctx, by, []states.Field{field})
 	if err != nil || len(found) != 1 || onlyFirst && found[0].Value != nil {
 		return err
 	}
+
 	_ = json.Unmarshal(found[0].Value, &stored) // there may be none
 	cause := ""
 	switch expected := noted.Time.Format(time.RFC3339); {
@@ -133,35 +144,43 @@ func (p *stamper) stamp(ctx context.Context, onlyFirst bool) error {
 	case stored.Store == noted.Store && stored.Time.Before(noted.Time):
 		cause = fmt.Sprintf("the storage of %s is as it was about %s: it lacks what was saved until %s", p.id.Key(), stored.Time.Format(time.RFC3339), expected)
 	}
+
 	note := func() error {
 		b, _ := json.Marshal(noted) // texts and times
 		return replace(ctx, b)
 	}
+
 	if cause != "" || !onlyFirst && noted.Store != "" && !stored.Time.Equal(noted.Time) {
 		if err := p.differs(ctx); err != nil {
 			return err
 		}
 	}
+
 	if cause != "" { // before the new stamp hides it
 		if err := p.wentBack(ctx); err != nil {
 			return err
 		}
+
 		noted.Found, noted.Cause = time.Now(), cause
 		if err := note(); err != nil {
 			return err
 		}
 	}
+
 	if stored.Store == "" {
 		stored.Store = rand.Text()
 	}
+
 	stored.Time = slices.MaxFunc([]time.Time{time.Now().UTC(), stored.Time.Add(1), noted.Time.Add(1)}, time.Time.Compare)
 	if !onlyFirst {
 		p.noted = noted
 	}
+
 	b, _ = json.Marshal(stored)
 	if _, err := p.store.Save(ctx, by, field, states.Record{Version: found[0].Version, Value: b}); err != nil || onlyFirst {
 		return err
 	}
+
 	noted.Store, noted.Time = stored.Store, stored.Time
 	return note()
 }

@@ -17,15 +17,21 @@ func (c *Config) ProveCrash(life *lifetime.Life, last uint64) {
 	if !tuning.Get().ProveCrash {
 		return
 	}
+
 	name := func(incarnation uint64) string { return fmt.Sprintf("%s-%d", c.Store.ID(), incarnation) }
 	if osfile.DiedHolding(name(last)) {
 		c.Outlived = last
 	}
+
 	release, err := osfile.Hold(name(c.Incarnation))
 	if err != nil {
 		c.Log.Info("if this silo crashes, its grains will wait for its lease, however soon it restarts", "why", err)
 		return
 	}
+
 	once := sync.OnceFunc(release)
-	life.Opened(func(context.Context) error { once(); return nil })
+	life.Opened(func(context.Context) error {
+		once()
+		return nil
+	})
 }

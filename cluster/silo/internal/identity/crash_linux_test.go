@@ -16,7 +16,8 @@ func TestToHaveTheStoreProvesNoCrash(t *testing.T) {
 	require.NoError(t, err)
 	defer func() { require.NoError(t, store.Close()) }()
 	after := func(last uint64) (outlived uint64, end func()) {
-		c, life := Config{Store: store, Incarnation: last + 1, Log: slog.New(slog.DiscardHandler)}, lifetime.New(nil, nil, nil)
+		c := Config{Store: store, Incarnation: last + 1, Log: slog.New(slog.DiscardHandler)}
+		life := lifetime.New(nil, nil, nil)
 		c.ProveCrash(life, last)
 		return c.Outlived, func() { require.NoError(t, life.Close(t.Context(), func() bool { return true })) }
 	}

@@ -39,6 +39,7 @@ func (s *Self) WatchDismissal(membershipLog, ledger *consensus.Group) {
 	AwaitRemoval(s.life.Context(), membershipLog)
 	bounded, cancel := context.WithTimeout(s.life.Context(), dismissalTime)
 	defer cancel()
+
 	AwaitRemoval(bounded, ledger)
 	if s.life.Err() == nil {
 		s.Dismiss()
@@ -52,6 +53,7 @@ func AwaitRemoval(ctx context.Context, group *consensus.Group) {
 		if members.Self == consensus.Removed {
 			return
 		}
+
 		select {
 		case <-changed:
 		case <-ctx.Done():

@@ -43,15 +43,18 @@ func (i identity) Meet(other actor.Introduction) (refusal []byte, err error) {
 	if len(other.Run) == 0 || json.Unmarshal(other.Run, &said) != nil || said.Store != other.Store {
 		return nil, nil // a tool, which has no store
 	}
+
 	if other.Cluster == "" {
 		i.releases.meetApplicant(said)
 	} else if err := i.releases.meet(said); err != nil {
 		return []byte("{}"), err // the old silo reads {} as the mark of no store, and so does not take itself for an old copy
 	}
+
 	err = i.store.Meet(said.Run)
 	if old := (*consensus.OldCopy)(nil); errors.As(err, &old) {
 		refusal, _ = json.Marshal(old.Known)
 	}
+
 	return refusal, err
 }
 
@@ -72,21 +75,28 @@ const markEvery = 2 * time.Second
 func (s *Self) Advance(ctx context.Context, troubles *health.Health, serving <-chan struct{}) {
 	tick := time.NewTicker(markEvery)
 	defer tick.Stop()
-	failing := troubles.Chore("directory", "the silo cannot note how far it has come, so a copy of its directory would not be known for one", "See whether its disk works and has room")
+
+	failing := troubles.Chore("directory", "the silo cannot note how far it has come, so a copy of its directory would not be known for one",
+		"See whether its disk works and has room")
+
 	// Marks say whether the silo served when it made them. Of two copies, the one that has served later wins.
-	note, begins := s.Store.AdvanceWaiting, serving
+	note := s.Store.AdvanceWaiting
+	begins := serving
 	for {
 		select {
 		case <-s.Views.Lull.Tick(tick):
 			backoff.Align(tick, markEvery)
 		case <-begins:
-			note, begins = s.Store.Advance, nil
+			note = s.Store.Advance
+			begins = nil
 		case <-ctx.Done():
 			return
 		}
+
 		if lifetime.IsClosed(serving) { // before that, the view may be an old one
 			s.Store.SetWitnesses(witnesses(s.Views.Current().Members, s.ID))
 		}
+
 		run, err := note(time.Now())
 		failing.Note(err)
 		s.tellMark(run, err)
@@ -105,6 +115,7 @@ func witnesses(members []view.Member, self view.SiloID) []string {
 			others = append(others, string(m.ID))
 		}
 	}
+
 	return append(voters, others...)
 }
 
@@ -114,6 +125,7 @@ func (s *Self) tellMark(run consensus.Run, err error) {
 		s.Log.Warn("how far this silo has come cannot be noted: a copy of its directory would not be known for one", "error", err)
 		return
 	}
+
 	b, _ := json.Marshal(run) // numbers and texts
 	for _, m := range s.Views.Current().Members {
 		if m.Voter && m.Alive() && m.ID != s.ID {
@@ -129,6 +141,7 @@ func (s *Self) Advanced(from actor.Peer, payload []byte) {
 	if err := json.Unmarshal(payload, &run); err != nil || !from.Silo || from.Store != run.Store {
 		return
 	}
+
 	if err := s.Store.Meet(run); err != nil {
 		s.Log.Warn("a silo speaks that should have stopped", "error", err)
 	}

@@ -134,6 +134,7 @@ func findOldMember(t *view.Table, self view.SiloID, hasCopy func(view.SiloID) bo
 			addr = m.Addr
 		}
 	}
+
 	return addr
 }
 

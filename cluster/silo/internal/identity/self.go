@@ -43,16 +43,22 @@ type Self struct {
 // Start starts a node that introduces itself as the incarnation.
 func Start(life *lifetime.Life, c Config, port actor.Config) (*Self, error) {
 	releases := &releaseCheck{abortStart: life.Refuse, hasServed: c.HasServed}
-	port.Identity, port.FirstRelease = identity{c.Store, releases}, releases.tooOld
-	port.Advertise, port.Incarnation, port.Logger, port.Silo = c.Addr, c.Incarnation, c.Log, true
+	port.Identity = identity{c.Store, releases}
+	port.FirstRelease = releases.tooOld
+	port.Advertise = c.Addr
+	port.Incarnation = c.Incarnation
+	port.Logger = c.Log
+	port.Silo = true
 	node, err := actor.Start(port)
 	if err != nil {
 		return nil, err
 	}
+
 	s := &Self{
 		Config: c, ID: view.SiloID(c.Store.ID()), Node: node, Peers: link.Peers{Node: node, Views: c.Views},
 		life: life, releases: releases, dismissed: make(chan struct{}),
 	}
+
 	life.Go(s.watchCopy)
 	return s, nil
 }
@@ -88,16 +94,19 @@ func (s *Self) SiloAt(from actor.Peer) view.SiloID {
 	if !from.Silo {
 		return ""
 	}
+
 	if from.Store != "" {
 		if m, ok := v.Member(view.SiloID(from.Store)); ok {
 			return m.ID
 		}
 		return ""
 	}
+
 	silo, ok := v.At(from.Addr) // of a build that does not say which store it has
 	if !ok {
 		return ""
 	}
+
 	return silo.ID
 }
 
@@ -111,6 +120,7 @@ func (s *Self) AwaitView(ctx context.Context, number uint64) {
 		}
 	})
 	defer cancel()
+
 	for s.Views.Current().Number < number {
 		select {
 		case <-arrived:
@@ -126,10 +136,12 @@ func (s *Self) LeaderIn(group *consensus.Group) (link.LeaderAt, bool) {
 	if !ok {
 		return link.LeaderAt{}, false
 	}
+
 	addr, err := address.OfSilo(leader.Addr)
 	if err != nil {
 		s.Log.Error("the address of the ledger's leader", "error", err)
 	}
+
 	return link.LeaderAt{ID: view.SiloID(leader.ID), Addr: addr}, true
 }
 
@@ -150,10 +162,12 @@ const answeringTime = 2 * time.Second
 func (s *Self) Stop(ctx context.Context, left bool) error {
 	answering, cancel := context.WithTimeout(ctx, answeringTime)
 	defer cancel()
+
 	err := s.Node.Stop(answering)
 	if err == nil || ctx.Err() != nil && !left {
 		return err
 	}
+
 	s.Log.Warn("this silo stops, and may leave requests without an answer: their callers learn that from the end of the connection")
 	return nil
 }

@@ -29,18 +29,22 @@ func TestARequestThatIsCutOffByTheStop(t *testing.T) {
 				require.NoError(t, err)
 				return node
 			}
+
 			var logged strings.Builder
 			s := &Self{Node: start("silo:1"), Config: Config{Log: slog.New(slog.NewTextHandler(&logged, nil))}}
 			s.Node.Handle(link.ServicePropose, func(ctx context.Context, _ actor.Peer, _ []byte) ([]byte, error) {
 				<-ctx.Done()
 				return nil, ctx.Err()
 			})
+
 			client := start("client:1")
 			defer func() { require.NoError(t, client.Stop(t.Context())) }()
+
 			go func() { _, _ = client.Request(t.Context(), "silo:1", link.ServicePropose, nil) }()
 			time.Sleep(100 * time.Millisecond)
 			ctx, cancel := context.WithTimeout(t.Context(), c.within)
 			defer cancel()
+
 			require.ErrorIs(t, s.Stop(ctx, c.left), c.want, "%+v", c)
 			require.Equal(t, c.want == nil, strings.Contains(logged.String(), "level=WARN"), "%+v", c)
 		})

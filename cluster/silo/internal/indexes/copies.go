@@ -65,11 +65,13 @@ func NewCopies(config CopiesConfig) *Copies {
 	c := &Copies{CopiesConfig: config, fields: map[field]*copied{}, entering: make(chan struct{}, 1)}
 	for name, k := range c.Kinds {
 		if n := k.Node(); n != nil && n.Index != nil && n.Index.Durable && len(blocks.Outside(c.States, n.Index.Grain)) > 0 {
-			f, index := field{n.Index.Grain, n.Index.State}, *n.Index
+			f := field{n.Index.Grain, n.Index.State}
+			index := *n.Index
 			index.State = commit.CopyOf(f.Number)
 			c.fields[f] = &copied{field: f, name: name[strings.LastIndex(name, ".")+1:], index: &index}
 		}
 	}
+
 	return c
 }
 
@@ -78,26 +80,32 @@ func (c *Copies) Load(ctx context.Context, by state.Owner, fields []state.Field)
 	if err := c.enrol(ctx); err != nil {
 		return nil, err
 	}
+
 	records, err := c.Providers.Load(ctx, by, fields)
 	if err != nil || len(records) != len(fields) {
 		return records, err
 	}
+
 	for i, f := range fields {
 		if c.fields[field{by.Grain.Kind(), f.Number}] == nil {
 			continue
 		}
+
 		var now ledgers.Copy
 		if records[i].Version != "" {
 			now.Value = append([]byte{}, records[i].Value...)
 		}
+
 		kept, err := c.open(ctx, by, f.Number)
 		if err == nil {
 			err = kept.replace(ctx, now)
 		}
+
 		if err != nil {
 			return nil, fmt.Errorf("the index of %s: %w", f.Name, err)
 		}
 	}
+
 	return records, nil
 }
 
@@ -109,16 +117,20 @@ func (c *Copies) Save(ctx context.Context, by state.Owner, f state.Field, r stat
 	if c.fields[field{by.Grain.Kind(), f.Number}] == nil {
 		return c.Providers.Save(ctx, by, f, r)
 	}
+
 	entry := state.Entry{Grain: by.Grain, Field: f.Number}
 	c.saving.Store(entry, time.Now())
 	defer c.saving.Delete(entry)
+
 	kept, err := c.open(ctx, by, f.Number)
 	if err == nil { // also if it is in doubt already: a write that clears the mark may be on its way
 		err = kept.save(ctx, kept.inDoubt().Encode())
 	}
+
 	if err != nil {
 		return "", fmt.Errorf("its index: %w", err)
 	}
+
 	version, err := c.Providers.Save(ctx, by, f, r)
 	if err != nil {
 		return "", err
@@ -127,6 +139,7 @@ func (c *Copies) Save(ctx context.Context, by state.Owner, f state.Field, r stat
 		// The cause is not wrapped, because it may say that nothing was saved.
 		return "", errors.New("the provider has the value, but its index may not show it yet: " + err.Error())
 	}
+
 	return version, nil
 }
 
@@ -154,6 +167,7 @@ func (c *Copies) open(ctx context.Context, by state.Owner, number uint32) (*reco
 	if err != nil {
 		return nil, err
 	}
+
 	r.Record = found[0]
 	return r, nil
 }
@@ -180,6 +194,7 @@ func (r *record) save(ctx context.Context, value []byte) error {
 			return r.replace(ctx, ledgers.DecodeCopy(value))
 		}
 	}
+
 	r.Record = state.Record{Version: version, Value: value}
 	return err
 }

@@ -69,6 +69,7 @@ func (c *Copies) enter(ctx context.Context, stale func(field) bool) error {
 	if err := c.Providers.CatchUp(ctx); err != nil {
 		return err
 	}
+
 	self, table := c.Providers.Self, c.Providers.Host.Standing().Table()
 	return c.Providers.Change(ctx, []commit.StateKey{rollKey}, func(values [][]byte) (err error) {
 		r := decodeRoll(values[0])
@@ -76,21 +77,26 @@ func (c *Copies) enter(ctx context.Context, stale func(field) bool) error {
 			if r.of(f).Round == 0 {
 				r = append(r, enrolment{f, 1, map[view.SiloID]uint64{}})
 			}
+
 			runs := r.of(f).Runs
 			maps.DeleteFunc(runs, func(id view.SiloID, _ uint64) bool { // one that the table lacks yet enters again
 				_, member := table.Member(id)
 				return !member
 			})
+
 			runs[self.ID] = self.Incarnation
 		}
+
 		for i := range r {
 			if stale(r[i].field) {
 				r[i].Round++
 			}
 		}
+
 		if len(r) > 0 {
 			values[0], err = json.Marshal(r)
 		}
+
 		return err
 	})
 }
@@ -106,20 +112,24 @@ func (c *Copies) enrol(ctx context.Context) error {
 	if c.enrolled.Load() {
 		return nil
 	}
+
 	ctx, cancel := link.Bounded(ctx)
 	defer cancel()
+
 	select {
 	case c.entering <- struct{}{}:
 		defer func() { <-c.entering }()
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
+
 	if c.enrolled.Load() {
 		return nil
 	}
 	if err := c.enter(ctx, c.neglects); err != nil {
 		return fmt.Errorf("asking the ledger which states are indexed: %w", err)
 	}
+
 	c.enrolled.Store(true)
 	return nil
 }
@@ -143,9 +153,11 @@ func (c *Copies) Backfills() (all []backfill.Copying) {
 			all = append(all, backfill.Copying{Kind: f.Kind, Field: state.Field{Number: f.Number, Name: f.name}, Round: round, Doubt: doubt})
 		}
 	}
+
 	slices.SortFunc(all, func(a, b backfill.Copying) int {
 		return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Field.Number, b.Field.Number))
 	})
+
 	return all
 }
 
@@ -157,6 +169,7 @@ func (c *Copies) round(ctx context.Context, f field) (round uint64, others []str
 			return 0, nil, err
 		}
 	}
+
 	e := c.roll().of(f)
 	if c.isWhole(e) {
 		return e.Round, nil, nil
@@ -167,10 +180,12 @@ func (c *Copies) round(ctx context.Context, f field) (round uint64, others []str
 	if err := c.Leaders.CatchUpWithMembers(ctx); err != nil { // after the roll was read: who joins later begins another round
 		return 0, nil, err
 	}
+
 	for _, m := range c.Providers.Host.Standing().Table().Living() {
 		if m.Hosts(f.Kind) && !e.has(m.Run) {
 			others = append(others, m.Addr)
 		}
 	}
+
 	return e.Round, others, nil
 }

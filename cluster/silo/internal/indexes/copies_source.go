@@ -42,6 +42,7 @@ func (c *Copies) check(x *wire.Index) error {
 	case x.Durable && c.Providers.IsOutside(x.Grain):
 		return fmt.Errorf("a provider has the states of %s: give each silo with their index that Config.States", x.Grain)
 	}
+
 	return nil
 }
 
@@ -61,11 +62,13 @@ func (c *Copies) CheckView(name string) error {
 	if n.Index != nil {
 		return c.check(n.Index)
 	}
+
 	for _, in := range n.Bound.Spec().Inputs {
 		if err := c.CheckView(in.Name); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -96,18 +99,21 @@ func (c *Copies) checkWatches() {
 // Watch implements dataflow.Indexes. changed gets the states that each commit writes, by key. It gets nil if any state may
 // have changed, and the index then takes a Snapshot.
 func (s source) Watch(x *wire.Index, changed func(iter.Seq2[string, []byte])) (cancel func()) {
-	w, kept := &watch{x, changed}, s.inLedger(x)
+	w := &watch{x, changed}
+	kept := s.inLedger(x)
 	if kept != x {
 		changed = func(copies iter.Seq2[string, []byte]) {
 			if copies == nil {
 				w.changed(nil)
 				return
 			}
+
 			w.changed(func(yield func(string, []byte) bool) {
 				copies(func(key string, state []byte) bool { return yield(key, valueOf(kept, state)) })
 			})
 		}
 	}
+
 	s.watches.Store(w, true)
 	stop := s.ledgers.Watch(kept, changed)
 	return func() {
@@ -121,9 +127,11 @@ func (s source) Await(ctx context.Context, x *wire.Index) error {
 	for s.check(x) == errUncopied && backoff.Sleep(ctx, followEvery) {
 		s.Providers.Host.Views.Lull.Await(ctx.Done())
 	}
+
 	if remote, ok := s.ledgers.(dataflow.RemoteIndexes); ok {
 		return remote.Await(ctx, s.inLedger(x))
 	}
+
 	return ctx.Err()
 }
 

@@ -35,6 +35,7 @@ func (c *Copies) Start() {
 			f.mending.Note(c.mend(f))
 		})
 	}
+
 	repeat(sweepEvery, func() { c.sweeping.NoteFor(c.sweep(), 2*sweepEvery) })
 	repeat(tendEvery, c.checkWatches)
 }
@@ -47,6 +48,7 @@ func (c *Copies) mend(f *copied) error {
 		if saving && time.Since(began.(time.Time)) < copyTime || !ledgers.DecodeCopy(r.Value).InDoubt {
 			return nil
 		}
+
 		// Rewrite loads the value through Copies.Load in a turn of the grain, so no save runs beside it. The nil result
 		// saves nothing.
 		return c.Providers.Host.Rewrite(ctx, r.by.Grain, state.Field{Number: f.Number, Name: f.name}, func([]byte) ([]byte, error) { return nil, nil })
@@ -63,10 +65,12 @@ func (c *Copies) sweep() (failures error) {
 		if err := c.enrol(c.Life.Context()); err != nil {
 			return err
 		}
+
 		backoff.Sleep(c.Life.Context(), sweepAfter)
 		remove := func(ctx context.Context, r *record) error { return r.replace(ctx, ledgers.Copy{}) }
 		failures = errors.Join(failures, c.eachOwn(e.field, ledgers.AllCopies, remove))
 	}
+
 	return failures
 }
 
@@ -75,8 +79,10 @@ func (c *Copies) eachOwn(f field, list string, do func(context.Context, *record)
 	if !c.Providers.Blocks.Deletes() { // earlier releases have no lists
 		return nil
 	}
+
 	var work errgroup.Group
 	work.SetLimit(copiesAtOnce)
+
 	unlisted := c.Leaders.EachCopy(c.Life.Context(), f.Kind, f.Number, list, func(key string) {
 		id := wire.NewID(f.Kind, key)
 		slot := c.Providers.Host.Slot(id)
@@ -84,19 +90,24 @@ func (c *Copies) eachOwn(f field, list string, do func(context.Context, *record)
 		if !holds {
 			return
 		}
+
 		work.Go(func() error {
 			ctx, cancel := context.WithTimeout(c.Life.Context(), copyTime)
 			defer cancel()
+
 			r, err := c.open(ctx, state.Owner{Grain: id, Slot: slot, Token: grant.Token}, f.Number)
 			if err == nil {
 				err = do(ctx, r)
 			}
+
 			if err != nil {
 				return fmt.Errorf("%s: %w", id, err)
 			}
+
 			return nil
 		})
 	})
+
 	return errors.Join(unlisted, work.Wait())
 }
 
@@ -104,14 +115,18 @@ func (c *Copies) eachOwn(f field, list string, do func(context.Context, *record)
 func (c *Copies) Examine(to *wire.Findings) {
 	for _, f := range c.fields {
 		f.waiting.Report(to, wire.Trouble{
-			Area: wire.AreaView, Name: "index of " + f.Kind, What: "its pages wait, and its views do not follow", Next: "Finish the deployment, and wait for the backfill",
+			Area: wire.AreaView, Name: "index of " + f.Kind, What: "its pages wait, and its views do not follow",
+			Next: "Finish the deployment, and wait for the backfill",
 		})
+
 		f.mending.Report(to, wire.Trouble{
 			Area: wire.AreaView, Name: "index of " + f.Kind, What: "it cannot load a value, so that row may be old or missing",
 			Next: "See whether the storage of Config.States works, and whether the grain that the cause names hangs",
 		})
 	}
+
 	c.sweeping.Report(to, wire.Trouble{
-		Area: wire.AreaView, Name: "dropped indexes", What: "their copies of states cannot be deleted", Next: "See with siloctl status whether each ledger has a leader",
+		Area: wire.AreaView, Name: "dropped indexes", What: "their copies of states cannot be deleted",
+		Next: "See with siloctl status whether each ledger has a leader",
 	})
 }

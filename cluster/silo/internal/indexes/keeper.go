@@ -49,11 +49,13 @@ type keeper struct {
 func (k *keeper) run(ctx context.Context, idleClock *idle.Clock) {
 	tick := time.NewTicker(followEvery)
 	defer tick.Stop()
+
 	for waiting := []chan<- error(nil); ctx.Err() == nil; {
 		err := k.round(ctx)
 		for _, answer := range waiting {
 			answer <- err
 		}
+
 		waiting = nil
 		select {
 		case answer := <-k.asks:
@@ -90,55 +92,71 @@ func (k *keeper) round(ctx context.Context) (err error) {
 	if d != nil && k.through == k.ledger.Pos() && read(d, func(*reader) {}) == nil {
 		return nil
 	}
+
 	k.busy.Store(new(time.Now()))
 	defer k.busy.Store(nil)
+
 	if d == nil {
 		k.through = 0
-		if d, err = k.ledger.Derive(ctx, k.id, k.index.Grain, k.index.State); err == nil {
+		d, err = k.ledger.Derive(ctx, k.id, k.index.Grain, k.index.State)
+		if err == nil {
 			err = cmp.Or(k.retry(ctx, d, unreadRow), k.retry(ctx, d, panickedRow), k.scan(ctx, d))
 		}
 	}
+
 	// The queue began before the scan. So its first writes may be older than the rows, and its last ones never are.
 	for goal := k.ledger.Pos(); err == nil && k.through < goal; {
 		err = cmp.Or(k.follow(d, goal), ctx.Err())
 	}
+
 	if err == nil {
 		err = read(d, k.noteFailures)
 	}
 	if err != nil {
 		d = nil
 	}
+
 	k.ready.Store(d)
 	return err
 }
 
 // scan makes the rows of the states that were stored before the queue began. It goes on where a checkpoint has left it.
 func (k *keeper) scan(ctx context.Context, d *commit.Derived) error {
-	within, built := commit.OfKind(k.index.Grain), false
+	within := commit.OfKind(k.index.Grain)
+	built := false
 	err := read(d, func(r *reader) { within.From, built = r.first(scannedRow), r.first(builtRow) != "" })
 	if err != nil || built {
 		return err
 	}
+
 	within.Sorted = true
-	b, long := newBatch(), false
+	b := newBatch()
+	long := false
 	unread := k.ledger.Scan(within, func(w commit.Write) bool {
 		if w.Key.State == k.index.State {
 			b.add(w.Key.Grain.Key(), w)
 		}
+
 		if b.isFull() {
 			b.rows[scannedRow] = w.Key.Grain.Key() + "\x00"
 			err = k.apply(d, b)
-			b, long = newBatch(), true
+			b = newBatch()
+			long = true
 		}
+
 		return err == nil && ctx.Err() == nil
 	})
+
 	if err := cmp.Or(err, unread, ctx.Err()); err != nil {
 		return err
 	}
+
 	b.rows[scannedRow], b.rows[builtRow] = "", "yes"
-	if err = k.apply(d, b); err == nil && long {
+	err = k.apply(d, b)
+	if err == nil && long {
 		k.scanned()
 	}
+
 	return err
 }
 
@@ -152,6 +170,7 @@ func (k *keeper) retry(ctx context.Context, d *commit.Derived, failure string) e
 				keys = append(keys, key[len(failure):])
 				return len(keys) < batchWrites
 			}))
+
 			for i := 0; i < len(keys) && !b.isFull(); i++ {
 				grain, _ := protowire.ConsumeString([]byte(keys[i]))
 				version, value, err := k.ledger.Load(commit.StateKey{Grain: wire.NewID(k.index.Grain, grain), State: k.index.State})
@@ -160,13 +179,16 @@ func (k *keeper) retry(ctx context.Context, d *commit.Derived, failure string) e
 				from = keys[i] + "\x00"
 			}
 		})
-		if more = b.isFull(); err != nil {
+
+		more = b.isFull()
+		if err != nil {
 			return err
 		}
 		if err := cmp.Or(k.apply(d, b), ctx.Err()); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -174,21 +196,28 @@ func (k *keeper) retry(ctx context.Context, d *commit.Derived, failure string) e
 // entries of the log, so no page shows a part of a block. The change that writes the rows also removes those writes from the
 // queue.
 func (k *keeper) follow(d *commit.Derived, goal uint64) error {
-	b, last := newBatch(), k.through
+	b := newBatch()
+	last := k.through
 	err := read(d, func(r *reader) {
 		r.note(r.Queue(k.through, func(q commit.Queued) bool {
 			if q.Pos > last && b.isFull() {
 				goal = last
 				return false
 			}
+
 			b.add(q.Key, commit.Write{Value: q.Value, Delete: q.Delete})
-			b.rows[q.Row], last = "", q.Pos
+			b.rows[q.Row] = ""
+			last = q.Pos
+
 			return true
 		}))
 	})
-	if k.through = max(goal, last); err != nil || len(b.writes) == 0 {
+
+	k.through = max(goal, last)
+	if err != nil || len(b.writes) == 0 {
 		return err
 	}
+
 	return k.apply(d, b)
 }
 
@@ -210,16 +239,19 @@ func (b *batch) isFull() bool { return b.count >= batchWrites || b.bytes >= batc
 // apply replaces the row of each grain in a batch, and updates the sizes of the groups. It writes all that in one change.
 func (k *keeper) apply(d *commit.Derived, b *batch) error {
 	grown := map[string]int{} // by group
+
 	// change sets or removes a row. Only the rows of entries count for the size of their group.
 	change := func(key, value string, by int) {
 		if key != "" {
 			b.rows[key] = value
 		}
+
 		if rest, ok := strings.CutPrefix(key, entryRow); ok {
 			group, _ := protowire.ConsumeString([]byte(rest))
 			grown[group] += by
 		}
 	}
+
 	err := read(d, func(r *reader) {
 		for grain, w := range b.writes {
 			own := keyOf(grainRow, grain)
@@ -230,20 +262,24 @@ func (k *keeper) apply(d *commit.Derived, b *batch) error {
 				b.rows[own] = key
 			}
 		}
+
 		for group, by := range grown {
 			if by == 0 {
 				continue
 			}
+
 			size := ""
 			if n := r.count(group) + by; n > 0 {
 				size = strconv.Itoa(n)
 			}
+
 			b.rows[keyOf(countRow, group)] = size
 		}
 	})
 	if err != nil {
 		return err
 	}
+
 	return d.Change(b.rows)
 }
 
@@ -256,15 +292,19 @@ func (k *keeper) noteFailures(r *reader) {
 	if why := r.first(unreadRow); why != "" {
 		unread = errors.New(why)
 	}
+
 	k.stopped.Note(stopped)
 	k.unread.Note(unread)
 }
 
 func (k *keeper) examine(f *wire.Findings) {
 	k.stopped.Report(f, k.trouble("a function has panicked, so its pages fail", "Fix the function, or change the state that the cause names"))
-	k.unread.Report(f, k.trouble("states cannot be decoded, and are on no page", "Deploy a build that reads the state that the cause names, or change that state"))
+	k.unread.Report(f, k.trouble("states cannot be decoded, and are on no page",
+		"Deploy a build that reads the state that the cause names, or change that state"))
+
 	if since := k.busy.Load(); since != nil && time.Since(*since) > longRound {
-		t := k.trouble("its stored pages on this silo are behind the states", "Wait if the view is new or has changed. Otherwise see whether one of its functions is slow or hangs")
+		t := k.trouble("its stored pages on this silo are behind the states",
+			"Wait if the view is new or has changed. Otherwise see whether one of its functions is slow or hangs")
 		t.Since = *since
 		f.Trouble(t)
 	}

@@ -37,6 +37,7 @@ func newReplica(t *testing.T) *replica {
 	t.Cleanup(r.stores.Close)
 	r.keeper = &keeper{order: r.build(1), ledger: r.stores.Ledger(commit.Config{}), scanned: func() {}}
 	r.ledger.Apply(1, commit.EncodeEntry(commit.Register{}))
+
 	return r
 }
 
@@ -45,7 +46,11 @@ func rankOf(row string) string { return row[:strings.Index(row, "/")] }
 func (r *replica) build(code uint64) *order {
 	in := flow.Input[string]("in")
 	out := flow.StoreBy("out", in, func(row string) string { return rankOf(row)[:1] }, rankOf)
-	row := func(key, state string) string { r.onRow(); return state + "/" + key }
+	row := func(key, state string) string {
+		r.onRow()
+		return state + "/" + key
+	}
+
 	return ordersOf(map[string]wire.Kind{
 		"in":  wire.NewIndex(in, follow.Opaque, code, wire.Index{Grain: "k", State: 1}, follow.Opaque, row),
 		"out": wire.NewNode(out, entries, 1),
@@ -58,25 +63,32 @@ func (r *replica) write(state string, from, count int) {
 	for n := range count {
 		key := fmt.Sprintf("%04d", from+n)
 		w := commit.Write{Key: commit.StateKey{Grain: wire.NewID("k", key), State: 1}, Delete: state == "-"}
-		if delete(r.model, key); !w.Delete {
-			w.Value, r.model[key] = []byte(state), state
+		delete(r.model, key)
+
+		if !w.Delete {
+			w.Value = []byte(state)
+			r.model[key] = state
 		}
+
 		version, _, _ := r.ledger.Load(w.Key)
 		d.Reads, d.Writes = append(d.Reads, commit.Read{Key: w.Key, Version: version}), append(d.Writes, w)
 	}
+
 	r.ledger.Apply(r.ledger.Pos()+1, commit.EncodeEntry(d))
 }
 
 // restart goes on from a checkpoint, with a build.
 func (r *replica) restart(code uint64) {
 	var stream bytes.Buffer
-	s, dir := r.ledger.Checkpoint(), r.TempDir()+"/checkpoint"
+	s := r.ledger.Checkpoint()
+	dir := r.TempDir() + "/checkpoint"
 	require.NoError(r, s.Write(&stream))
 	require.NoError(r, s.MoveFiles(dir))
 	s.Release()
 	store, err := r.stores.Open(r.stores.FS, dir)
 	require.NoError(r, err)
 	require.NoError(r, r.ledger.RestoreWith(&stream, store))
+
 	_, err = r.page(question{})
 	require.Error(r, err, "the old keeper must not take the new rows for its own")
 	r.keeper = &keeper{order: r.build(code), ledger: r.ledger, scanned: func() {}}
@@ -92,6 +104,7 @@ func (r *replica) check(group string) {
 			want = append(want, state+"/"+key)
 		}
 	}
+
 	slices.Sort(want)
 	slices.SortStableFunc(want, func(a, b string) int { return strings.Compare(rankOf(a), rankOf(b)) })
 	q := wire.Query{From: entries.Append(nil, flow.Entry[string, string]{Key: group}), Size: 50, More: true}
@@ -102,34 +115,45 @@ func (r *replica) check(group string) {
 		require.NoError(r, err)
 		require.NoError(r, merge([]answer{a}, &q, 1000))
 		require.Equal(r, len(want), q.Total)
+
 		for _, q.From = range q.Entries {
 			e, _ := entries.Decode(q.From)
 			got = append(got, e.Value)
 		}
 	}
+
 	require.Equal(r, want, got)
 }
 
 func (r *replica) rows(d *commit.Derived) (keys []string) {
 	require.NoError(r, read(d, func(in *reader) {
-		in.note(in.Scan("", "", func(key, _ string) bool { keys = append(keys, key); return true }))
+		in.note(in.Scan("", "", func(key, _ string) bool {
+			keys = append(keys, key)
+			return true
+		}))
 	}))
+
 	return keys
 }
 
 func TestPagesFollowTheStatesAndLeaveNothing(t *testing.T) {
 	t.Parallel()
-	r, random := newReplica(t), rand.New(rand.NewPCG(1, 2))
+
+	r := newReplica(t)
+	random := rand.New(rand.NewPCG(1, 2))
 	states := []string{"-", "a", "a\x00", "a\x00\x01", "a\x01", "a\xff", "b", "bb"}
 	for step := range 120 {
-		if r.write(states[random.IntN(len(states))], random.IntN(200), 1+random.IntN(60)); step%40 == 25 {
+		r.write(states[random.IntN(len(states))], random.IntN(200), 1+random.IntN(60))
+		if step%40 == 25 {
 			r.restart(1)
 		}
+
 		if step%12 == 11 {
 			r.check("a")
 			r.check("b")
 		}
 	}
+
 	r.write("-", 0, 260)
 	r.check("a")
 	require.Equal(t, []string{builtRow}, r.rows(r.ready.Load()))
@@ -137,10 +161,14 @@ func TestPagesFollowTheStatesAndLeaveNothing(t *testing.T) {
 
 func TestOnlyOtherCodeReadsAllStatesAgain(t *testing.T) {
 	t.Parallel()
-	r, made := newReplica(t), 0
+	r := newReplica(t)
+	made := 0
 	r.write("a", 0, 600)
 	ctx, interrupt := context.WithCancel(t.Context())
-	r.onRow = func() { made++; interrupt() }
+	r.onRow = func() {
+		made++
+		interrupt()
+	}
 	require.ErrorIs(t, r.round(ctx), context.Canceled)
 	r.write("-", 0, 1) // behind the scan
 	r.restart(1)
@@ -166,6 +194,7 @@ func TestOnlyOtherCodeReadsAllStatesAgain(t *testing.T) {
 
 func TestAStartTriesFailedStatesAgain(t *testing.T) {
 	t.Parallel()
+
 	r := newReplica(t)
 	r.write("a", 0, batchWrites+10)
 	r.onRow = func() { panic("a cause that no id covers") }
@@ -180,22 +209,27 @@ func TestAStartTriesFailedStatesAgain(t *testing.T) {
 
 func TestNoPageHasAPartOfABlock(t *testing.T) {
 	t.Parallel()
+
 	r := newReplica(t)
 	r.check("a")
+
 	for block := range 3 {
 		r.write("a", 200*block, 200)
 	}
+
 	var totals []int
 	r.onRow = func() {
 		a, _ := r.page(question{Group: []byte("a")})
 		totals = append(totals, a.Total)
 	}
+
 	r.check("a")
 	require.Equal(t, []int{0, 400}, slices.Compact(totals))
 }
 
 func TestAPanicFailsPagesUntilTheStateChanges(t *testing.T) {
 	t.Parallel()
+
 	r := newReplica(t)
 	r.write("", 7, 1) // it has no first byte
 	require.NoError(t, r.round(t.Context()))
@@ -203,6 +237,7 @@ func TestAPanicFailsPagesUntilTheStateChanges(t *testing.T) {
 	require.NoError(t, err)
 	require.ErrorContains(t, merge([]answer{a}, &wire.Query{}, 0), "0007")
 	require.Error(t, r.stopped.Err())
+
 	r.write("a", 7, 1)
 	r.check("a")
 	require.NoError(t, r.stopped.Err())

@@ -51,19 +51,25 @@ func ordersOf(kinds map[string]wire.Kind, copies *Copies) map[string]*order {
 		if n := k.Node(); n == nil || n.Bound.Spec() == nil || n.Bound.Spec().Op != flow.OpOrderBy {
 			continue
 		}
+
 		graph := follow.GraphOf(kinds, name)
 		if graph == nil || graph.Stored(name) == nil {
 			continue
 		}
+
 		o := &order{Stored: graph.Stored(name)}
-		if o.index = kinds[o.Source()].Node().Index; o.index == nil {
+		o.index = kinds[o.Source()].Node().Index
+		if o.index == nil {
 			continue
 		}
+
 		o.index = copies.inLedger(o.index)
 		o.node, _ = graph.Node(name)
 		code := fmt.Sprintln(layout, cmp.Or(o.node.Code, o.node.Fingerprint), o.index.Grain, o.index.State)
-		o.id, all[name] = strconv.FormatUint(xxh3.HashString(code), 36), o
+		o.id = strconv.FormatUint(xxh3.HashString(code), 36)
+		all[name] = o
 	}
+
 	return all
 }
 
@@ -73,6 +79,7 @@ func (o *order) rowOf(grain string, w commit.Write) (key, value string) {
 	if state == nil {
 		return "", ""
 	}
+
 	defer func() {
 		if p := recover(); p != nil {
 			failure := follow.Panicked(o.node, p)
@@ -81,17 +88,20 @@ func (o *order) rowOf(grain string, w commit.Write) (key, value string) {
 			key, value = keyOf(panickedRow, grain), string(b)
 		}
 	}()
+
 	var rank, entry []byte
 	row, err := o.index.Row(grain, state)
 	if err == nil {
 		rank, entry, err = o.Place(row)
 	}
+
 	switch {
 	case err != nil:
 		return keyOf(unreadRow, grain), follow.Short(grain) + ": " + follow.Short(err)
 	case entry == nil:
 		return "", ""
 	}
+
 	// The keys sort by group, rank and entry. The value says where the rank ends, so that a reader finds the entry.
 	return keyOf(entryRow, string(wire.KeyOfEntry(entry))) + string(rank) + string(entry), strconv.Itoa(len(rank))
 }
@@ -109,6 +119,7 @@ func read(d *commit.Derived, f func(*reader)) error {
 		return err
 	}
 	defer rows.Release()
+
 	r := reader{DerivedRows: rows}
 	f(&r)
 	return r.err

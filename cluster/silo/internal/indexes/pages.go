@@ -75,6 +75,7 @@ func (p *Pages) tend() {
 			_ = at.dropOthers(p.Life.Context()) // again the next time
 		}
 	})
+
 	p.setStarted(false)
 	wire.RunOrAbandon(p.Life.Context(), p.work.Wait) // the application's code may hang
 }
@@ -89,27 +90,32 @@ func (p *Pages) setStarted(started bool) {
 func (p *Pages) replicas() (all []*replicaKeepers) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if !p.started {
 		return nil
 	}
+
 	for _, r := range p.Ledgers.All() {
 		if p.kept[r.Ledger] == nil {
 			p.kept[r.Ledger] = p.keep(r)
 		}
 		all = append(all, p.kept[r.Ledger])
 	}
+
 	for ledger, at := range p.kept {
 		if !slices.Contains(all, at) {
 			at.stop()
 			delete(p.kept, ledger)
 		}
 	}
+
 	return all
 }
 
 func (p *Pages) keep(r *ledgers.Replica) *replicaKeepers {
 	ctx, stop := context.WithCancel(p.Life.Context())
 	at := &replicaKeepers{Replica: r, keepers: map[string]*keeper{}, stop: stop}
+
 	// A quiet ledger takes no snapshot by itself, and would scan again after a crash. An error costs no more than that.
 	snapshot := func() { p.work.Go(func() { _ = r.Group.Snapshot() }) }
 	for _, o := range p.orders {
@@ -117,6 +123,7 @@ func (p *Pages) keep(r *ledgers.Replica) *replicaKeepers {
 		at.keepers[o.id] = k
 		p.work.Go(func() { k.run(ctx, p.Self.Views.Lull) })
 	}
+
 	return at
 }
 
@@ -129,6 +136,7 @@ func (at *replicaKeepers) dropOthers(ctx context.Context) error {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -136,20 +144,24 @@ func (at *replicaKeepers) dropOthers(ctx context.Context) error {
 func (p *Pages) Settle(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, link.DefaultTimeout)
 	defer cancel()
+
 	all := p.replicas()
 	if all == nil {
 		return identity.ErrStarting
 	}
+
 	for _, at := range all {
 		if err := at.dropOthers(ctx); err != nil {
 			return fmt.Errorf("it still removes the stored pages of an earlier build: %w", err)
 		}
+
 		for _, k := range at.keepers {
 			if err := k.settle(ctx); err != nil {
 				return fmt.Errorf("the stored pages of view %s are behind the states, see siloctl status: %w", k.node.Name, err)
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -160,6 +172,7 @@ func (p *Pages) Examine(f *wire.Findings) {
 			k.examine(f)
 		}
 	}
+
 	for _, o := range p.orders {
 		o.reading.Report(f, o.trouble("its pages cannot be read", "See whether each ledger has a leader, and a replica on a silo with this build"))
 	}

@@ -57,6 +57,7 @@ func unpack(b []byte, head any, rows *[]byte) error {
 	if n < 0 {
 		return protowire.ParseError(n)
 	}
+
 	*rows = b[n:]
 	return json.Unmarshal(text, head)
 }
@@ -86,6 +87,7 @@ func (p *Pages) Answer(ctx context.Context, name string, q *wire.Query, room int
 	if err != nil {
 		return fmt.Errorf("%w: %w", dataflow.ErrStart, err)
 	}
+
 	// Copies count only if their present round is finished.
 	if commit.IsCopy(o.index.State) { // this silo may not have heard of a new round
 		if err := cmp.Or(p.Copies.Providers.CatchUp(ctx), p.Copies.CheckView(name)); err != nil {
@@ -93,45 +95,56 @@ func (p *Pages) Answer(ctx context.Context, name string, q *wire.Query, room int
 			return err
 		}
 	}
+
 	parts := make([]answer, 1+p.Ledgers.Layout.Count)
 	asking, ctx := errgroup.WithContext(ctx)
 	for ledger := range parts {
 		asking.Go(func() (err error) {
-			if parts[ledger], err = p.askLedger(ctx, ledger, ask); err != nil {
+			parts[ledger], err = p.askLedger(ctx, ledger, ask)
+			if err != nil {
 				return fmt.Errorf("ledger %d: %w", ledger, err)
 			}
 			return nil
 		})
 	}
+
 	err = asking.Wait()
-	if o.reading.NoteFor(err, longRound); err != nil {
+	o.reading.NoteFor(err, longRound)
+	if err != nil {
 		return err
 	}
+
 	return merge(parts, q, room)
 }
 
 // merge answers q from the parts of all ledgers.
 func merge(parts []answer, q *wire.Query, room int) error {
-	q.Entries, q.Total = nil, 0
+	q.Entries = nil
+	q.Total = 0
 	var page commit.ListPage
 	for _, part := range parts {
 		if part.Panicked != nil {
 			return part.Panicked
 		}
+
 		one, err := commit.DecodeListPage(part.Page)
 		if err != nil {
 			return err
 		}
+
 		page.Merge(one, q.Size)
 		q.Total += part.Total
 	}
+
 	page.Fit(room)
+
 	// A ListPage serves here as a sorted list that can be merged. Key is a rank followed by an entry, and Brief is the
 	// rank's length.
 	for _, row := range page.States {
 		rank, _ := strconv.Atoi(row.Brief)
 		q.Entries = append(q.Entries, []byte(row.Key[rank:]))
 	}
+
 	q.More = page.More
 	return nil
 }
@@ -144,11 +157,13 @@ func (o *order) question(q *wire.Query, room int) (ask question, err error) {
 			err = fmt.Errorf("the function of ranks has panicked: %v", p)
 		}
 	}()
+
 	rank, entry, err := o.Start(q.From, q.After)
 	ask = question{Order: o.id, Group: wire.KeyOfEntry(entry), Size: q.Size, Room: room}
 	if q.After {
 		ask.From = slices.Concat(rank, entry, []byte{0})
 	}
+
 	return ask, err
 }
 
@@ -158,22 +173,27 @@ func (o *order) question(q *wire.Query, room int) (ask question, err error) {
 // one.
 func (p *Pages) askLedger(ctx context.Context, ledger int, q question) (a answer, err error) {
 	q.Ledger = ledger
-	if q.Pos, err = p.Blocks.Position(ctx, ledger); err != nil {
+	q.Pos, err = p.Blocks.Position(ctx, ledger)
+	if err != nil {
 		return a, err
 	}
+
 	noted, _ := p.hints.Load(ledger)
 	first, _ := noted.(hint)
 	silos := []view.SiloID{first.silo, p.Self.ID}
 	for _, m := range p.Self.Views.Current().Living() {
 		silos = append(silos, m.ID)
 	}
+
 	var failure error
 	var partial *answer
 	for i, silo := range silos {
 		if silo == "" || slices.Contains(silos[:i], silo) {
 			continue
 		}
-		switch a, err = p.askSilo(ctx, silo, q); {
+
+		a, err = p.askSilo(ctx, silo, q)
+		switch {
 		case err != nil || a.Lacks:
 			p.hints.CompareAndDelete(ledger, first)
 			failure = cmp.Or(failure, err)
@@ -186,24 +206,30 @@ func (p *Pages) askLedger(ctx context.Context, ledger int, q question) (a answer
 		case time.Now().After(first.until):
 			p.hints.Store(ledger, hint{silo: a.Leader})
 		}
+
 		return a, nil
 	}
+
 	if partial != nil {
 		return *partial, nil
 	}
+
 	return a, cmp.Or(failure, errLacking)
 }
 
 func (p *Pages) askSilo(ctx context.Context, silo view.SiloID, q question) (a answer, err error) {
 	ctx, cancel := context.WithTimeout(ctx, replicaTime)
 	defer cancel()
+
 	if silo == p.Self.ID {
 		return p.answer(ctx, q)
 	}
+
 	b, err := p.Self.Peers.With(link.ServicePages).Request(ctx, silo, pack(q, q.From))
 	if err == nil {
 		err = unpack(b, &a, &a.Page)
 	}
+
 	return a, err
 }
 
@@ -213,10 +239,12 @@ func (p *Pages) Serve(ctx context.Context, request []byte) ([]byte, error) {
 	if err := unpack(request, &q, &q.From); err != nil {
 		return nil, err
 	}
+
 	a, err := p.askSilo(ctx, p.Self.ID, q)
 	if err != nil {
 		return nil, err
 	}
+
 	return pack(a, a.Page), nil
 }
 
@@ -236,11 +264,14 @@ func (p *Pages) answer(ctx context.Context, q question) (answer, error) {
 		if k.ledger.Pos() < q.Pos {
 			return answer{}, errors.New("the replica has halted")
 		}
+
 		a, err := k.page(q)
 		leader, _ := p.Self.LeaderIn(at.Group)
 		a.Leader = leader.ID
+
 		return a, err
 	}
+
 	return answer{Lacks: true}, nil
 }
 
@@ -250,17 +281,23 @@ func (k *keeper) page(q question) (a answer, err error) {
 	if d == nil {
 		return a, errUnbuilt
 	}
+
 	var page commit.ListPage
 	err = read(d, func(r *reader) {
 		a.Total, a.Panicked, a.Unread = r.count(string(q.Group)), r.panicked(), r.first(unreadRow) != ""
-		prefix, room := keyOf(entryRow, string(q.Group)), q.Room
+		prefix := keyOf(entryRow, string(q.Group))
+		room := q.Room
 		r.note(r.Scan(prefix, string(q.From), func(key, rank string) bool {
-			if page.More = len(page.States) == q.Size || room < 0; !page.More {
-				page.States, room = append(page.States, commit.Listed{Key: key[len(prefix):], Brief: rank}), room-len(key)
+			page.More = len(page.States) == q.Size || room < 0
+			if !page.More {
+				page.States = append(page.States, commit.Listed{Key: key[len(prefix):], Brief: rank})
+				room = room - len(key)
 			}
+
 			return !page.More
 		}))
 	})
+
 	page.Fit(q.Room)
 	a.Page = page.Append(nil)
 	return a, err

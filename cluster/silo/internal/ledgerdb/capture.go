@@ -31,13 +31,16 @@ type unwritten struct {
 func (s *store) Capture(r commit.Range) commit.Captured {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	newest := s.cache[0]
 	c := &captured{pebblePart: s.pebblePart(), within: r}
 	c.unwritten = []unwritten{{newest, newest.dirty.Clone(), map[commit.StateKey]entry{}}}
 	newest.captures = append(newest.captures, c)
+
 	for _, g := range s.cache[1 : 1+s.unwritten] {
 		c.unwritten = append(c.unwritten, unwritten{generation: g, keys: g.dirty})
 	}
+
 	return c
 }
 
@@ -63,7 +66,8 @@ func (c *captured) changes(u unwritten) source[change] {
 			case k.Grain.Key() < c.within.From:
 				at = btreemap.GE(commit.StateKey{Grain: wire.NewID(kind, c.within.From)})
 			default:
-				if at = btreemap.GT(k); !c.within.Reminders || k.State == wire.ReminderState {
+				at = btreemap.GT(k)
+				if !c.within.Reminders || k.State == wire.ReminderState {
 					return change{k, c.entry(u, k)}, true
 				}
 			}
@@ -73,9 +77,11 @@ func (c *captured) changes(u unwritten) source[change] {
 
 func firstKey(keys *keyTree, from btreemap.LowerBound[commit.StateKey]) (first commit.StateKey, ok bool) {
 	keys.AscendFunc(from, btreemap.Max[commit.StateKey](), func(k commit.StateKey, _ struct{}) bool {
-		first, ok = k, true
+		first = k
+		ok = true
 		return false
 	})
+
 	return first, ok
 }
 
@@ -84,11 +90,14 @@ func (c *captured) entry(u unwritten, k commit.StateKey) entry {
 	if u.replaced == nil { // the generation was sealed before
 		return u.entries[k]
 	}
+
 	c.of.mu.Lock()
 	defer c.of.mu.Unlock()
+
 	if old, changed := u.replaced[k]; changed {
 		return old
 	}
+
 	return u.entries[k]
 }
 

@@ -28,14 +28,18 @@ func (s *store) openDB(checkpoint string) (err error) {
 	if err := disk.MakeDir(s.on, s.dir); err != nil {
 		return err
 	}
-	if s.files, err = pebblefs.Open(retryingFS{s.on}, s.dir, s.fail); err != nil {
+
+	s.files, err = pebblefs.Open(retryingFS{s.on}, s.dir, s.fail)
+	if err != nil {
 		return err
 	}
+
 	if checkpoint != "" {
 		if err := s.link(checkpoint); err != nil {
 			return err
 		}
 	}
+
 	options := &pebble.Options{
 		FS: s.files, Cache: blockCache(s.of), Logger: events{s}, FormatMajorVersion: tableFormat,
 		DisableWAL:          true,
@@ -49,14 +53,17 @@ func (s *store) openDB(checkpoint string) (err error) {
 		},
 		L0StopWritesThreshold: 1 << 20, // see mostUnmerged
 	}
+
 	options.Levels[0].FilterPolicy = bloom.FilterPolicy(10) // the other levels follow
 	options.TargetFileSizes[0] = 8 << 20
+
 	// The usual scheduler wakes ten times a second to see whether more compactions may run at once. Here only one may.
 	options.Experimental.CompactionScheduler = pebble.NewConcurrencyLimitSchedulerWithNoPeriodicGrantingForTest()
 	db, err := pebble.Open(s.dir, options)
 	if err == nil {
 		s.db.Store(db)
 	}
+
 	return pebblefs.Explain(err)
 }
 
@@ -66,15 +73,18 @@ func (s *store) link(checkpoint string) error {
 	if err != nil {
 		return err
 	}
+
 	for _, name := range names {
 		take := vfs.Copy
 		if strings.HasSuffix(name, ".sst") {
 			take = vfs.LinkOrCopy
 		}
+
 		if err := take(s.on, s.on.PathJoin(checkpoint, name), s.on.PathJoin(s.dir, name)); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -98,6 +108,7 @@ func read(db *pebble.DB, k commit.StateKey) (e entry, err error) {
 	if err != nil {
 		return e, err
 	}
+
 	e.Value, err = decodeValue(b)
 	return e, errors.Join(err, held.Close())
 }
@@ -130,6 +141,7 @@ func (g *generation) changesByTable() []change {
 			}
 		}
 	}
+
 	return all
 }
 
@@ -140,37 +152,47 @@ func (s *store) write(g *generation) error {
 			return err
 		}
 	}
+
 	if s.scratch {
 		if room, err := s.on.GetDiskUsage(s.dir); err == nil && room.AvailBytes < reserve {
 			return fmt.Errorf("the disk of %s has no room for a copy of the ledgers: make room for twice their size", s.of.Dir)
 		}
 	}
-	db, changes := s.db.Load(), g.changesByTable()
+
+	db := s.db.Load()
+	changes := g.changesByTable()
 	if s.flushed.Swap(false) {
 		s.awaitMerge(db)
 	}
+
 	batch := db.NewBatch()
 	defer batch.Close()
+
 	if err := s.writeRows(g, batch); err != nil {
 		return err
 	}
+
 	var key, value []byte
 	for i, c := range changes {
 		var err error
-		if key = appendKey(key[:0], c.key); c.absent {
+		key = appendKey(key[:0], c.key)
+		if c.absent {
 			err = batch.Delete(key, nil)
 		} else {
 			value = appendValue(value[:0], c.Value)
 			err = batch.Set(key, value, nil)
 		}
+
 		if err == nil && (batch.Len() >= batchBytes || i == len(changes)-1) {
 			err = cmp.Or(batch.Commit(pebble.NoSync), s.Err())
 			batch.Reset()
 		}
+
 		if err != nil {
 			return err
 		}
 	}
+
 	// then is the checkpoint that waits for this generation. Pebble has no log here, so only a flush puts the changes into
 	// files.
 	if g.then == nil {
@@ -179,6 +201,7 @@ func (s *store) write(g *generation) error {
 	if err := cmp.Or(db.Flush(), s.Err()); err != nil {
 		return err
 	}
+
 	return db.Checkpoint(g.then.dir)
 }
 
@@ -195,9 +218,11 @@ func (s *store) Checkpoint() commit.Checkpoint {
 	c := &checkpoint{of: s, dir: s.of.newDir(s.on), taken: make(chan struct{})}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.users++
 	s.cache[0].then = c
 	s.seal()
+
 	return c
 }
 
@@ -212,9 +237,11 @@ func (c *checkpoint) MoveTo(dir string) error {
 
 // Release implements commit.Checkpoint.
 func (c *checkpoint) Release() {
-	if <-c.taken; c.of.enter() {
+	<-c.taken
+	if c.of.enter() {
 		_ = c.of.on.RemoveAll(c.dir) // or the next start does
 		c.of.leave()
 	}
+
 	c.of.release()
 }

@@ -56,6 +56,7 @@ func afterRows(prefix string) []byte {
 	for b[len(b)-1] == 0xff {
 		b = b[:len(b)-1]
 	}
+
 	b[len(b)-1]++
 	return b
 }
@@ -66,6 +67,7 @@ func decodeKey(b []byte) (commit.StateKey, error) {
 	if len(number) != 4 {
 		return commit.StateKey{}, errRecord
 	}
+
 	grain := wire.NewID(strings.ReplaceAll(kind, zeroInKey, zero), strings.ReplaceAll(key, zeroInKey, zero))
 	return commit.StateKey{Grain: grain, State: binary.BigEndian.Uint32(b[len(b)-4:])}, nil
 }
@@ -82,14 +84,18 @@ func decodeValue(b []byte) (v commit.Value, _ error) {
 	var version [3]uint64
 	for i := range version {
 		var n int
-		if version[i], n = binary.Uvarint(b); n <= 0 {
+		version[i], n = binary.Uvarint(b)
+		if n <= 0 {
 			return v, errRecord
 		}
+
 		b = b[n:]
 	}
+
 	if len(b) > 0 {
 		v.Bytes = bytes.Clone(b)
 	}
+
 	v.Version = commit.Attempt{ID: commit.ID{Client: version[0], Seq: version[1]}, N: uint32(version[2])}
 	return v, nil
 }

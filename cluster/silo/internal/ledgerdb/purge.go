@@ -24,22 +24,26 @@ func (s *Stores) Purge(ctx context.Context, grains []wire.ID, kinds ...string) e
 	s.mu.Lock()
 	open := slices.Collect(maps.Keys(s.open))
 	s.mu.Unlock()
+
 	// The table of rows sorts before that of reminders. A row may name a grain anywhere, so all rows count.
 	mixed := []pebble.KeyRange{{Start: []byte{0}, End: []byte{reminderTable}}}
 	for _, kind := range kinds {
 		mixed = append(mixed, spanOf(appendText([]byte{stateTable}, kind)))
 	}
+
 	var gone []pebble.KeyRange
 	for _, id := range grains {
 		for _, table := range []byte{reminderTable, stateTable} {
 			gone = append(gone, spanOf(appendGrain(nil, table, id.Kind(), id.Key())))
 		}
 	}
+
 	for _, one := range open {
 		if err := one.purge(ctx, mixed, gone); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -54,6 +58,7 @@ func (s *store) purge(ctx context.Context, mixed, gone []pebble.KeyRange) error 
 	if !s.HasFiles() {
 		return nil
 	}
+
 	// Its copy may have the erased states, and goes only when its user has finished.
 	if s.scratch {
 		return pebblefs.ErrInUse
@@ -62,20 +67,29 @@ func (s *store) purge(ctx context.Context, mixed, gone []pebble.KeyRange) error 
 		return s.Err()
 	}
 	defer s.leave()
-	if s.writeAll(); s.Err() != nil {
+
+	s.writeAll()
+	if s.Err() != nil {
 		return s.Err()
 	}
+
 	p := pebblefs.Purge{DB: s.db.Load(), On: s.on, Dir: s.dir, Err: s.Err, Mixed: mixed, Gone: gone}
 	if s.hasRows(commit.GlobalNameRows) {
 		p.Replaced = []pebble.KeyRange{{Start: rowKey(commit.GlobalNameRows), End: afterRows(commit.GlobalNameRows)}}
 	}
+
 	return p.Run(ctx)
 }
 
 func (s *store) hasRows(prefix string) (has bool) {
 	rows := s.CaptureRows()
 	defer rows.Release()
-	_ = rows.Scan(prefix, "", func(_, _ string) bool { has = true; return false }) // a failure ends the store
+
+	_ = rows.Scan(prefix, "", func(_, _ string) bool {
+		has = true
+		return false
+	}) // a failure ends the store
+
 	return has
 }
 
@@ -83,6 +97,7 @@ func (s *store) hasRows(prefix string) (has bool) {
 func (s *store) writeAll() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	newest := s.cache[0]
 	for s.seal(); slices.Contains(s.cache[:1+s.unwritten], newest); {
 		s.changed.Wait()

@@ -28,6 +28,7 @@ func filesWith(t *testing.T, s *store, text string) (found []string) {
 	options.EnsureDefaults()
 	names, err := s.on.List(s.dir)
 	require.NoError(t, err)
+
 	for _, name := range names {
 		b, err := disk.Read(s.on, s.on.PathJoin(s.dir, name), math.MaxInt32)
 		require.NoError(t, err)
@@ -36,16 +37,20 @@ func filesWith(t *testing.T, s *store, text string) (found []string) {
 			require.NoError(t, err)
 			it, err := r.NewIter(sstable.NoTransforms, nil, nil, sstable.AssertNoBlobHandles)
 			require.NoError(t, err)
+
 			for kv := it.First(); kv != nil; kv = it.Next() {
 				b = append(b, kv.K.UserKey...)
 			}
+
 			require.NoError(t, it.Close())
 			require.NoError(t, r.Close())
 		}
+
 		if bytes.Contains(b, []byte(text)) {
 			found = append(found, name)
 		}
 	}
+
 	return found
 }
 
@@ -56,7 +61,8 @@ func TestAPurgeWaitsForReadersAndRunsBesideWrites(t *testing.T) {
 		stores := storesOn(t, vfs.NewMem(), 30_000)
 		s := filled(t, stores, states).(*store)
 		for _, key := range []string{" Lovelace", "5Lovelace", "~Lovelace"} { // before, among and after the others
-			id, elsewhere := wire.NewID("kind", key), []byte("a"+key)
+			id := wire.NewID("kind", key)
+			elsewhere := []byte("a" + key)
 			s.Put(commit.StateKey{Grain: id, State: 1}, valueOf(0))
 			require.NoError(t, s.db.Load().Set(elsewhere, nil, pebble.NoSync))
 			require.ErrorContains(t, stores.Purge(t.Context(), []wire.ID{id}), "has stored something again")
@@ -101,11 +107,15 @@ func (p *purged) purge(_ context.Context, mixed, _ []pebble.KeyRange) error {
 // A search of files would show nothing here, because any purge rewrites all of a small database.
 func TestAPurgeOfAKindCoversAllItsKeys(t *testing.T) {
 	t.Parallel()
+
 	one := new(purged)
 	stores := &Stores{open: map[openStore]struct{}{one: {}}}
 	require.NoError(t, stores.Purge(t.Context(), nil, "kind"))
+
 	for id, want := range map[wire.ID]bool{wire.NewID("kind", ""): true, wire.NewID("kind", "\xff"): true, wire.NewID("kinder", "a"): false} {
 		key := appendKey(nil, commit.StateKey{Grain: id, State: 1})
-		require.Equal(t, want, slices.ContainsFunc(one.mixed, func(r pebble.KeyRange) bool { return r.Contains(bytes.Compare, pebble.InternalKey{UserKey: key}) }), id)
+		require.Equal(t, want, slices.ContainsFunc(one.mixed, func(r pebble.KeyRange) bool {
+			return r.Contains(bytes.Compare, pebble.InternalKey{UserKey: key})
+		}), id)
 	}
 }

@@ -18,6 +18,7 @@ import (
 // A ledger goes through checkpoints, streams and new listers, also while it buries devices. One in memory is its model.
 func TestReceiptsAreInTheFiles(t *testing.T) {
 	t.Parallel()
+
 	config := commit.Config{EffectAs: func(wire.ID, []byte, []byte, *crdt.Naming) (_, _ []byte, _ error) { return nil, nil, nil }}
 	written := func(s *commit.Snapshot) []byte {
 		defer s.Release()
@@ -25,14 +26,21 @@ func TestReceiptsAreInTheFiles(t *testing.T) {
 		require.NoError(t, s.Write(&b))
 		return b.Bytes()
 	}
-	r, stores, owner := rand.New(rand.NewPCG(1, 2)), storesOn(t, vfs.NewMem(), 200_000), commit.OwnerOf("ada")
+
+	r := rand.New(rand.NewPCG(1, 2))
+	stores := storesOn(t, vfs.NewMem(), 200_000)
+	owner := commit.OwnerOf("ada")
 	stores.Lister.Of = func(commit.StateKey) func([]byte) []commit.Mark { return nil }
-	l, model, now := stores.Ledger(config), commit.NewLedger(config), time.Unix(1_800_000_000, 0)
+	l := stores.Ledger(config)
+	model := commit.NewLedger(config)
+	now := time.Unix(1_800_000_000, 0)
+
 	pages := func() *commit.Derived {
 		d, err := l.Derive(t.Context(), "pages", "kind", 1)
 		require.NoError(t, err)
 		return d
 	}
+
 	var all []commit.Change
 	for i := range 1500 {
 		device := uint64(1 + i/50)
@@ -40,9 +48,11 @@ func TestReceiptsAreInTheFiles(t *testing.T) {
 			Opening:  commit.Opening{Name: crdt.FirstOpening + crdt.Actor(device), Device: device, Born: now.UnixNano()},
 			Variable: wire.NewID("notes", fmt.Sprint(i%50)), Number: 1, Op: []byte{1},
 		}
+
 		c.Seal()
 		all = append(all, c)
 	}
+
 	for step, changes := 0, all; step < 22; step++ {
 		entry := commit.EncodeEntry(commit.HandIn{Owner: owner, Now: now.UnixNano(), Changes: changes})
 		require.Equal(t, model.Apply(model.Pos()+1, entry), l.Apply(l.Pos()+1, entry))
@@ -51,24 +61,36 @@ func TestReceiptsAreInTheFiles(t *testing.T) {
 		next := stores.Ledger(config)
 		transfer(t, stores, l, next, step%8 != 0)
 		l = next
-		names, found := l.DerivedNames(), 0
+		names := l.DerivedNames()
+		found := 0
 		rows, err := pages().Capture()
 		require.NoError(t, err)
-		require.NoError(t, rows.Scan("", "", func(_, _ string) bool { found++; return true }))
+		require.NoError(t, rows.Scan("", "", func(_, _ string) bool {
+			found++
+			return true
+		}))
+
 		rows.Release()
 		require.Equal(t, step%2, found, "the rows of pages last as long as the lister")
 		require.Len(t, names, found, "and so does their queue")
 		require.NoError(t, l.DropDerived(t.Context(), "pages"))
 		require.Equal(t, written(model.Snapshot()), written(l.Snapshot()))
+
 		want, _ := model.Usage(owner)
 		got, _ := l.Usage(owner)
 		require.Equal(t, want, got)
+
 		if step == 1 {
 			require.Len(t, l.Receipts(commit.TagOf(all[0].Variable)), 30)
 			require.Less(t, len(written(l.Checkpoint())), 4000)
-			require.NoError(t, l.Scan(commit.Range{}, func(w commit.Write) bool { t.Error(w.Key); return false }))
+			require.NoError(t, l.Scan(commit.Range{}, func(w commit.Write) bool {
+				t.Error(w.Key)
+				return false
+			}))
 		}
+
 		now, changes = now.AddDate(0, 0, 29), all[r.IntN(100):][:1] // two devices stay
 	}
+
 	require.Len(t, l.Receipts(commit.TagOf(all[0].Variable)), 2)
 }

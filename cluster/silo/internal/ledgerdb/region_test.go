@@ -48,6 +48,7 @@ func grow(t *testing.T, l *commit.Ledger, s *store, entries int) {
 			last++
 			c.Entries = append(c.Entries, entryOfUS(last))
 		}
+
 		do(t, l, c)
 		s.mu.Lock()
 		for s.unwritten > 0 {
@@ -66,41 +67,50 @@ func TestMemoryStaysLevelWhileARegionsLogGrows(t *testing.T) {
 		runtime.ReadMemStats(&m)
 		return int64(m.HeapAlloc)
 	}
+
 	stores := storesOn(t, vfs.Default, 128<<20)
 	stores.Dir = t.TempDir()
 	defer stores.Close()
+
 	l, s := cutOffFromAsia(t, stores)
 	s.Put(keyOf(1), valueOf(1))
 	before := heap()
 	grow(t, l, s, 60_000) // pebble's tables in memory double at first, and it holds the smaller ones for a while
+
 	for range 4 {
 		grow(t, l, s, 10_000)
 		require.Less(t, heap()-before, int64(18<<20), "pebble has two tables of 4.5 MB in memory, and a third while it writes one")
 	}
+
 	require.Len(t, s.cache, 1)
 	require.Contains(t, s.cache[0].entries, keyOf(1), "states stay cached")
 }
 
 func TestOnlyARegionsRowsAreWrittenEarly(t *testing.T) {
 	t.Parallel()
+
 	stores := storesOn(t, vfs.NewMem(), 128<<20)
-	s, large := addStore(stores, stores.FS), strings.Repeat("x", mostLogBytes/2)
+	s := addStore(stores, stores.FS)
+	large := strings.Repeat("x", mostLogBytes/2)
 	for n := range 8 {
 		s.AddRow(fmt.Sprint("list", n), large)
 		s.AddRow(commit.RegionRows, large)
 		s.RemoveRow(commit.RegionRows)
 	}
+
 	require.False(t, s.HasFiles())
 }
 
 func TestSnapshotsSeeALogThatWasWrittenEarly(t *testing.T) {
 	t.Parallel()
+
 	const entries = 5000
 	stores := storesOn(t, vfs.NewMem(), 128<<20)
 	l, s := cutOffFromAsia(t, stores)
 	s.Put(keyOf(1), valueOf(1))
 	grow(t, l, s, entries)
 	require.True(t, l.HasFiles())
+
 	for _, files := range []bool{false, true} {
 		next := commit.NewLedger(commit.Config{NewStore: func() commit.Store { return addStore(stores, stores.FS) }})
 		transfer(t, stores, l, next, files)
@@ -108,9 +118,11 @@ func TestSnapshotsSeeALogThatWasWrittenEarly(t *testing.T) {
 		batch, _, err := l.Export(asia, nil, commit.MaxGlobalBytes)
 		require.NoError(t, err)
 		require.Len(t, batch.Entries, entries)
+
 		for i, e := range batch.Entries {
 			require.Equal(t, entryOfUS(uint64(i+1)), e)
 		}
+
 		value, _, err := l.Load(keyOf(1))
 		require.NoError(t, err)
 		require.Equal(t, valueOf(1).Version, value)
@@ -128,9 +140,11 @@ func TestAPurgeSeesALogThatWasWrittenEarly(t *testing.T) {
 		synctest.Wait()
 		require.NoError(t, s.db.Load().Flush())
 		require.NotEmpty(t, filesWith(t, s, "Lovelace"))
+
 		s.RemoveRow(key)
 		require.NoError(t, stores.Purge(t.Context(), nil))
 		require.Empty(t, filesWith(t, s, "Lovelace"))
+
 		_, kept := s.Row(commit.RegionRows + "next")
 		require.True(t, kept)
 	})

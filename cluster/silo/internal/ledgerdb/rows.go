@@ -34,7 +34,8 @@ const mostLogBytes = 1 << 20
 
 // count adds to the bytes that the generation takes for a row.
 func (g *generation) count(key string, bytes int64) {
-	g.bytes, g.rowBytes = g.bytes+bytes, g.rowBytes+bytes
+	g.bytes = g.bytes + bytes
+	g.rowBytes = g.rowBytes + bytes
 	if strings.HasPrefix(key, commit.RegionRows) {
 		g.logBytes += bytes
 	}
@@ -46,14 +47,17 @@ func (s *store) Row(key string) (value string, ok bool) {
 		return r.value, !r.absent
 	}
 	defer s.leave()
+
 	b, held, err := s.db.Load().Get(rowKey(key))
 	if err == nil {
 		value = string(b)
 		err = held.Close()
 	}
+
 	if err != nil && !errors.Is(err, pebble.ErrNotFound) {
 		s.fail(err)
 	}
+
 	return value, err == nil
 }
 
@@ -61,11 +65,13 @@ func (s *store) Row(key string) (value string, ok bool) {
 func (s *store) cachedRow(key string) (_ row, known bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	for _, g := range s.cache {
 		if _, r, ok := g.rows.Get(key); ok {
 			return r, true
 		}
 	}
+
 	return row{absent: true}, s.db.Load() == nil
 }
 
@@ -82,17 +88,21 @@ func (s *store) RemoveRow(key string) { s.changeRow(row{key: key, absent: true})
 func (s *store) changeRow(r row) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if !s.awaitRoom() {
 		return
 	}
+
 	newest := s.cache[0]
 	if newest.logBytes > mostLogBytes && s.unwritten == 0 {
 		s.sealRows()
 	}
+
 	if _, old, had := newest.rows.Get(r.key); had {
 		newest.count(r.key, -old.cost())
 		r.fresh = old.fresh // only the first change in a generation knows what came before it
 	}
+
 	if r.absent && (r.fresh || !s.HasFiles()) { // there is nothing older to hide
 		newest.rows.Delete(r.key)
 	} else {
@@ -110,12 +120,16 @@ func (s *store) writeRows(g *generation, batch *pebble.Batch) (err error) {
 		} else {
 			err = batch.Set(rowKey(r.key), []byte(r.value), nil)
 		}
-		if left--; err == nil && (batch.Len() >= batchBytes || left == 0) {
+
+		left--
+		if err == nil && (batch.Len() >= batchBytes || left == 0) {
 			err = cmp.Or(batch.Commit(pebble.NoSync), s.Err())
 			batch.Reset()
 		}
+
 		return err == nil
 	})
+
 	return err
 }
 
@@ -129,10 +143,12 @@ type capturedRows struct {
 func (s *store) CaptureRows() commit.CapturedRows {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	c := &capturedRows{s.pebblePart(), []*rowTree{s.cache[0].rows.Clone()}}
 	for _, g := range s.cache[1 : 1+s.unwritten] {
 		c.unwritten = append(c.unwritten, g.rows)
 	}
+
 	return c
 }
 
@@ -143,6 +159,7 @@ func (c *capturedRows) Scan(prefix, from string, each func(key, value string) bo
 		return s.Err()
 	}
 	defer s.leave()
+
 	var sources []source[row]
 	for _, tree := range c.unwritten {
 		at := btreemap.GE(prefix + from)
@@ -154,6 +171,7 @@ func (c *capturedRows) Scan(prefix, from string, each func(key, value string) bo
 			return row{}, false
 		})
 	}
+
 	if c.written != nil {
 		it, err := c.written.NewIter(&pebble.IterOptions{LowerBound: rowKey(prefix + from), UpperBound: afterRows(prefix)})
 		if err != nil {
@@ -161,8 +179,10 @@ func (c *capturedRows) Scan(prefix, from string, each func(key, value string) bo
 			return s.Err()
 		}
 		defer it.Close()
+
 		sources = append(sources, c.rows(it))
 	}
+
 	byKey := func(a, b row) int { return strings.Compare(a.key, b.key) }
 	merge(sources, byKey, func(r row) bool { return s.Err() == nil && (r.absent || each(r.key, r.value)) })
 	return s.Err()
@@ -174,13 +194,19 @@ func (c *capturedRows) rows(it *pebble.Iterator) source[row] {
 	return func() (r row, ok bool) {
 		var value []byte
 		var err error
-		if ok, step = step(), it.Next; ok {
+		ok = step()
+		step = it.Next
+
+		if ok {
 			value, err = it.ValueAndErr()
 			r = row{key: string(it.Key()[1:]), value: string(value)}
 		}
-		if err = cmp.Or(err, it.Error()); err != nil {
+
+		err = cmp.Or(err, it.Error())
+		if err != nil {
 			c.of.fail(err)
 		}
+
 		return r, ok && err == nil
 	}
 }

@@ -31,6 +31,7 @@ func (s *store) pebblePart() pebblePart {
 		c.written = db.NewSnapshot()
 		s.snapshots[c.written] = struct{}{}
 	}
+
 	return c
 }
 
@@ -44,6 +45,7 @@ func (c pebblePart) Release() {
 		_ = c.written.Close() // it has nothing to write
 		s.leave()
 	}
+
 	s.release()
 }
 
@@ -57,22 +59,27 @@ func (c *captured) Scan(each func(commit.StateKey, commit.Value) bool) error {
 		return s.Err()
 	}
 	defer s.leave()
+
 	byKey := func(a, b change) int { return a.key.Compare(b.key) }
 	var sources []source[change]
 	for _, u := range c.unwritten {
 		sources = append(sources, c.changes(u))
 	}
+
 	for _, table := range []byte{reminderTable, stateTable} {
 		if c.written == nil || c.within.Reminders && table != reminderTable {
 			continue
 		}
+
 		it, err := c.written.NewIter(&pebble.IterOptions{LowerBound: []byte{table}, UpperBound: []byte{table + 1}})
 		if err != nil {
 			return err
 		}
 		defer it.Close()
+
 		sources = append(sources, c.records(it, table))
 	}
+
 	merge(sources, byKey, func(next change) bool { return s.Err() == nil && (next.absent || each(next.key, next.Value)) })
 	return s.Err()
 }
@@ -83,9 +90,11 @@ func (c *captured) records(it *pebble.Iterator, table byte) source[change] {
 	return func() (next change, ok bool) {
 		var err error
 		for it.Valid() {
-			if next.key, err = decodeKey(it.Key()); err != nil {
+			next.key, err = decodeKey(it.Key())
+			if err != nil {
 				break
 			}
+
 			switch kind := next.key.Grain.Kind(); {
 			case c.within.Kinds != nil && !c.within.Kinds(kind):
 				// kind+zero is the least name after kind, so this skips the whole kind.
@@ -95,27 +104,35 @@ func (c *captured) records(it *pebble.Iterator, table byte) source[change] {
 				it.SeekGE(appendGrain(nil, table, kind, c.within.From))
 				continue
 			}
+
 			value, unread := it.ValueAndErr()
-			if next.Value, err = decodeValue(value); cmp.Or(unread, err) != nil {
+			next.Value, err = decodeValue(value)
+			if cmp.Or(unread, err) != nil {
 				err = cmp.Or(unread, err)
 				break
 			}
+
 			it.Next()
 			return next, true
 		}
-		if err = cmp.Or(err, it.Error()); err != nil {
+
+		err = cmp.Or(err, it.Error())
+		if err != nil {
 			c.of.fail(err)
 		}
+
 		return next, false
 	}
 }
 
 // merge yields each key once, from the first source that has it.
 func merge[E any](sources []source[E], compare func(a, b E) int, yield func(E) bool) {
-	heads, more := make([]E, len(sources)), make([]bool, len(sources))
+	heads := make([]E, len(sources))
+	more := make([]bool, len(sources))
 	for i, next := range sources {
 		heads[i], more[i] = next()
 	}
+
 	for {
 		least := -1
 		for i := range heads {
@@ -123,9 +140,11 @@ func merge[E any](sources []source[E], compare func(a, b E) int, yield func(E) b
 				least = i
 			}
 		}
+
 		if least < 0 || !yield(heads[least]) {
 			return
 		}
+
 		taken := heads[least]
 		for i, next := range sources {
 			if more[i] && (i == least || compare(heads[i], taken) == 0) {

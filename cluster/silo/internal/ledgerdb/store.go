@@ -79,9 +79,12 @@ func (g *generation) put(k commit.StateKey, e entry) {
 	} else if e.dirty {
 		g.dirty.ReplaceOrInsert(k, struct{}{})
 	}
-	if g.bytes += int64(len(e.Bytes) - len(old.Bytes)); !had {
+
+	g.bytes += int64(len(e.Bytes) - len(old.Bytes))
+	if !had {
 		g.bytes += int64(entryCost + len(k.Grain.Key()))
 	}
+
 	g.entries[k] = e
 }
 
@@ -108,13 +111,16 @@ func (s *store) Get(k commit.StateKey) (commit.Value, bool, error) {
 		return commit.Value{}, false, s.Err()
 	}
 	defer s.leave()
+
 	e, err := read(s.db.Load(), k)
 	if err != nil {
 		s.fail(err)
 		return commit.Value{}, false, s.Err()
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.remember(k, e) // it is still current, because no Put runs beside a Get
 	return e.Value, !e.absent, s.Err()
 }
@@ -124,6 +130,7 @@ func (s *store) Get(k commit.StateKey) (commit.Value, bool, error) {
 func (s *store) cached(k commit.StateKey) (_ entry, known bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	for age, g := range s.cache {
 		if e, ok := g.entries[k]; ok {
 			if age > 0 {
@@ -132,6 +139,7 @@ func (s *store) cached(k commit.StateKey) (_ entry, known bool) {
 			return e, true
 		}
 	}
+
 	return entry{absent: true}, s.db.Load() == nil
 }
 
@@ -140,8 +148,10 @@ func (s *store) remember(k commit.StateKey, e entry) {
 	if s.isFull() && s.unwritten == 0 {
 		s.seal()
 	}
+
 	if !s.isFull() {
-		k.Grain, e.dirty = wire.NewID(strings.Clone(k.Grain.Kind()), strings.Clone(k.Grain.Key())), false
+		k.Grain = wire.NewID(strings.Clone(k.Grain.Kind()), strings.Clone(k.Grain.Key()))
+		e.dirty = false
 		s.cache[0].put(k, e)
 	}
 }
@@ -164,17 +174,21 @@ func (s *store) awaitRoom() bool {
 			s.changed.Wait()
 		}
 	}
+
 	return s.Err() == nil
 }
 
 func (s *store) change(k commit.StateKey, e entry) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if !s.awaitRoom() {
 		return
 	}
+
 	newest := s.cache[0]
-	if newest.put(k, e); e.absent && !s.HasFiles() { // there is nothing older to hide
+	newest.put(k, e)
+	if e.absent && !s.HasFiles() { // there is nothing older to hide
 		newest.bytes -= int64(entryCost + len(k.Grain.Key()))
 		delete(newest.entries, k)
 		newest.dirty.Delete(k)
@@ -196,14 +210,17 @@ func (s *store) sealRows() {
 	newest := s.cache[0]
 	s.cache = slices.Insert(s.cache, 1, &generation{dirty: newKeyTree(), rows: newest.rows, onlyRows: true})
 	newest.bytes -= newest.rowBytes
-	newest.rows, newest.rowBytes, newest.logBytes = newRowTree(), 0, 0
+	newest.rows = newRowTree()
+	newest.rowBytes = 0
+	newest.logBytes = 0
 	s.noteSealed()
 }
 
 // noteSealed has the generation after the newest written. s.mu is held.
 func (s *store) noteSealed() {
 	s.hasFiles.Store(true)
-	if s.unwritten++; s.unwritten == 1 {
+	s.unwritten++
+	if s.unwritten == 1 {
 		s.busy++
 		go s.writeSealed()
 	}
@@ -212,8 +229,10 @@ func (s *store) noteSealed() {
 // writeSealed writes generations in their order, until none is left.
 func (s *store) writeSealed() {
 	defer s.leave()
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	for s.unwritten > 0 {
 		g := s.cache[s.unwritten]
 		s.mu.Unlock()
@@ -222,14 +241,17 @@ func (s *store) writeSealed() {
 				s.fail(err)
 			}
 		}
+
 		if g.then != nil {
 			close(g.then.taken)
 		}
+
 		s.mu.Lock()
 		g.rows = newRowTree() // few are read again, and the collector would follow all
 		if g.onlyRows {
 			s.cache = slices.Delete(s.cache, s.unwritten, s.unwritten+1)
 		}
+
 		s.unwritten--
 		s.changed.Broadcast()
 	}
@@ -251,9 +273,11 @@ func (s *store) fail(err error) {
 	if !s.scratch {
 		err = s.of.explain(s.on, err)
 	}
+
 	if !s.failure.CompareAndSwap(nil, &err) {
 		return
 	}
+
 	go s.end() // pebble repeats a failed merge without a pause. Stores.Close waits for this
 	if !s.scratch {
 		s.of.NoteDamage(err)
@@ -265,9 +289,11 @@ func (s *store) fail(err error) {
 func (s *store) enter() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.Err() != nil {
 		return false
 	}
+
 	s.busy++
 	return true
 }
@@ -288,6 +314,7 @@ func (s *store) release() {
 	s.users--
 	last := s.users == 0
 	s.mu.Unlock()
+
 	if last {
 		s.end()
 	}
@@ -297,22 +324,28 @@ func (s *store) release() {
 func (s *store) end() {
 	s.ending.Do(func() {
 		defer s.of.remove(s)
+
 		s.mu.Lock()
 		for s.failure.CompareAndSwap(nil, &errClosed); s.busy > 0; {
 			s.changed.Wait()
 		}
 		snapshots := s.snapshots
-		s.cache, s.snapshots = []*generation{newGeneration()}, nil
+		s.cache = []*generation{newGeneration()}
+		s.snapshots = nil
 		s.mu.Unlock()
+
 		if s.files == nil || s.broken.Load() {
 			return
 		}
+
 		for snapshot := range snapshots {
 			_ = snapshot.Close()
 		}
+
 		if db := s.db.Load(); db != nil {
 			_ = db.Close()
 		}
+
 		_ = s.files.Close()
 		_ = s.on.RemoveAll(s.dir)
 	})

@@ -48,9 +48,11 @@ func reopened(t *testing.T, stores *Stores, c commit.Checkpoint) commit.Store {
 func filled(t *testing.T, stores *Stores, states int) commit.Store {
 	s := addStore(stores, stores.FS)
 	defer s.Close()
+
 	for n := range states {
 		s.Put(keyOf(n), valueOf(n))
 	}
+
 	return reopened(t, stores, s.Checkpoint())
 }
 
@@ -63,7 +65,8 @@ func TestAStoreIsAMap(t *testing.T) {
 		text := func() string { return texts[r.IntN(len(texts))] }
 		stores := storesOn(t, vfs.NewMem(), cache)
 		var s commit.Store = addStore(stores, stores.FS)
-		model, later := map[commit.StateKey]commit.Value{}, func() {}
+		model := map[commit.StateKey]commit.Value{}
+		later := func() {}
 		for step := range 5000 {
 			k := commit.StateKey{Grain: wire.NewID(text(), text()), State: []uint32{1, wire.ReminderState, 1 << 31}[r.IntN(3)]}
 			switch n := r.IntN(400); {
@@ -80,27 +83,34 @@ func TestAStoreIsAMap(t *testing.T) {
 			case n < 399:
 				later()
 				within := commit.Range{From: text(), Reminders: r.IntN(3) == 0, Kinds: func(kind string) bool { return kind != k.Grain.Kind() }}
-				c, then := s.Capture(within), maps.Clone(model)
+				c := s.Capture(within)
+				then := maps.Clone(model)
 				maps.DeleteFunc(then, func(k commit.StateKey, _ commit.Value) bool { return !within.Has(k) })
+
 				later = func() {
 					defer c.Release()
+
 					var keys []commit.StateKey
 					require.NoError(t, c.Scan(func(k commit.StateKey, v commit.Value) bool {
 						require.Equal(t, then[k], v)
 						keys = append(keys, k)
 						return true
 					}))
+
 					require.Equal(t, slices.SortedFunc(maps.Keys(then), commit.StateKey.Compare), keys, "seed %d, step %d", seed, step)
 				}
 			default:
 				later()
-				c, then := s.Checkpoint(), maps.Clone(model)
+				c := s.Checkpoint()
+				then := maps.Clone(model)
 				later = func() {
 					s.Close()
-					s, model = reopened(t, stores, c), then
+					s = reopened(t, stores, c)
+					model = then
 				}
 			}
 		}
+
 		later()
 		s.Close()
 		left, err := stores.FS.List(stores.Dir)
@@ -113,12 +123,14 @@ func TestAStoreIsAMap(t *testing.T) {
 func TestTheBytesOfARecord(t *testing.T) {
 	t.Parallel()
 	require.Equal(t, "skind\x00\x017\x00\x01\x00\x00\x00\x01", string(appendKey(nil, keyOf(7))))
-	require.Equal(t, "rk\x00\x01\x00\xff\x00\x01\x10\x00\x00\x00", string(appendKey(nil, commit.StateKey{Grain: wire.NewID("k", "\x00"), State: wire.ReminderState})))
+	require.Equal(t, "rk\x00\x01\x00\xff\x00\x01\x10\x00\x00\x00",
+		string(appendKey(nil, commit.StateKey{Grain: wire.NewID("k", "\x00"), State: wire.ReminderState})))
 	require.Equal(t, "\x01\x08\x017", string(appendValue(nil, valueOf(7))))
 }
 
 func TestTheCacheIsBounded(t *testing.T) {
 	t.Parallel()
+
 	const cache = 100_000
 	stores := storesOn(t, vfs.NewMem(), cache)
 	s := addStore(stores, stores.FS)
@@ -127,24 +139,33 @@ func TestTheCacheIsBounded(t *testing.T) {
 		_, _, err := s.Get(keyOf(n / 2))
 		require.NoError(t, err)
 		held := 0
+
 		s.mu.Lock()
 		for _, g := range s.cache {
 			held += len(g.entries) * entryCost
 		}
 		s.mu.Unlock()
+
 		require.Less(t, held, cache)
 	}
 }
 
 func TestAScanReadsOnlyItsRange(t *testing.T) {
 	t.Parallel()
-	s, looked := filled(t, storesOn(t, vfs.NewMem(), 1<<20), 1000), 0
+
+	s := filled(t, storesOn(t, vfs.NewMem(), 1<<20), 1000)
+	looked := 0
 	for _, within := range []commit.Range{{Reminders: true}, {From: "999"}, {}} {
-		within.Kinds = func(string) bool { looked++; return within.Reminders || within.From != "" }
+		within.Kinds = func(string) bool {
+			looked++
+			return within.Reminders || within.From != ""
+		}
+
 		c := s.Capture(within)
 		require.NoError(t, c.Scan(func(commit.StateKey, commit.Value) bool { return true }))
 		c.Release()
 	}
+
 	require.Equal(t, 3, looked)
 }
 
@@ -157,12 +178,14 @@ func failing(t *testing.T, fails func(errorfs.OpKind) error) (_ *commit.Ledger, 
 		}
 		return nil
 	})), 4000)
+
 	told = make(chan error, 1)
 	stores.Fail = func(err error) { told <- err }
 	var empty bytes.Buffer
 	l := commit.NewLedger(commit.Config{})
 	require.NoError(t, l.Snapshot().Write(&empty))
 	require.NoError(t, l.RestoreWith(&empty, filled(t, stores, 1000)))
+
 	armed.Store(true)
 	return l, told
 }
@@ -171,9 +194,15 @@ func TestAFailedReadIsNeverAnAbsentState(t *testing.T) {
 	t.Parallel()
 	absent := []commit.Read{{Key: keyOf(5)}}
 	for name, refuses := range map[string]func(*commit.Ledger) bool{
-		"load":     func(l *commit.Ledger) bool { _, _, err := l.Load(keyOf(5)); return err != nil },
+		"load": func(l *commit.Ledger) bool {
+			_, _, err := l.Load(keyOf(5))
+			return err != nil
+		},
 		"validate": func(l *commit.Ledger) bool { return len(l.Validate(absent)) == 1 },
-		"cut":      func(l *commit.Ledger) bool { _, _, ok := l.Cut(absent, nil, 0); return !ok },
+		"cut": func(l *commit.Ledger) bool {
+			_, _, ok := l.Cut(absent, nil, 0)
+			return !ok
+		},
 		"scan": func(l *commit.Ledger) bool {
 			return l.Scan(commit.Range{}, func(commit.Write) bool { return true }) != nil
 		},
@@ -194,6 +223,7 @@ func TestAFailedReadIsNeverAnAbsentState(t *testing.T) {
 
 func TestTooManyOpenFilesPass(t *testing.T) {
 	t.Parallel()
+
 	var tries atomic.Int64
 	l, _ := failing(t, func(op errorfs.OpKind) error {
 		if op == errorfs.OpCreate && tries.Add(1) < 3 {
@@ -201,6 +231,7 @@ func TestTooManyOpenFilesPass(t *testing.T) {
 		}
 		return nil
 	})
+
 	d := commit.Decision{Attempt: valueOf(0).Version, Reads: []commit.Read{{Key: keyOf(-1)}}, Writes: []commit.Write{{Key: keyOf(-1), Value: []byte("new")}}}
 	l.Apply(1, commit.EncodeEntry(commit.Register{}, d))
 	require.NoError(t, l.Checkpoint().MoveFiles("files"))
@@ -214,26 +245,38 @@ func TestAFullDiskYieldsNoCheckpoint(t *testing.T) {
 		var steps atomic.Int64
 		memory := vfs.NewMem()
 		stores := storesOn(t, errorfs.Wrap(memory, errorfs.InjectorFunc(func(op errorfs.Op) error {
-			if slices.Contains([]errorfs.OpKind{errorfs.OpCreate, errorfs.OpMkdirAll, errorfs.OpLink, errorfs.OpFileWrite, errorfs.OpFileSync}, op.Kind) && steps.Add(1) > step {
+			if slices.Contains([]errorfs.OpKind{
+				errorfs.OpCreate,
+				errorfs.OpMkdirAll,
+				errorfs.OpLink,
+				errorfs.OpFileWrite,
+				errorfs.OpFileSync,
+			}, op.Kind) && steps.Add(1) > step {
 				return syscall.ENOSPC
 			}
+
 			return nil
 		})), 4000)
+
 		stores.Fail = func(error) {}
 		s := addStore(stores, stores.FS)
 		for n := range 50 {
 			s.Put(keyOf(n), valueOf(n))
 		}
+
 		err := s.Checkpoint().MoveTo("checkpoint")
-		if stores.Close(); err != nil {
+		stores.Close()
+		if err != nil {
 			require.ErrorAs(t, err, new(*consensus.DiskFailed), "step %d", step)
 			continue
 		}
+
 		whole, err := storesOn(t, memory, 4000).Open(memory, "checkpoint")
 		require.NoError(t, err)
 		last, _, err := whole.Get(keyOf(49))
 		require.NoError(t, err)
 		require.Equal(t, valueOf(49), last)
+
 		return
 	}
 }

@@ -63,12 +63,14 @@ func (s *Stores) Clear() error {
 	if _, err := s.FS.Stat(s.Dir); err != nil { // most incarnations never make it, and a disk that fails is found by others
 		return nil
 	}
+
 	return s.FS.RemoveAll(s.Dir)
 }
 
 // Ledger returns an empty ledger, which has a store unless the silo is in memory. Close it.
 func (s *Stores) Ledger(c commit.Config) *commit.Ledger {
-	if c.Lister = s.Lister; s.Dir != "" {
+	c.Lister = s.Lister
+	if s.Dir != "" {
 		c.NewStore = func() commit.Store { return addStore(s, s.FS) }
 	}
 	return commit.NewLedger(c)
@@ -85,6 +87,7 @@ func (s *Stores) Scratch(ctx context.Context, c commit.Config) *commit.Ledger {
 			return made
 		}
 	}
+
 	return commit.NewLedger(c)
 }
 
@@ -116,15 +119,18 @@ func (s *Stores) Open(on disk.FS, checkpoint string) (commit.Store, error) {
 	if !made.enter() {
 		return nil, errClosed
 	}
+
 	made.hasFiles.Store(true)
 	if err := made.openDB(checkpoint); err != nil {
 		made.fail(err)
 	}
+
 	made.leave()
 	if err := made.Err(); err != nil {
 		made.Close()
 		return nil, err
 	}
+
 	return made, nil
 }
 
@@ -132,9 +138,11 @@ func addStore(s *Stores, on disk.FS) *store {
 	made := newStore(s, on)
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.closed {
 		made.failure.Store(&errClosed)
 	}
+
 	s.open[made] = struct{}{}
 	s.divide()
 	return made
@@ -159,9 +167,11 @@ func (s *Stores) LogLimit() int64 {
 func blockCache(s *Stores) *pebble.Cache {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.blocks == nil {
 		s.blocks = pebble.NewCache(int64(s.Cache / 2))
 	}
+
 	return s.blocks.(*pebble.Cache)
 }
 
@@ -172,15 +182,19 @@ func (s *Stores) newDir(on disk.FS) string {
 // Close ends all stores, also those that are still captured.
 func (s *Stores) Close() {
 	s.mu.Lock()
-	open, was := slices.Collect(maps.Keys(s.open)), s.closed
+	open := slices.Collect(maps.Keys(s.open))
+	was := s.closed
 	s.closed = true
 	s.mu.Unlock()
+
 	if was {
 		return
 	}
+
 	for _, one := range open {
 		one.end()
 	}
+
 	if s.blocks != nil {
 		s.blocks.Unref()
 		_ = s.Clear() // or the next start does
@@ -196,5 +210,6 @@ func (s *Stores) explain(on disk.FS, err error) error {
 	if errors.As(err, new(*consensus.DiskFailed)) {
 		return err
 	}
+
 	return &consensus.Damaged{Dir: dir, Cause: err}
 }

@@ -37,6 +37,7 @@ func entryAt(pos uint64) []byte {
 	if pos > keys {
 		read.Version = attempt(pos - keys)
 	}
+
 	return commit.EncodeEntry(commit.Register{}, commit.Decision{
 		Attempt: attempt(pos), Reads: []commit.Read{read}, Writes: []commit.Write{{Key: read.Key, Value: fmt.Append(nil, pos)}},
 	})
@@ -57,19 +58,24 @@ func host(t *testing.T, on disk.FS, network *consensus.Network, self, of int) (*
 	if on != nil {
 		c.Dir, stores.Dir = "data/log", "data/states"
 	}
+
 	require.NoError(t, stores.Clear())
 	t.Cleanup(stores.Close)
 	own, err := consensus.OpenStore("")
 	require.NoError(t, err)
 	h.FSM = &FSM{ledger: stores.Ledger(commit.Config{}), applied: func(uint64) {}, failed: fail, stores: stores, own: own}
+
 	for i := range of {
 		c.Founders = append(c.Founders, consensus.Server{ID: fmt.Sprint(i), Addr: fmt.Sprint("a:", i)})
 	}
+
 	c.Self, c.FSM, c.CheckTables = c.Founders[self], h.FSM, stores.WasDamaged()
-	if h.Group, err = consensus.Open(t.Context(), c); err == nil {
+	h.Group, err = consensus.Open(t.Context(), c)
+	if err == nil {
 		t.Cleanup(func() { _ = h.Close() })
 		time.Sleep(5 * time.Second) // for an election
 	}
+
 	return h, err
 }
 
@@ -86,6 +92,7 @@ func (h *hosted) grow(t *testing.T, entries int, acknowledged *atomic.Uint64) {
 		require.NoError(t, err)
 		acknowledged.Add(1)
 	}
+
 	require.NoError(t, h.Group.Snapshot())
 }
 
@@ -97,6 +104,7 @@ func (h *hosted) isRight(t *testing.T, atLeast uint64) {
 	for pos := range h.ledger.Pos() {
 		want.ledger.Apply(pos+1, entryAt(pos+1))
 	}
+
 	require.Equal(t, saved(t, want), saved(t, h.FSM))
 }
 
@@ -104,12 +112,17 @@ func (h *hosted) isRight(t *testing.T, atLeast uint64) {
 func sharedFiles(t *testing.T, on disk.FS) (paths []string) {
 	all, err := on.List("data/log/snapshots")
 	require.NoError(t, err)
-	index := func(id string) (n int) { _, _ = fmt.Sscanf(id, "%d-%d", new(int), &n); return n }
+	index := func(id string) (n int) {
+		_, _ = fmt.Sscanf(id, "%d-%d", new(int), &n)
+		return n
+	}
+
 	dir := on.PathJoin("data/log/snapshots", slices.MaxFunc(all, func(a, b string) int { return index(a) - index(b) }), "files")
 	names, _ := on.List(dir)
 	for _, name := range slices.Sorted(slices.Values(names)) {
 		paths = append(paths, on.PathJoin(dir, name))
 	}
+
 	return paths
 }
 
@@ -124,7 +137,8 @@ type cuts struct {
 }
 
 func newCuts() *cuts {
-	c, memory := &cuts{left: map[*vfs.MemFS]uint64{}}, vfs.NewCrashableMem()
+	c := &cuts{left: map[*vfs.MemFS]uint64{}}
+	memory := vfs.NewCrashableMem()
 	c.FS = errorfs.Wrap(betweenCuts{memory, &c.mu}, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if op.Kind.ReadOrWrite() == errorfs.OpIsWrite && (c.ofLog.Load() || strings.Contains(op.Path, "states") || strings.Contains(op.Path, "snapshots")) {
 			c.mu.Lock()
@@ -132,8 +146,10 @@ func newCuts() *cuts {
 			n, acknowledged := len(c.left), c.acknowledged.Load()
 			c.left[memory.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: n % 3 * 50, RNG: rand.New(rand.NewPCG(uint64(n), 0))})] = acknowledged
 		}
+
 		return nil
 	}))
+
 	return c
 }
 
@@ -170,6 +186,7 @@ func (c *cuts) check(t *testing.T, self, of int) {
 
 func TestAPowerCutAtEachStepOfConversionAndCheckpoints(t *testing.T) {
 	t.Parallel()
+
 	on := newCuts()
 	synctest.Test(t, func(t *testing.T) {
 		h := mustHost(t, on, new(consensus.Network), 0, 1)
@@ -177,27 +194,32 @@ func TestAPowerCutAtEachStepOfConversionAndCheckpoints(t *testing.T) {
 		require.True(t, h.ledger.HasFiles())
 		require.Empty(t, sharedFiles(t, on), "an earlier release could not read them")
 		require.NoError(t, h.own.Require(versions.FormatOfCheckpoints))
+
 		for range 3 {
 			h.grow(t, 25, &on.acknowledged)
 			require.NotEmpty(t, sharedFiles(t, on))
 		}
 	})
+
 	on.check(t, 0, 1)
 }
 
 func TestAPowerCutAtEachStepOfAPurge(t *testing.T) {
 	t.Parallel()
+
 	on := newCuts()
 	synctest.Test(t, func(t *testing.T) {
 		h := mustHost(t, on, new(consensus.Network), 0, 1)
 		h.grow(t, 2, &on.acknowledged)
 		on.ofLog.Store(true)
+
 		require.NoError(t, h.Purge(t.Context(), func(ctx context.Context) error {
 			defer on.acknowledged.Add(1)
 			_, err := h.Propose(ctx, entryAt(on.acknowledged.Load()+1))
 			return err
 		}))
 	})
+
 	on.check(t, 0, 1)
 }
 
@@ -207,18 +229,22 @@ func ahead(t *testing.T, network *consensus.Network, entries *atomic.Uint64) (*h
 	both := []*hosted{mustHost(t, disks[0], network, 0, 3), mustHost(t, disks[1], network, 1, 3)}
 	i := slices.IndexFunc(both, (*hosted).IsLeader)
 	require.NoError(t, both[i].own.Require(versions.FormatOfCheckpoints))
+
 	for range 3 {
 		both[i].grow(t, 25, entries)
 	}
+
 	return both[i], disks[i]
 }
 
 func TestANewReplicaFetchesFiles(t *testing.T) {
 	t.Parallel()
+
 	cut := newCuts()
 	for _, on := range []disk.FS{cut, nil} {
 		synctest.Test(t, func(t *testing.T) {
-			network, entries := new(consensus.Network), new(atomic.Uint64)
+			network := new(consensus.Network)
+			entries := new(atomic.Uint64)
 			leader, _ := ahead(t, network, entries)
 			late := mustHost(t, on, network, 2, 3)
 			late.isRight(t, entries.Load())
@@ -229,13 +255,16 @@ func TestANewReplicaFetchesFiles(t *testing.T) {
 			require.Equal(t, versions.FormatOfCheckpoints, late.own.Form(), "it has not got a checkpoint")
 		})
 	}
+
 	cut.check(t, 2, 3)
 }
 
 func TestASlowReplicaNeedsOneSnapshot(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		network, entries, installs := new(consensus.Network), new(atomic.Uint64), new(atomic.Int64)
+		network := new(consensus.Network)
+		entries := new(atomic.Uint64)
+		installs := new(atomic.Int64)
 		leader, _ := ahead(t, network, entries)
 		late := mustHost(t, errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
 			if op.Kind == errorfs.OpMkdirAll && strings.HasSuffix(op.Path, "files") && installs.Add(1) == 1 {
@@ -243,8 +272,10 @@ func TestASlowReplicaNeedsOneSnapshot(t *testing.T) {
 					leader.grow(t, 25, entries)
 				}
 			}
+
 			return nil
 		})), network, 2, 3)
+
 		time.Sleep(time.Minute)
 		late.isRight(t, entries.Load())
 		require.EqualValues(t, 1, installs.Load())
@@ -257,6 +288,7 @@ func flip(t *testing.T, on disk.FS, path string, share float64) {
 	if len(b) > 0 {
 		b[int(share*float64(len(b)-1))] ^= 0x10
 	}
+
 	require.NoError(t, disk.Replace(on, path, b))
 }
 
@@ -271,6 +303,7 @@ func TestADamagedFileIsNotPassedOn(t *testing.T) {
 		time.Sleep(time.Minute)
 		require.NotNil(t, leader.failure.Load())
 		require.ErrorAs(t, *leader.failure.Load(), new(*consensus.Damaged))
+
 		late.isRight(t, 75) // from the other one
 	})
 }
@@ -278,7 +311,9 @@ func TestADamagedFileIsNotPassedOn(t *testing.T) {
 // The replica has all that it had, or says that its directory is damaged. Its next start may do without the file.
 func TestAnyFileOfACheckpointIsWrongOrMissing(t *testing.T) {
 	t.Parallel()
-	whole, entries := vfs.NewCrashableMem(), new(atomic.Uint64)
+
+	whole := vfs.NewCrashableMem()
+	entries := new(atomic.Uint64)
 	synctest.Test(t, func(t *testing.T) {
 		h := mustHost(t, whole, new(consensus.Network), 0, 1)
 		require.NoError(t, h.own.Require(versions.FormatOfCheckpoints))
@@ -286,16 +321,19 @@ func TestAnyFileOfACheckpointIsWrongOrMissing(t *testing.T) {
 			h.grow(t, 25, entries)
 		}
 	})
+
 	recovered := 0
 	for _, path := range sharedFiles(t, whole) {
 		for _, share := range []float64{-1, 0, 0.1, 0.3, 0.5, 0.7, 0.9, 0.97, 1} {
-			on, ended := whole.CrashClone(vfs.CrashCloneCfg{}), false
+			on := whole.CrashClone(vfs.CrashCloneCfg{})
+			ended := false
 			synctest.Test(t, func(t *testing.T) {
 				if share < 0 {
 					require.NoError(t, on.Remove(path))
 				} else {
 					flip(t, on, path, share)
 				}
+
 				h, err := host(t, on, new(consensus.Network), 0, 1)
 				if err == nil {
 					err = h.ledger.Snapshot().Write(new(bytes.Buffer))
@@ -303,17 +341,21 @@ func TestAnyFileOfACheckpointIsWrongOrMissing(t *testing.T) {
 				if told := h.failure.Load(); told != nil {
 					err = *told
 				}
-				if ended = err != nil; !ended {
+
+				ended = err != nil
+				if !ended {
 					h.isRight(t, entries.Load())
 				} else {
 					require.ErrorAs(t, err, new(*consensus.Damaged), "%s at %v", path, share)
 				}
 			})
+
 			if ended { // flip has left the older snapshot's link as it was
 				synctest.Test(t, func(t *testing.T) { mustHost(t, on, new(consensus.Network), 0, 1).isRight(t, entries.Load()) })
 				recovered++
 			}
 		}
 	}
+
 	require.Positive(t, recovered)
 }

@@ -22,6 +22,7 @@ import (
 func (s *Keeper) ConfirmLogged() {
 	tick := time.NewTicker(tuning.Get().ConfirmTime)
 	defer tick.Stop()
+
 	failing := s.Health.Chore("ledger", "the silo cannot confirm what it has stored, so the ledger keeps all changes of variables and grows",
 		"See whether the ledger has a leader, and whether this silo's disk works")
 	var confirmed uint64
@@ -33,25 +34,33 @@ func (s *Keeper) ConfirmLogged() {
 		case <-tick.C:
 			backoff.Align(tick, tuning.Get().ConfirmTime)
 		}
+
 		// Not the ledger's own position: what it has applied may still be on its way to the variables here.
 		at := s.Ledgers.FSM.Drained()
+
 		// Changes that arrive from now on may miss the handover, so the ledger must keep them.
 		if s.Membership.HasLeft() || s.Membership.WasRemoved() {
 			failing.Note(nil)
 			return
 		}
+
 		s.releaseDeparted(at)
+
 		// Silos lists the stores that the ledger keeps changes for. Such a store sends nothing if the ledger keeps no change
 		// after its last confirmation. So an idle cluster appends no entries.
 		if known := slices.Contains(s.Ledgers.Ledger.Silos(), string(s.Self.ID)); at == 0 || known && (at == confirmed || !s.Ledgers.Ledger.Owes(confirmed)) {
 			failing.Note(nil)
 			continue
 		}
+
 		ctx, cancel := context.WithTimeout(s.Life.Context(), 5*time.Second)
 		err := s.confirm(ctx, at)
-		if failing.Note(err); err == nil {
+		failing.Note(err)
+
+		if err == nil {
 			confirmed = at
 		}
+
 		cancel()
 	}
 }
@@ -119,10 +128,12 @@ func (s *Keeper) confirm(ctx context.Context, at uint64) error {
 	if err := s.Variables.Durable(ctx); err != nil {
 		return err
 	}
+
 	faults.Pause("ledgers/deltas-confirmed")
 	_, err := s.Blocks.Leader.Do(ctx, &link.LeaderRequest{
 		Op: link.OpPropose, Entry: commit.EncodeEntry(commit.Logged{Silo: string(s.Self.ID), Pos: at}),
 	})
+
 	return err
 }
 
@@ -137,8 +148,10 @@ func (s *Keeper) ConfirmFirst(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return fmt.Errorf("silo: registering with the ledger: %w", err)
 		}
+
 		backoff.Sleep(ctx, confirmPause)
 	}
+
 	return nil
 }
 

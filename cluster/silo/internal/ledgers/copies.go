@@ -34,9 +34,11 @@ func (c Copy) Encode() []byte {
 	if c.InDoubt {
 		flags |= copyInDoubt
 	}
+
 	if flags == 0 {
 		return nil
 	}
+
 	return append([]byte{flags}, c.Value...)
 }
 
@@ -45,9 +47,12 @@ func DecodeCopy(b []byte) (c Copy) {
 	if len(b) == 0 {
 		return c
 	}
-	if c.InDoubt = b[0]&copyInDoubt != 0; b[0]&copyHasValue != 0 {
+
+	c.InDoubt = b[0]&copyInDoubt != 0
+	if b[0]&copyHasValue != 0 {
 		c.Value = b[1:]
 	}
+
 	return c
 }
 
@@ -67,13 +72,17 @@ func (s *Leaders) EachCopy(ctx context.Context, kind string, field uint32, list 
 			asking, cancel := context.WithTimeout(ctx, copiesTime)
 			page, err := s.listAt(asking, ledger, q)
 			cancel()
+
 			for _, listed := range page.States {
 				each(listed.Key)
 				q.After(listed)
 			}
-			more, failures = page.More, errors.Join(failures, err)
+
+			more = page.More
+			failures = errors.Join(failures, err)
 		}
 	}
+
 	return failures
 }
 

@@ -76,34 +76,46 @@ func (fs *feeds) of(ledger *commit.Ledger, of field) *feed {
 		if f != nil {
 			f.cancel()
 		}
+
 		made := &feed{id: rand.Uint64() | 1, newest: map[string]uint64{}, filling: true}
 		made.cancel = ledger.WatchWrites(func(writes []commit.Write) { made.written(writes, has) })
-		if f = made; fs.all == nil {
+		f = made
+
+		if fs.all == nil {
 			fs.all = map[field]*feed{}
 		}
+
 		fs.all[of] = f
 	}
+
 	f.asked = time.Now()
 	fs.mu.Unlock()
+
 	f.fill.Do(func() {
 		err := ledger.Scan(commit.OfKind(of.kind), func(w commit.Write) bool {
 			if has(w) {
 				f.mu.Lock()
 				defer f.mu.Unlock()
+
 				if f.newest[w.Key.Grain.Key()] == 0 { // else it was written since
 					f.put(link.Change{Key: w.Key.Grain.Key(), Value: w.Value})
 				}
+
 				return !f.stale
 			}
+
 			return true
 		})
 		if err != nil {
 			f.written(nil, nil)
 		}
+
 		f.mu.Lock()
 		defer f.mu.Unlock()
+
 		f.filling = false
 	})
+
 	return f
 }
 
@@ -111,6 +123,7 @@ func (fs *feeds) of(ledger *commit.Ledger, of field) *feed {
 func (fs *feeds) dropIdle(of field) {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
+
 	if f := fs.all[of]; f != nil && time.Since(f.asked) >= idleFeed {
 		f.cancel()
 		f.written(nil, nil)
@@ -122,10 +135,12 @@ func (fs *feeds) dropIdle(of field) {
 func (fs *feeds) close() {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
+
 	for _, f := range fs.all {
 		f.cancel()
 		f.written(nil, nil)
 	}
+
 	fs.all = nil
 }
 
@@ -139,13 +154,16 @@ func (f *feed) isStale() bool {
 func (f *feed) written(writes []commit.Write, has func(commit.Write) bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	before := f.seq
 	f.stale = f.stale || writes == nil
+
 	for _, w := range writes {
 		if has(w) {
 			f.put(link.Change{Key: w.Key.Grain.Key(), Value: bytes.Clone(w.Value), Deleted: w.Delete})
 		}
 	}
+
 	f.forget()
 	if f.changed != nil && (f.stale || f.seq > before) {
 		close(f.changed)
@@ -156,7 +174,9 @@ func (f *feed) written(writes []commit.Write, has func(commit.Write) bool) {
 // put appends a change, and drops the superseded entries when they are most of the log. It is called under mu.
 func (f *feed) put(c link.Change) {
 	f.seq++
-	f.log, f.newest[c.Key] = append(f.log, feedEntry{f.seq, c}), f.seq
+	f.log = append(f.log, feedEntry{f.seq, c})
+	f.newest[c.Key] = f.seq
+
 	if c.Deleted {
 		f.deleted = f.seq
 	}
@@ -170,6 +190,7 @@ func (f *feed) forget() {
 	if f.deleted == f.forgotten || f.filling || time.Now().Before(f.due) {
 		return
 	}
+
 	f.forgotten, f.aged, f.due = f.aged, f.deleted, time.Now().Add(tuning.Get().DeletionTime)
 	f.log = slices.DeleteFunc(f.log, func(e feedEntry) bool {
 		if e.Deleted && e.seq <= f.forgotten && f.newest[e.Key] == e.seq {
@@ -184,35 +205,47 @@ func (f *feed) forget() {
 func (f *feed) page(after link.Cursor, room int) (*link.LeaderReply, <-chan struct{}) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	if f.stale {
 		return &link.LeaderReply{Status: link.LeaderRefused, Detail: "the replica begins anew"}, nil
 	}
+
 	// A cursor of another feed begins again, and so does one that may have missed a deletion that is now forgotten.
-	if f.forget(); after.Feed != f.id || max(after.Seq, after.Began) < f.forgotten {
+	f.forget()
+	if after.Feed != f.id || max(after.Seq, after.Began) < f.forgotten {
 		after = link.Cursor{Feed: f.id, Began: f.seq}
 	}
+
 	reply := &link.LeaderReply{Status: link.LeaderOK, Next: after}
 	from, _ := slices.BinarySearchFunc(f.log, after.Seq+1, func(e feedEntry, seq uint64) int { return cmp.Compare(e.seq, seq) })
 	for _, e := range f.log[from:] {
 		if f.newest[e.Key] != e.seq {
 			continue
 		}
-		if room -= len(e.Key) + len(e.Value) + changeOverhead; room < 0 && len(reply.Changes) > 0 {
+
+		room -= len(e.Key) + len(e.Value) + changeOverhead
+		if room < 0 && len(reply.Changes) > 0 {
 			reply.More = true
 			break
 		}
-		reply.Changes, reply.Next.Seq = append(reply.Changes, e.Change), e.seq
+
+		reply.Changes = append(reply.Changes, e.Change)
+		reply.Next.Seq = e.seq
 	}
+
 	// Keep the deletions while a follower still reads all states. Otherwise a slow one would begin again for ever.
 	if reply.More && after.Seq < after.Began {
 		f.due = time.Now().Add(tuning.Get().DeletionTime)
 	}
+
 	if len(reply.Changes) > 0 {
 		return reply, nil
 	}
+
 	if f.changed == nil {
 		f.changed = make(chan struct{})
 	}
+
 	return reply, f.changed
 }
 
@@ -230,11 +263,14 @@ func (s *Leaders) follow(ctx context.Context, r *Replica, q *link.LeaderRequest)
 	if r.Ledger.Pos() < q.Follow.Position {
 		return &link.LeaderReply{Status: link.LeaderRefused, Detail: "silo " + s.Self.Addr + " is behind another replica"}
 	}
-	f, room := r.feeds.of(r.Ledger, field{q.Key.Grain.Kind(), q.Key.State}), min(s.MaxMessage, 256<<10)
+
+	f := r.feeds.of(r.Ledger, field{q.Key.Grain.Kind(), q.Key.State})
+	room := min(s.MaxMessage, 256<<10)
 	reply, changed := f.page(q.Follow, room)
 	if changed != nil && q.Follow.Feed == f.id { // a new follower does not wait: it learns at once that there is no state
 		t := time.NewTimer(followWait)
 		defer t.Stop()
+
 		select {
 		case <-changed:
 			reply, _ = f.page(q.Follow, room)
@@ -242,6 +278,7 @@ func (s *Leaders) follow(ctx context.Context, r *Replica, q *link.LeaderRequest)
 		case <-ctx.Done():
 		}
 	}
+
 	reply.Next.Position = r.Ledger.Pos()
 	return reply
 }

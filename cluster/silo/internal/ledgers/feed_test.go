@@ -20,18 +20,25 @@ import (
 // A follower reads small pages while two states change together. Whenever nothing more follows, it has what the feed has.
 func TestAFeedOfALedgerIsReadInPages(t *testing.T) {
 	t.Parallel()
-	f, want, got := &feed{id: 1, newest: map[string]uint64{}}, map[string]string{}, map[string]string{}
+
+	f := &feed{id: 1, newest: map[string]uint64{}}
+	want := map[string]string{}
+	got := map[string]string{}
+
 	write := func(n int) {
 		var writes []commit.Write
 		for _, key := range []string{fmt.Sprint(n % 20), fmt.Sprint((n + 7) % 20)} {
 			want[key] = fmt.Sprint(n)
 			writes = append(writes, commit.Write{Key: commit.StateKey{Grain: wire.NewID("k", key)}, Value: []byte(want[key])})
 		}
+
 		f.written(writes, func(commit.Write) bool { return true })
 	}
+
 	for n := range 100 {
 		write(n)
 	}
+
 	require.LessOrEqual(t, len(f.log), 40, "old values are dropped")
 	at, ends := link.Cursor{Feed: 2, Seq: 1000}, 0 // of another leader
 	for n := 100; n < 150; n++ {
@@ -40,14 +47,18 @@ func TestAFeedOfALedgerIsReadInPages(t *testing.T) {
 		reply, err := link.DecodeLeaderReply(page.Append(nil))
 		require.NoError(t, err)
 		require.LessOrEqual(t, len(reply.Changes), 3)
+
 		for _, c := range reply.Changes {
 			got[c.Key] = string(c.Value)
 		}
-		if at = reply.Next; !reply.More {
+
+		at = reply.Next
+		if !reply.More {
 			require.Equal(t, want, got)
 			ends++
 		}
 	}
+
 	require.True(t, 0 < ends && ends < 50, "%d of 50 pages were the last", ends)
 	_, changed := f.page(at, 100)
 	f.written(nil, nil)
@@ -60,24 +71,31 @@ func TestAFeedOfALedgerIsReadInPages(t *testing.T) {
 func TestAnIndexWaitsForAllLedgers(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		pages, x := [3]chan *link.LeaderReply{1: make(chan *link.LeaderReply), 2: make(chan *link.LeaderReply)}, &wire.Index{Grain: "k"}
-		g := &remoteIndexes{ledgers: 2, copies: map[*wire.Index]*indexCopy{}, ask: func(ctx context.Context, ledger int, _ *link.LeaderRequest) (*link.LeaderReply, error) {
-			select {
-			case page := <-pages[ledger]:
-				return page, nil
-			case <-ctx.Done():
-				return nil, ctx.Err()
-			}
-		}}
+		pages := [3]chan *link.LeaderReply{1: make(chan *link.LeaderReply), 2: make(chan *link.LeaderReply)}
+		x := &wire.Index{Grain: "k"}
+
+		g := &remoteIndexes{ledgers: 2, copies: map[*wire.Index]*indexCopy{},
+			ask: func(ctx context.Context, ledger int, _ *link.LeaderRequest) (*link.LeaderReply, error) {
+				select {
+				case page := <-pages[ledger]:
+					return page, nil
+				case <-ctx.Done():
+					return nil, ctx.Err()
+				}
+			}}
+
 		send := func(ledger int, key, value string, more bool) {
 			pages[ledger] <- &link.LeaderReply{Changes: []link.Change{{Key: key, Value: []byte(value)}}, More: more}
 			synctest.Wait()
 		}
+
 		var shown []string
 		defer g.Watch(x, func(all iter.Seq2[string, []byte]) { shown = append(shown, fmt.Sprintf("%s", maps.Collect(all))) })()
+
 		send(1, "a", "1", false)
 		short, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
+
 		require.Error(t, g.Await(short, x))
 		send(2, "b", "1", false)
 		require.NoError(t, g.Await(t.Context(), x))
@@ -88,6 +106,7 @@ func TestAnIndexWaitsForAllLedgers(t *testing.T) {
 		send(1, "a", "2", true)
 		send(2, "b", "1", false) // a new leader repeats it
 		require.Empty(t, shown)
+
 		send(1, "c", "2", false)
 		require.Equal(t, []string{"map[a:2 c:2]"}, shown)
 	})
@@ -96,32 +115,40 @@ func TestAnIndexWaitsForAllLedgers(t *testing.T) {
 func TestAnIndexDropsWhatWasDeleted(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		f, leaders := &feed{id: 1, newest: map[string]uint64{}}, make(chan *feed)
+		f := &feed{id: 1, newest: map[string]uint64{}}
+		leaders := make(chan *feed)
 		write := func(key string, deletes bool) {
 			f.written([]commit.Write{{Key: commit.StateKey{Grain: wire.NewID("k", key)}, Delete: deletes}}, func(commit.Write) bool { return true })
 		}
-		g := &remoteIndexes{ledgers: 1, copies: map[*wire.Index]*indexCopy{}, ask: func(ctx context.Context, _ int, r *link.LeaderRequest) (*link.LeaderReply, error) {
-			select {
-			case f := <-leaders:
-				page, _ := f.page(r.Follow, 1)
-				return link.DecodeLeaderReply(page.Append(nil))
-			case <-ctx.Done():
-				return nil, ctx.Err()
-			}
-		}}
+
+		g := &remoteIndexes{ledgers: 1, copies: map[*wire.Index]*indexCopy{},
+			ask: func(ctx context.Context, _ int, r *link.LeaderRequest) (*link.LeaderReply, error) {
+				select {
+				case f := <-leaders:
+					page, _ := f.page(r.Follow, 1)
+					return link.DecodeLeaderReply(page.Append(nil))
+				case <-ctx.Done():
+					return nil, ctx.Err()
+				}
+			}}
+
 		shown := map[string][]byte{}
 		defer g.Watch(&wire.Index{Grain: "k"}, func(all iter.Seq2[string, []byte]) { maps.Insert(shown, all) })()
+
 		follow := func() map[string][]byte {
 			clear(shown)
 			for range 5 {
 				leaders <- f
 			}
+
 			synctest.Wait()
 			return shown
 		}
+
 		for _, key := range []string{"a", "b", "c", "d"} {
 			write(key, false)
 		}
+
 		follow()
 		write("a", true)
 		require.Equal(t, map[string][]byte{"a": nil}, follow())
@@ -131,6 +158,7 @@ func TestAnIndexDropsWhatWasDeleted(t *testing.T) {
 			time.Sleep(tuning.Get().DeletionTime)
 			write("d", false)
 		}
+
 		require.Len(t, f.newest, 2)
 		require.Len(t, f.log, 2)
 		require.Equal(t, map[string][]byte{"b": nil}, follow(), "the feed has forgotten it")
@@ -144,7 +172,8 @@ func TestAnIndexDropsWhatWasDeleted(t *testing.T) {
 func TestAListEndsOnlyAFeedThatNobodyFollows(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		s, r := &Leaders{LeadersConfig: LeadersConfig{MaxMessage: 1000}}, &Replica{Ledger: commit.NewLedger(commit.Config{})}
+		s := &Leaders{LeadersConfig: LeadersConfig{MaxMessage: 1000}}
+		r := &Replica{Ledger: commit.NewLedger(commit.Config{})}
 		for _, pause := range []time.Duration{idleFeed - 1, idleFeed - 1, idleFeed} {
 			f := r.feeds.of(r.Ledger, field{"k", 1})
 			time.Sleep(pause)

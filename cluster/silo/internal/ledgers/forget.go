@@ -15,6 +15,7 @@ import (
 func (s *Keeper) ForgetClients(ctx context.Context) {
 	tick := time.NewTicker(tuning.Get().QuietTime)
 	defer tick.Stop()
+
 	for since := uint64(0); ; {
 		s.Self.Views.Lull.Await(ctx.Done())
 		select {
@@ -22,13 +23,16 @@ func (s *Keeper) ForgetClients(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
+
 		at := s.Ledgers.Ledger.Pos()
 		if since > 0 && s.Ledgers.LedgerLog.IsLeader() && s.Ledgers.Eras.Begin(ctx, s.Ledgers.LedgerLog) == nil {
-			forget := append(s.Ledgers.Ledger.Surplus(since, commit.KeptQuiet, commit.KeptForQuiet), s.Ledgers.Ledger.Excess(s.Ledgers.Ledger, commit.KeptForOwner)...)
+			forget := append(s.Ledgers.Ledger.Surplus(since, commit.KeptQuiet, commit.KeptForQuiet),
+				s.Ledgers.Ledger.Excess(s.Ledgers.Ledger, commit.KeptForOwner)...)
 			for some := range slices.Chunk(forget, 4096) {
 				_, _ = s.Ledgers.LedgerLog.Submit(commit.EncodeEntry(some...)) // again the next time, if it is lost
 			}
 		}
+
 		since = at
 	}
 }

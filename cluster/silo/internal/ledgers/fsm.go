@@ -87,25 +87,34 @@ func (f *FSM) Apply(pos uint64, entry []byte) []byte {
 	faults.Pause("ledgers/entry-applied")
 	f.Gate.pass(pos)
 	defer f.Gate.passed()
+
 	if f.halted != nil {
 		return nil
 	}
-	watcher, step := faults.StepWatcher(), faults.Step{Ledger: f.number, Pos: pos}
+
+	watcher := faults.StepWatcher()
+	step := faults.Step{Ledger: f.number, Pos: pos}
 	if watcher != nil {
-		step.Cluster, step.Entry, step.Before = f.own.Cluster(), xxh3.Hash(entry), f.ledger.Hash()
+		step.Cluster = f.own.Cluster()
+		step.Entry = xxh3.Hash(entry)
+		step.Before = f.ledger.Hash()
 	}
+
 	result := f.ledger.Apply(pos, entry)
 	if f.halts() {
 		return nil
 	}
+
 	if watcher != nil {
 		step.After = f.ledger.Hash()
 		watcher(step)
 	}
+
 	f.drain(false)
 	if commit.Form(entry) >= commit.MarkFormat {
 		f.passMark()
 	}
+
 	return result
 }
 
@@ -125,12 +134,15 @@ func (f *FSM) halts() bool {
 	if unknown, ok := errors.AsType[*commit.Unknown](f.halted); ok {
 		f.halted = fmt.Errorf("the silo cannot go on with this build: %w", unknown)
 		if unknown.Variable != "" {
-			f.halted = fmt.Errorf("%w. To drop the variable, stop that silo with SIGTERM when nothing changes the variable any more, and then start this build", f.halted)
+			f.halted = fmt.Errorf("%w. To drop the variable, stop that silo with SIGTERM when nothing changes the variable any more, "+
+				"and then start this build", f.halted)
 		}
 	} else if f.halted == nil && f.fits != nil {
 		f.halted = f.fits()
 	}
-	switch f.stopped.Store(f.halted != nil); {
+
+	f.stopped.Store(f.halted != nil)
+	switch {
 	case f.halted == nil:
 		return false
 	case f.halt != nil:
@@ -138,6 +150,7 @@ func (f *FSM) halts() bool {
 	default:
 		f.failed(f.halted)
 	}
+
 	return true
 }
 
@@ -153,27 +166,35 @@ func (f *FSM) drain(snapshot bool) {
 			unnamed = append(unnamed, tag)
 			return
 		}
+
 		if len(d.Bytes) == 0 && f.variables != nil && f.ledger.IsDeleted(d.Variable) {
 			err = errors.Join(err, f.variables.Drop(d.Variable))
 			return
 		}
+
 		deltas = append(deltas, variables.Delta{Variable: d.Variable, Bytes: d.Bytes})
 	})
+
 	if len(unnamed) > 0 {
 		err = errors.Join(err, f.variables.DropTagged(unnamed))
 	}
+
 	if err != nil {
 		f.failed(fmt.Errorf("deleting a variable: %w", err))
 		return
 	}
+
 	pos := f.ledger.Pos()
 	if err := f.deliver(f.apply, pos, deltas, snapshot); err != nil {
 		f.failed(err)
 		return
 	}
-	if clear(deltas); cap(deltas) <= 1<<12 {
+
+	clear(deltas)
+	if cap(deltas) <= 1<<12 {
 		f.deltas = deltas
 	}
+
 	f.noteDrained(pos)
 }
 
@@ -273,10 +294,12 @@ func (f *FSM) RestoreCheckpoint(r io.Reader, on disk.FS, dir string) error {
 	if err := f.own.Require(versions.FormatOfCheckpoints); err != nil { // a new replica has not served yet
 		return err
 	}
+
 	store, err := f.stores.Open(on, dir)
 	if err != nil {
 		return err
 	}
+
 	return f.afterRestore(f.ledger.RestoreWith(r, store))
 }
 
@@ -292,23 +315,28 @@ func (f *FSM) afterRestore(err error) error {
 	if f.halted != nil || f.halts() {
 		return nil
 	}
+
 	if f.variables != nil {
 		if err := f.variables.DropTagged(f.ledger.Deleted()); err != nil {
 			return fmt.Errorf("snapshot: %w", err)
 		}
 	}
+
 	if f.restored != nil {
 		if err := f.restored(); err != nil {
 			return fmt.Errorf("snapshot: %w", err)
 		}
 	}
+
 	faults.Pause("ledgers/snapshot-restored")
 	if f.ledger.MarkedView() == 0 {
 		f.drain(true)
 		return nil
 	}
+
 	if err := f.drainOwed(); err != nil {
 		f.failed(err)
 	}
+
 	return nil
 }

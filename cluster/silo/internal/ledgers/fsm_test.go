@@ -37,17 +37,23 @@ func block(client, seq uint64) []byte {
 // A snapshot takes the place of all that was there before it, and brings what the replicas may lack.
 func TestRestoreReplaces(t *testing.T) {
 	t.Parallel()
+
 	from := newFSM(t, taken)
 	from.Apply(1, block(1, 1))
 	b := saved(t, from)
 	var brought int
-	to := newFSM(t, func(_ uint64, ds []variables.Delta) error { brought += len(ds); return nil })
+	to := newFSM(t, func(_ uint64, ds []variables.Delta) error {
+		brought += len(ds)
+		return nil
+	})
+
 	to.Apply(1, commit.EncodeEntry(commit.Register{}, commit.Register{}))
 	require.NoError(t, to.Restore(bytes.NewReader(b)))
 	require.Equal(t, from.ledger.Hash(), to.ledger.Hash())
 	require.Equal(t, 1, brought)
 	require.Equal(t, from.Apply(3, block(2, 1)), to.Apply(3, block(2, 1)))
 	require.Equal(t, from.ledger.Hash(), to.ledger.Hash())
+
 	for cut := range len(b) - 1 {
 		require.Error(t, newFSM(t, taken).Restore(bytes.NewReader(b[:cut])), "torn at %d", cut)
 	}
@@ -57,6 +63,7 @@ func saved(t *testing.T, f consensus.FSM) []byte {
 	capture, err := f.Snapshot()
 	require.NoError(t, err)
 	defer capture.Release()
+
 	var b bytes.Buffer
 	require.NoError(t, capture.Write(&b))
 	return b.Bytes()
@@ -65,23 +72,28 @@ func saved(t *testing.T, f consensus.FSM) []byte {
 // Bytes that are no entry change nothing, on any silo.
 func TestHostileEntries(t *testing.T) {
 	t.Parallel()
+
 	f := newFSM(t, taken)
 	hash := f.ledger.Hash()
+
 	for i, entry := range [][]byte{nil, {}, {0}, {1, 0xff}, {2, 9}} {
 		f.Apply(uint64(i+1), entry)
 	}
+
 	require.NotEqual(t, hash, f.ledger.Hash(), "that there was one is part of its history")
 }
 
 // What a block did counts as logged here only when the replicas here have it.
 func TestDrainedIsWhatReplicasHave(t *testing.T) {
 	t.Parallel()
+
 	var f *FSM
 	f = newFSM(t, func(uint64, []variables.Delta) error {
 		require.EqualValues(t, 5, f.ledger.Pos())
 		require.Zero(t, f.drained.Load(), "on its way is not logged")
 		return nil
 	})
+
 	f.Apply(5, block(1, 1))
 	require.EqualValues(t, 5, f.drained.Load())
 }

@@ -35,9 +35,11 @@ func (g *Gate) pass(pos uint64) {
 		wait := g.changed
 		free := !g.held.Load() || pos <= g.upTo
 		g.mu.Unlock()
+
 		if free {
 			return
 		}
+
 		<-wait
 	}
 }
@@ -64,16 +66,20 @@ func (g *Gate) tell() {
 func (g *Gate) Hold(holder uint64, d time.Duration) (pos uint64, ok bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	if g.held.Load() && g.holder != holder {
 		return 0, false
 	}
+
 	if g.timer != nil {
 		g.timer.Stop()
 	}
+
 	g.holder = holder
 	if !g.held.Swap(true) { // before begun is read: an entry that begins after that sees it
 		g.upTo = g.begun.Load()
 	}
+
 	g.timer = time.AfterFunc(d, func() { g.Open(holder) })
 	g.tell()
 	return g.upTo, true
@@ -84,9 +90,11 @@ func (g *Gate) Hold(holder uint64, d time.Duration) (pos uint64, ok bool) {
 func (g *Gate) Advance(holder, pos uint64) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	if !g.held.Load() || g.holder != holder || g.upTo > pos {
 		return false
 	}
+
 	g.upTo = pos
 	g.tell()
 	return true
@@ -97,9 +105,11 @@ func (g *Gate) Advance(holder, pos uint64) bool {
 func (g *Gate) Holds(holder uint64) (bool, <-chan struct{}) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	if g.changed == nil {
 		g.changed = make(chan struct{})
 	}
+
 	return g.held.Load() && g.holder == holder, g.changed
 }
 
@@ -108,11 +118,14 @@ func (g *Gate) Holds(holder uint64) (bool, <-chan struct{}) {
 func (g *Gate) Open(holder uint64) (upTo uint64, held bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	if !g.held.Load() || g.holder != holder {
 		return 0, false
 	}
+
 	g.held.Store(false)
 	g.timer.Stop()
 	g.tell()
+
 	return g.upTo, true
 }

@@ -16,6 +16,7 @@ func TestAGateThatIsHeldAgainStaysAtItsPosition(t *testing.T) {
 		g.pass(1)
 		first, _ := g.Hold(7, time.Second)
 		defer g.Open(7)
+
 		go g.pass(2)
 		synctest.Wait()
 		second, _ := g.Hold(7, time.Second)

@@ -30,7 +30,9 @@ const steadyTime = 400 * time.Millisecond
 func (s *Keeper) governLedger(ctx context.Context, r *Replica) {
 	tick := time.NewTicker(membership.GovernEvery)
 	defer tick.Stop()
+
 	var wanted []view.SiloID
+
 	// When wanted last changed, when a hand-over last failed, and the last time at which no lost zone was waited for.
 	var since, failed, whole time.Time
 	for {
@@ -41,33 +43,44 @@ func (s *Keeper) governLedger(ctx context.Context, r *Replica) {
 		case <-ctx.Done():
 			return
 		}
+
 		if !r.Group.IsLeader() {
 			r.feeds.close()
-			wanted, whole = nil, time.Now()
+			wanted = nil
+			whole = time.Now()
 			continue
 		}
+
 		s.recallSilent(r)
+
 		// A view that may be old never counts as steady.
 		if now := s.wanted(r.Number); !s.knowsMembers() || !slices.Equal(now, wanted) {
-			wanted, since = now, time.Now()
+			wanted = now
+			since = time.Now()
 		}
+
 		if time.Since(since) < steadyTime {
 			continue
 		}
+
 		members, _ := r.Group.Members()
+
 		// awaits: a voter is in a lost zone, and no other voter has to move.
 		awaits := s.roster(members, wanted).AwaitsZone()
 		if !awaits || whole.IsZero() {
 			whole = time.Now()
 		}
+
 		for (!awaits || time.Since(whole) > membership.ZoneTime(r.Number)) && s.changeReplicas(ctx, r, wanted) {
 			s.recallSilent(r)
 		}
+
 		members, _ = r.Group.Members()
 		again := membership.HandOverAgain
 		if !slices.Contains(wanted, s.Self.ID) { // this silo may be stopping, and has only seconds for that
 			again /= 5
 		}
+
 		if id, ok := s.roster(members, wanted).Successor(); ok && time.Since(failed) > again {
 			if !s.Membership.Reaches(ctx, id) {
 				failed = time.Now()
@@ -105,7 +118,8 @@ func (s *Keeper) knowsMembers() bool {
 func (s *Keeper) recallSilent(r *Replica) {
 	members, _ := r.Group.Members()
 	for _, m := range members.List {
-		if known, ok := s.Self.Views.Current().Member(view.SiloID(m.ID)); ok && known.Alive() && known.ID != s.Self.ID && time.Since(m.LastContact) > membership.GovernEvery {
+		if known, ok := s.Self.Views.Current().Member(view.SiloID(m.ID)); ok && known.Alive() &&
+			known.ID != s.Self.ID && time.Since(m.LastContact) > membership.GovernEvery {
 			s.Ledgers.recall(known.ID, r.Number, members.Version)
 		}
 	}
@@ -131,9 +145,11 @@ func (s *Keeper) roster(members consensus.Members, wanted []view.SiloID) view.Ro
 			return !there
 		},
 	}
+
 	for _, m := range members.List {
 		r.Servers = append(r.Servers, view.Server{ID: view.SiloID(m.ID), Addr: m.Addr, Voting: m.Voter})
 	}
+
 	return r
 }
 
@@ -144,6 +160,7 @@ func (s *Keeper) changeReplicas(ctx context.Context, r *Replica, wanted []view.S
 	if s.Membership.VacateForMembers(ctx, r.Group, members) {
 		return true
 	}
+
 	c, ok := nextWith(s.roster(members, wanted), s.Ledgers.holders[r.Number].visitors.now())
 	return ok && s.Membership.Change(ctx, r.Group, c, members.Version)
 }
@@ -169,7 +186,8 @@ func (s *Keeper) HandOver(ctx context.Context) bool {
 	failed := lifetime.AtOnce(s.Ledgers.Replicas(), func(r *Replica) error {
 		err := s.awaitReplacement(ctx, r)
 		if err != nil {
-			s.Self.Log.Warn("this silo leaves, and still has a vote in a ledger: keep its directory until siloctl status shows another replica", "ledger", r.Number, "error", err)
+			s.Self.Log.Warn("this silo leaves, and still has a vote in a ledger: keep its directory until siloctl status shows another replica",
+				"ledger", r.Number, "error", err)
 		}
 
 		return err
@@ -182,19 +200,23 @@ func (s *Keeper) HandOver(ctx context.Context) bool {
 func (s *Keeper) awaitReplacement(ctx context.Context, r *Replica) error {
 	tick := time.NewTicker(membership.GovernEvery / 5)
 	defer tick.Stop()
+
 	for led := time.Now(); !s.replaced(r); {
 		if _, ok := r.Group.Leader(); ok && s.knowsMembers() {
 			led = time.Now()
 		}
+
 		if time.Since(led) > LeaderlessTime {
 			return errors.New("the ledger or the membership has no leader")
 		}
+
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
 	}
+
 	return nil
 }
 

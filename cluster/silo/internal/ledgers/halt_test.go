@@ -28,7 +28,8 @@ func (o *offered) Apply(pos uint64, entry []byte) []byte {
 func TestAHaltedLedgerNeitherAnswersNorBeginsAnEra(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		f, self := &offered{FSM: newFSM(t, taken)}, consensus.Server{ID: "a", Addr: "a:1"}
+		f := &offered{FSM: newFSM(t, taken)}
+		self := consensus.Server{ID: "a", Addr: "a:1"}
 		f.halt = func(error) {}
 		group, err := consensus.Open(t.Context(), consensus.Config{
 			Self: self, Founders: []consensus.Server{self}, ClusterID: "c", Network: &consensus.Network{}, FSM: f, Logger: slog.New(slog.DiscardHandler),

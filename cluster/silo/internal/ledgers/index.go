@@ -37,7 +37,16 @@ func (s *Leaders) Indexes() dataflow.Indexes {
 	if s.Ledgers.Layout.Count == 0 {
 		return local
 	}
-	g := &remoteIndexes{local: local, ledgers: s.Ledgers.Layout.Count, whole: s.Ledgers.Layout.Whole, ask: s.askLedger, idleClock: s.Self.Views.Lull, copies: map[*wire.Index]*indexCopy{}}
+
+	g := &remoteIndexes{
+		local:     local,
+		ledgers:   s.Ledgers.Layout.Count,
+		whole:     s.Ledgers.Layout.Whole,
+		ask:       s.askLedger,
+		idleClock: s.Self.Views.Lull,
+		copies:    map[*wire.Index]*indexCopy{},
+	}
+
 	s.Health.Watch(g.examine)
 	return g
 }
@@ -76,20 +85,32 @@ func (g *remoteIndexes) Watch(x *wire.Index, changed watcher) (cancel func()) {
 	if x.Durable && !g.whole {
 		return g.local.Watch(x, changed)
 	}
+
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	c := g.copies[x]
 	if c == nil {
 		ctx, stop := context.WithCancel(context.Background())
-		c = &indexCopy{stop: stop, whole: make(chan struct{}), states: make([]map[string][]byte, g.ledgers), lacking: g.ledgers, failing: make([]wire.Failing, g.ledgers)}
+		c = &indexCopy{
+			stop:    stop,
+			whole:   make(chan struct{}),
+			states:  make([]map[string][]byte, g.ledgers),
+			lacking: g.ledgers,
+			failing: make([]wire.Failing, g.ledgers),
+		}
+
 		c.polls = make([]atomic.Uint64, g.ledgers)
 		for ledger := 1; ledger <= g.ledgers; ledger++ {
 			c.follows.Go(func() { g.follow(ctx, x, ledger, c) })
 		}
+
 		g.copies[x] = c
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	c.watchers = append(c.watchers, &changed)
 	return func() {
 		if g.unwatch(x, c, &changed) {
@@ -103,11 +124,15 @@ func (g *remoteIndexes) Watch(x *wire.Index, changed watcher) (cancel func()) {
 func (g *remoteIndexes) unwatch(x *wire.Index, c *indexCopy, w *watcher) (last bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.watchers = slices.DeleteFunc(c.watchers, func(o *watcher) bool { return o == w }); len(c.watchers) > 0 {
+
+	c.watchers = slices.DeleteFunc(c.watchers, func(o *watcher) bool { return o == w })
+	if len(c.watchers) > 0 {
 		return false
 	}
+
 	delete(g.copies, x)
 	return true
 }
@@ -125,6 +150,7 @@ func (g *remoteIndexes) Await(ctx context.Context, x *wire.Index) error {
 	if c == nil {
 		return nil
 	}
+
 	select {
 	case <-c.whole:
 		return nil
@@ -162,21 +188,25 @@ func (g *remoteIndexes) Snapshot(ctx context.Context, x *wire.Index, each func(k
 	if c == nil {
 		return g.local.Snapshot(ctx, x, each)
 	}
+
 	states := map[string][]byte{}
 	c.mu.Lock()
 	for _, some := range c.states {
 		maps.Copy(states, some)
 	}
 	c.mu.Unlock()
+
 	for key, state := range states {
 		each(key, state)
 	}
+
 	return nil
 }
 
 func (g *remoteIndexes) examine(f *wire.Findings) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	for x, c := range g.copies {
 		for i := range c.failing {
 			c.failing[i].Report(f, wire.Trouble{
@@ -193,33 +223,44 @@ func (g *remoteIndexes) follow(ctx context.Context, x *wire.Index, ledger int, c
 	key := commit.StateKey{Grain: wire.NewID(x.Grain, ""), State: x.State}
 	var at link.Cursor
 	news := map[string][]byte{}
+
 	// news collects the pages until one has no More. all says that they have every state of the ledger, and not only
 	// changes.
 	for all := true; ctx.Err() == nil; {
 		pause := tuning.Get().FollowPause
 		reply, err := g.ask(ctx, ledger, &link.LeaderRequest{Op: link.OpFollow, Key: key, Follow: at})
-		if c.failing[ledger-1].Note(err); err != nil {
+		c.failing[ledger-1].Note(err)
+
+		if err != nil {
 			pause = time.Second
 		} else {
 			// The leader has begun again, and tells all states. What was collected before does not count.
 			if reply.Next.Feed != at.Feed || reply.Next.Began != at.Began {
-				news, all = map[string][]byte{}, true
+				news = map[string][]byte{}
+				all = true
 			}
+
 			for _, change := range reply.Changes {
-				if news[change.Key] = nil; !change.Deleted {
+				news[change.Key] = nil
+				if !change.Deleted {
 					news[change.Key] = append([]byte{}, change.Value...)
 				}
 				if x.Durable {
 					news[change.Key], _ = blocks.Held(news[change.Key])
 				}
 			}
-			if at = reply.Next; reply.More {
+
+			at = reply.Next
+			if reply.More {
 				continue
 			}
+
 			c.take(ledger, news, all)
 			c.polls[ledger-1].Add(1)
-			news, all = map[string][]byte{}, false
+			news = map[string][]byte{}
+			all = false
 		}
+
 		backoff.Sleep(ctx, pause)
 		g.idleClock.Await(ctx.Done())
 	}
@@ -230,10 +271,12 @@ func (g *remoteIndexes) follow(ctx context.Context, x *wire.Index, ledger int, c
 func (c *indexCopy) take(ledger int, news map[string][]byte, all bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	first := c.states[ledger-1] == nil
 	if first {
 		c.states[ledger-1] = map[string][]byte{}
 	}
+
 	states := c.states[ledger-1]
 	if all {
 		for key := range states {
@@ -242,6 +285,7 @@ func (c *indexCopy) take(ledger int, news map[string][]byte, all bool) {
 			}
 		}
 	}
+
 	for key, state := range news {
 		switch old, had := states[key]; {
 		case had == (state != nil) && bytes.Equal(old, state):
@@ -252,9 +296,11 @@ func (c *indexCopy) take(ledger int, news map[string][]byte, all bool) {
 			states[key] = state
 		}
 	}
+
 	switch {
 	case first:
-		if c.lacking--; c.lacking == 0 {
+		c.lacking--
+		if c.lacking == 0 {
 			close(c.whole)
 		}
 	case c.lacking == 0 && len(news) > 0: // watchers begin with a Snapshot after Await

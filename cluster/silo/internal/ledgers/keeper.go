@@ -61,8 +61,10 @@ func (s *Keeper) Start() {
 	if s.Ledgers.Layout.Count == 0 {
 		return
 	}
+
 	s.Self.Node.HandleNotify(link.ServiceRecall, s.recalled)
 	s.Life.Go(func() { s.Blocks.Tend(s.Life.Context(), 0, s.Ledgers.Ledger, s.Ledgers.LedgerLog.IsLeader) })
+
 	for number := 1; number <= s.Ledgers.Layout.Count; number++ {
 		s.Life.Go(func() {
 			if err := s.hostLedger(s.Life.Context(), number); err != nil && s.Life.Err() == nil {
@@ -77,21 +79,26 @@ func (s *Keeper) hostLedger(ctx context.Context, number int) error {
 	at := &s.Ledgers.holders[number]
 	for {
 		if r := at.open.Load(); r != nil {
-			if s.tend(ctx, r); ctx.Err() != nil {
+			s.tend(ctx, r)
+			if ctx.Err() != nil {
 				return nil
 			}
+
 			s.Ledgers.arrivals.Add(r.Group.Restores()) // Arrivals counts only the restores of open replicas itself
 			at.open.Store(nil)
 			faults.Pause("ledgers/replica-closed")
+
 			if err := r.Group.Close(); err != nil {
 				return err
 			}
+
 			r.Ledger.Close()
 			select {
 			case <-at.recalled: // from before the removal
 			default:
 			}
 		}
+
 		select {
 		case version := <-at.recalled:
 			faults.Pause("ledgers/replica-recalled")
@@ -102,6 +109,7 @@ func (s *Keeper) hostLedger(ctx context.Context, number int) error {
 			if err == nil {
 				err = s.Ledgers.openReplica(ctx, number, part, nil)
 			}
+
 			if err != nil {
 				return err
 			}
@@ -115,16 +123,20 @@ func (s *Keeper) hostLedger(ctx context.Context, number int) error {
 func (s *Keeper) tend(ctx context.Context, r *Replica) {
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	tasks.Go(func() { s.Blocks.Tend(ctx, r.Number, r.Ledger, r.Group.IsLeader) })
 	tasks.Go(func() { s.governLedger(ctx, r) })
 	tasks.Go(func() { s.followElections(ctx, r.Number, r.Group) })
+
 	tasks.Go(func() {
 		if s.awaitStray(ctx, r) {
 			cancel()
 		}
 	})
+
 	identity.AwaitRemoval(ctx, r.Group)
 }
 
@@ -139,17 +151,25 @@ func (s *Keeper) awaitStray(ctx context.Context, r *Replica) bool {
 		if members, _ := r.Group.Members(); members.Self != consensus.Waiting {
 			break
 		}
-		isLed := func() bool { _, led := r.Group.Leader(); return led }
+
+		isLed := func() bool {
+			_, led := r.Group.Leader()
+			return led
+		}
 		if isLed() || !s.knowsMembers() || slices.Contains(s.wanted(r.Number), s.Self.ID) {
 			continue
 		}
+
 		asking, cancel := context.WithTimeout(ctx, strayEvery)
 		_, err := s.Blocks.Position(asking, r.Number)
-		if cancel(); err == nil && !isLed() {
+		cancel()
+
+		if err == nil && !isLed() {
 			faults.Probe("ledgers/stray-replica")
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -160,6 +180,7 @@ func (s *Keeper) followElections(ctx context.Context, number int, group *consens
 		if leader, ok := s.Self.LeaderIn(group); ok {
 			s.Blocks.Leader.Elected(number, leader)
 		}
+
 		select {
 		case <-changed:
 		case <-ctx.Done():
@@ -184,6 +205,7 @@ func (s *Keeper) recalled(from actor.Peer, b []byte) {
 	if n < 0 || number < 1 || number > uint64(s.Ledgers.Layout.Count) || s.Self.SiloAt(from) == "" {
 		return
 	}
+
 	if version, n := protowire.ConsumeVarint(b[n:]); n > 0 && version == 0 {
 		s.Ledgers.holders[number].visitors.add(s.Self.SiloAt(from))
 	} else if n > 0 {

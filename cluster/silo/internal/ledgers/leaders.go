@@ -60,8 +60,10 @@ func NewLeaders(c LeadersConfig) *Leaders {
 	s := &Leaders{LeadersConfig: c}
 	s.comparison.needed = c.Ledgers.Layout.Count > 0 && c.Self.Before.Number != 0 && c.Self.Store.Form() >= commit.TallyFormat
 	s.Link = &link.Leader{
-		Peers: c.Self.Peers.With(link.ServicePropose), Self: c.Self.ID, Local: s.Lead, Hint: c.Ledgers.ledgerLeader, Ledgers: c.Ledgers.Layout, HintOf: c.Ledgers.leaderOf,
+		Peers: c.Self.Peers.With(link.ServicePropose), Self: c.Self.ID, Local: s.Lead,
+		Hint: c.Ledgers.ledgerLeader, Ledgers: c.Ledgers.Layout, HintOf: c.Ledgers.leaderOf,
 	}
+
 	c.Ledgers.LedgerLog.Expect(func() bool { return s.Link.Gathers(0) })
 	return s
 }
@@ -75,10 +77,17 @@ func (s *Leaders) Lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderR
 	} else if r.Ledger != 0 {
 		return &link.LeaderReply{Status: link.LeaderElsewhere, Detail: "silo " + s.Self.Addr + " has no replica of the ledger"}
 	}
+
 	elsewhere := func() *link.LeaderReply {
 		leader, _ := s.Self.LeaderIn(group)
-		return &link.LeaderReply{Status: link.LeaderElsewhere, Leader: leader.ID, Addr: leader.Addr, Detail: "silo " + s.Self.Addr + " does not lead the ledger"}
+		return &link.LeaderReply{
+			Status: link.LeaderElsewhere,
+			Leader: leader.ID,
+			Addr:   leader.Addr,
+			Detail: "silo " + s.Self.Addr + " does not lead the ledger",
+		}
 	}
+
 	if r.Op != link.OpTally && !s.mayAnswer(ctx, r.Ledger, group) {
 		reply := elsewhere()
 		if reply.Leader == s.Self.ID {
@@ -86,6 +95,7 @@ func (s *Leaders) Lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderR
 		}
 		return reply
 	}
+
 	switch r.Op {
 	case link.OpPropose:
 		reply := s.proposeAll(ctx, group, ledger, order, []link.Proposed{{Entry: r.Entry, Locked: r.Locked}}, nil)
@@ -93,11 +103,18 @@ func (s *Leaders) Lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderR
 		if o.Status == link.LeaderElsewhere {
 			return elsewhere()
 		}
+
 		// TakesAll tells the asker that this silo knows OpProposeAll.
-		reply.Status, reply.Result, reply.Detail, reply.Outcomes, reply.TakesAll = o.Status, o.Result, o.Detail, nil, true
+		reply.Status = o.Status
+		reply.Result = o.Result
+		reply.Detail = o.Detail
+		reply.Outcomes = nil
+		reply.TakesAll = true
+
 		if group == s.Ledgers.LedgerLog && o.Status == link.LeaderOK {
 			s.Ledgers.Eras.TellOfEra(r.Entry, reply)
 		}
+
 		return reply
 	case link.OpProposeAll:
 		if r.Ticket != 0 {
@@ -115,30 +132,36 @@ func (s *Leaders) Lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderR
 		if !group.IsLeader() {
 			return elsewhere()
 		}
+
 		// A snapshot read gets the value that OpValidate has kept for it.
 		if reply := s.cuts.Load(ledger, r); reply != nil {
 			return r.PartOf(reply, s.MaxMessage)
 		}
+
 		// A prepare that writes the state may have committed in another ledger already.
 		if err := ledger.Await(ctx, r.Key); err != nil {
 			return &link.LeaderReply{Status: link.LeaderRefused, Detail: err.Error()}
 		}
+
 		version, value, err := ledger.Load(r.Key)
 		if err != nil { // this replica ends
 			return elsewhere()
 		}
+
 		return r.PartOf(&link.LeaderReply{Status: link.LeaderOK, Version: version, Value: value}, s.MaxMessage)
 	case link.OpValidate, link.OpTally:
 		at, err := group.ReadIndex(ctx)
 		if errors.Is(err, consensus.ErrNotLeader) {
 			return elsewhere()
 		}
+
 		if err == nil {
 			err = group.WaitApplied(ctx, at)
 		}
 		if err == nil {
 			err = ledger.AwaitReads(ctx, r.Reads)
 		}
+
 		if s.Ledgers.FSM.stopped.Load() || ledger.Halted() != nil {
 			return elsewhere()
 		}
@@ -151,18 +174,21 @@ func (s *Leaders) Lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderR
 		if r.Cut != (commit.ID{}) {
 			return s.withAbsence(ledger, r, s.cuts.Take(ledger, r, s.MaxMessage/2))
 		}
+
 		// Reads are of states, and Checks of variables. A check holds if no entry has changed its variable since it was read.
 		// So checks that hold now also held when the reads were validated. With a room of 0, Since returns no deltas.
 		reply := &link.LeaderReply{Status: link.LeaderOK, Stale: ledger.Validate(r.Reads)}
 		if len(r.Checks) > 0 {
 			reply.Since = ledger.Since(r.Checks, 0)
 		}
+
 		// A check has failed. Send the deltas that the asker's copies of variables lack, unless the ledger has forgotten
 		// them.
 		if reply.Since.Changed && !reply.Since.Missed && len(r.Copies) > 0 {
 			reply.Since = ledger.Since(r.Copies, s.MaxMessage/2)
 			reply.Since.Changed = true
 		}
+
 		return s.withAbsence(ledger, r, reply)
 	case link.OpRead:
 		if one == nil || !group.IsLeader() {
@@ -178,6 +204,7 @@ func (s *Leaders) Lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderR
 		if one == nil {
 			return elsewhere()
 		}
+
 		err := group.Barrier(ctx) // a new leader may still apply its log
 		if errors.Is(err, consensus.ErrNotLeader) || one.FSM.stopped.Load() || ledger.Halted() != nil {
 			return elsewhere()
@@ -185,8 +212,10 @@ func (s *Leaders) Lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderR
 		if err != nil {
 			return &link.LeaderReply{Status: link.LeaderRefused, Detail: err.Error()}
 		}
+
 		return s.list(one, r.Entry)
 	}
+
 	return &link.LeaderReply{Status: link.LeaderRefused, Detail: "an unknown operation: this silo is older than who asks"}
 }
 
@@ -215,14 +244,17 @@ func (s *Leaders) CatchUpWithMembers(ctx context.Context) error {
 	case leader.ID == s.Self.ID:
 		return s.Ledgers.MembershipLog.Barrier(ctx)
 	}
+
 	b, err := s.Self.Node.RequestPeer(ctx, actor.Peer{Addr: leader.Addr, Silo: true}, link.ServiceView, nil)
 	if err != nil {
 		return err
 	}
+
 	t, err := view.DecodeTable(b)
 	if err != nil {
 		return err
 	}
+
 	s.Self.AwaitView(ctx, t.Number)
 	return ctx.Err()
 }

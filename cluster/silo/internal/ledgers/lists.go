@@ -31,6 +31,7 @@ var Lister = commit.Lister{Version: "6", Of: func(k commit.StateKey) func([]byte
 	case commit.IsCopy(k.State):
 		return marksOfCopy
 	}
+
 	return nil
 }}
 
@@ -52,9 +53,11 @@ func (s *Leaders) List(ctx context.Context, q commit.ListQuery, wanted func(list
 			return err
 		})
 	}
+
 	if err := asking.Wait(); err != nil {
 		return page, 0, err
 	}
+
 	for _, part := range parts {
 		page.Merge(part, q.Size)
 		for _, l := range part.Lengths {
@@ -63,6 +66,7 @@ func (s *Leaders) List(ctx context.Context, q commit.ListQuery, wanted func(list
 			}
 		}
 	}
+
 	return page, total, nil
 }
 
@@ -73,11 +77,14 @@ func (s *Leaders) listWanted(ctx context.Context, ledger int, q commit.ListQuery
 	for q.Lists = nil; ; {
 		page, err := s.listAt(ctx, ledger, q)
 		before := len(q.Lists)
+
 		for _, l := range page.Lengths {
 			if !named[l.List] && wanted(l.List) {
-				q.Lists, named[l.List] = append(q.Lists, l.List), true
+				q.Lists = append(q.Lists, l.List)
+				named[l.List] = true
 			}
 		}
+
 		if err != nil || len(q.Lists) == before || q.Size == 0 {
 			return page, err
 		}
@@ -89,10 +96,12 @@ func (s *Leaders) listAt(ctx context.Context, ledger int, q commit.ListQuery) (c
 	if ledger == 0 {
 		return s.Ledgers.Ledger.List(q)
 	}
+
 	reply, err := s.askLedger(ctx, ledger, &link.LeaderRequest{Op: link.OpList, Entry: q.Append(nil)})
 	if err != nil {
 		return commit.ListPage{}, err
 	}
+
 	return commit.DecodeListPage(reply.Result)
 }
 
@@ -102,16 +111,19 @@ func (s *Leaders) list(r *Replica, question []byte) *link.LeaderReply {
 	if err != nil {
 		return &link.LeaderReply{Status: link.LeaderDenied, Detail: err.Error()}
 	}
+
 	r.feeds.dropIdle(field{q.Kind, q.State}) // an index has followed it until the upgrade was over
 	page, err := r.Ledger.List(q)
 	if err != nil {
 		return &link.LeaderReply{Status: link.LeaderRefused, Detail: err.Error()}
 	}
+
 	page.Fit(s.MaxMessage / 2)
 	answer := page.Append(nil)
 	if len(answer) > s.MaxMessage {
 		return &link.LeaderReply{Status: link.LeaderTooLarge, Detail: fmt.Sprintf(
 			"a page of the %d lists of %s has %d bytes: raise Config.MaxMessage", len(page.Lengths), q.Kind, len(answer))}
 	}
+
 	return &link.LeaderReply{Status: link.LeaderOK, Result: answer}
 }

@@ -13,9 +13,11 @@ import (
 
 func TestAPageOfManyListsFitsAMessage(t *testing.T) {
 	t.Parallel()
+
 	marks := func(value []byte) []commit.Mark { return []commit.Mark{{List: string(value), Brief: string(value)}} }
 	l := commit.NewLedger(commit.Config{Lister: commit.Lister{Of: func(commit.StateKey) func([]byte) []commit.Mark { return marks }}})
 	l.Apply(1, commit.EncodeEntry(commit.Register{}))
+
 	q := commit.ListQuery{Kind: "k", State: 1, Size: 50}
 	for i := range 100 {
 		key := commit.StateKey{Grain: wire.NewID("k", fmt.Sprint(i)), State: 1}
@@ -25,6 +27,7 @@ func TestAPageOfManyListsFitsAMessage(t *testing.T) {
 			Reads:   []commit.Read{{Key: key}}, Writes: []commit.Write{{Key: key, Value: []byte(q.Lists[i])}},
 		}))
 	}
+
 	ask := func(room int) *link.LeaderReply {
 		return (&Leaders{LeadersConfig: LeadersConfig{MaxMessage: room}}).list(&Replica{Ledger: l}, q.Append(nil))
 	}
@@ -35,5 +38,6 @@ func TestAPageOfManyListsFitsAMessage(t *testing.T) {
 		require.Equal(t, "0", page.States[0].Key)
 		require.True(t, page.More)
 	}
+
 	require.Equal(t, link.LeaderTooLarge, ask(10_000).Status)
 }

@@ -45,10 +45,12 @@ func (w written) state() link.Stored {
 func (n *news) note(grain wire.ID) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	if grain.IsZero() {
 		n.restored = true
 		return
 	}
+
 	w := written{grain: wire.NewID(grain.Kind(), strings.Clone(grain.Key()))}
 	n.log, n.open, n.bytes = append(n.log, w), n.open+1, n.bytes+w.state().Size()
 }
@@ -57,16 +59,23 @@ func (n *news) note(grain wire.ID) {
 func (n *news) applied(pos uint64) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	if n.changed != nil && (n.open > 0 || n.restored) {
 		close(n.changed)
 		n.changed = nil
 	}
+
 	for n.to = pos; n.open > 0; n.open-- {
 		n.log[len(n.log)-n.open].pos = pos
 	}
+
 	if n.restored {
-		n.log, n.bytes, n.from, n.restored = nil, 0, pos, false
+		n.log = nil
+		n.bytes = 0
+		n.from = pos
+		n.restored = false
 	}
+
 	for n.bytes > newsBytes {
 		n.from, n.bytes = n.log[0].pos, n.bytes-n.log[0].state().Size()
 		n.log = n.log[1:]
@@ -82,8 +91,10 @@ func (n *news) await(ctx context.Context, since uint64, room int) link.ReadReply
 		case <-time.After(followWait):
 		case <-ctx.Done():
 		}
+
 		reply, _ = n.page(since, room)
 	}
+
 	return reply
 }
 
@@ -91,10 +102,12 @@ func (n *news) await(ctx context.Context, since uint64, room int) link.ReadReply
 func (n *news) page(since uint64, room int) (link.ReadReply, <-chan struct{}) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	reply := link.ReadReply{Position: max(since, n.to), Lost: since < n.from}
 	if reply.Lost {
 		return reply, nil
 	}
+
 	log := n.log[:len(n.log)-n.open]
 	log = log[sort.Search(len(log), func(i int) bool { return log[i].pos > since }):]
 	for i, w := range log {
@@ -103,13 +116,18 @@ func (n *news) page(since uint64, room int) (link.ReadReply, <-chan struct{}) {
 			reply.Position = log[i-1].pos
 			break
 		}
-		reply.States, room = append(reply.States, w.state()), room-w.state().Size()
+
+		reply.States = append(reply.States, w.state())
+		room = room - w.state().Size()
 	}
+
 	if len(log) > 0 {
 		return reply, nil
 	}
+
 	if n.changed == nil {
 		n.changed = make(chan struct{})
 	}
+
 	return reply, n.changed
 }

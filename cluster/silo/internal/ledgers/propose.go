@@ -45,50 +45,64 @@ func (s *Leaders) ProposeForClient(ctx context.Context, all []link.Proposed, adm
 
 // proposeAll appends entries, and answers with the outcome of each. admit checks a client's entries, and is nil for a
 // silo's.
-func (s *Leaders) proposeAll(ctx context.Context, group *consensus.Group, ledger *commit.Ledger, order *decisionOrder, all []link.Proposed, admit func([]byte) ([]byte, error)) *link.LeaderReply {
+func (s *Leaders) proposeAll(ctx context.Context, group *consensus.Group, ledger *commit.Ledger,
+	order *decisionOrder, all []link.Proposed, admit func([]byte) ([]byte, error)) *link.LeaderReply {
 	if len(all) == 0 {
 		return &link.LeaderReply{Status: link.LeaderRefused, Detail: "the request has no entry"}
 	}
+
 	// This incarnation must begin its era before it appends to ledger 0. If that fails, all entries are refused.
 	var notNow error
 	if group == s.Ledgers.LedgerLog {
 		notNow = s.Ledgers.Eras.Begin(ctx, s.Ledgers.LedgerLog)
 	}
+
 	// In an exact entry, an amount for a counter counts in full or is refused. Only ledger 0 changes variables.
 	exact := group == s.Ledgers.LedgerLog && s.Format() >= commit.ExactFormat
-	bundle, leads := group.Bundle(len(all)), group.IsLeader()
-	taken, entries := make([]link.Proposed, 0, len(all)), make([]*consensus.Pending, 0, len(all))
+	bundle := group.Bundle(len(all))
+	leads := group.IsLeader()
+	taken := make([]link.Proposed, 0, len(all))
+	entries := make([]*consensus.Pending, 0, len(all))
 	for i, p := range all {
 		var err error
 		if admit != nil {
-			if p.Entry, err = admit(p.Entry); err != nil {
+			p.Entry, err = admit(p.Entry)
+			if err != nil {
 				err = notAdmitted{err}
 			}
 		}
+
 		if err == nil {
 			err = cmp.Or(commit.Known(p.Entry), notNow)
 		}
 		if err == nil && ctx.Err() != nil {
 			err = &consensus.NotSubmitted{Cause: ctx.Err()}
 		}
+
 		if err != nil {
 			bundle.Refuse(i, err)
 			continue
 		}
+
 		if exact {
 			p.Entry = commit.Exactly(p.Entry)
 		}
-		taken, entries = append(taken, p), append(entries, bundle.Add(i, p.Entry))
+
+		taken = append(taken, p)
+		entries = append(entries, bundle.Add(i, p.Entry))
 	}
+
 	if leads {
 		order.Submit(group, ledger, taken, entries)
 	} else {
 		group.Queue(entries) // a follower has nothing to order: the group answers that it does not lead
 	}
+
 	owed := &proposals{bundle: bundle, ledger: ledger, left: make([]int, len(all))}
 	for i := range owed.left {
 		owed.left[i] = i
 	}
+
 	return s.answerProposals(ctx, owed)
 }
 
@@ -108,6 +122,7 @@ func (s *Leaders) answerProposals(ctx context.Context, p *proposals) *link.Leade
 	for !over && s.tickets.full() {
 		over = p.bundle.Wait(ctx)
 	}
+
 	reply := &link.LeaderReply{Status: link.LeaderOK, Outcomes: make([]link.Outcome, len(p.left))}
 	held := p.left[:0]
 	for at, i := range p.left {
@@ -117,10 +132,13 @@ func (s *Leaders) answerProposals(ctx context.Context, p *proposals) *link.Leade
 			reply.Outcomes[at].Status, held = link.LeaderHeld, append(held, i)
 		}
 	}
+
 	reply.Applied, reply.Now = p.ledger.Pos(), time.Now().UnixNano() // after the outcomes, so that it covers them
-	if p.left = held; len(held) > 0 {
+	p.left = held
+	if len(held) > 0 {
 		reply.Ticket = s.tickets.give(p)
 	}
+
 	fit(reply.Outcomes, s.MaxMessage+link.Overhead*3/4)
 	return reply
 }
@@ -150,9 +168,11 @@ func (t *tickets) full() bool {
 func (t *tickets) give(p *proposals) uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	if t.out == nil {
 		t.out = map[uint64]*proposals{}
 	}
+
 	ticket := rand.Uint64() | 1
 	t.out[ticket], p.expiry = p, time.AfterFunc(tuning.Get().TicketTime, func() { t.take(ticket) })
 	return ticket
@@ -162,11 +182,13 @@ func (t *tickets) give(p *proposals) uint64 {
 func (t *tickets) take(ticket uint64) *proposals {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	p := t.out[ticket]
 	if p != nil {
 		delete(t.out, ticket)
 		p.expiry.Stop()
 	}
+
 	return p
 }
 
@@ -175,6 +197,7 @@ func outcomeOf(result []byte, err error) link.Outcome {
 	if err == nil {
 		return link.Outcome{Status: link.LeaderOK, Result: result}
 	}
+
 	o := link.Outcome{Status: link.LeaderRefused, Detail: err.Error()}
 	switch denied := (notAdmitted{}); {
 	case errors.As(err, &denied):
@@ -189,6 +212,7 @@ func outcomeOf(result []byte, err error) link.Outcome {
 	case errors.As(err, new(*consensus.TooLarge)):
 		o.Status = link.LeaderTooLarge
 	}
+
 	return o
 }
 
@@ -198,6 +222,7 @@ func fit(outcomes []link.Outcome, room int) {
 	if len(outcomes) == 1 {
 		return
 	}
+
 	for i, o := range outcomes {
 		switch {
 		case o.Size() <= room:

@@ -10,7 +10,9 @@ import (
 
 func TestAResultWithoutRoomIsInDoubt(t *testing.T) {
 	t.Parallel()
-	large, small := link.Outcome{Status: link.LeaderOK, Result: make([]byte, 600)}, link.Outcome{Status: link.LeaderOK, Result: []byte{1}}
+
+	large := link.Outcome{Status: link.LeaderOK, Result: make([]byte, 600)}
+	small := link.Outcome{Status: link.LeaderOK, Result: []byte{1}}
 	outcomes := []link.Outcome{large, large, {Status: link.LeaderDenied, Detail: string(large.Result)}, small}
 	fit(outcomes, 1000)
 	require.Equal(t, []link.Outcome{large, {Status: link.LeaderInDoubt}, {Status: link.LeaderDenied}, small}, outcomes)

@@ -27,6 +27,7 @@ func (s *Leaders) read(ctx context.Context, r *Replica, question []byte) *link.L
 	if err != nil {
 		return &link.LeaderReply{Status: link.LeaderDenied, Detail: err.Error()}
 	}
+
 	var reply link.ReadReply
 	switch room := min(s.MaxMessage/2, readBytes); {
 	case r.Ledger.Pos() < q.Position:
@@ -45,13 +46,17 @@ func (s *Leaders) read(ctx context.Context, r *Replica, question []byte) *link.L
 	default:
 		reply.States, err = loadFirst(r.Ledger, q.Keys, room)
 	}
-	if err = errors.Join(err, r.Ledger.Halted()); err != nil {
+
+	err = errors.Join(err, r.Ledger.Halted())
+	if err != nil {
 		return &link.LeaderReply{Status: link.LeaderRefused, Detail: err.Error()}
 	}
+
 	// Nothing in the reply is newer than its Position. The news has set its own: it is complete up to there.
 	if !q.News {
 		reply.Position = r.Ledger.Pos()
 	}
+
 	return &link.LeaderReply{Status: link.LeaderOK, Result: reply.Append(nil)}
 }
 
@@ -59,14 +64,19 @@ func (s *Leaders) read(ctx context.Context, r *Replica, question []byte) *link.L
 func loadFirst(l *commit.Ledger, keys []commit.StateKey, room int) (all []link.Stored, err error) {
 	for _, key := range keys {
 		var s link.Stored
-		if s.Version, s.Value, err = l.Load(key); err != nil {
+		s.Version, s.Value, err = l.Load(key)
+		if err != nil {
 			return nil, err
 		}
-		if room -= s.Size(); room < 0 && len(all) > 0 {
+
+		room -= s.Size()
+		if room < 0 && len(all) > 0 {
 			break
 		}
+
 		all = append(all, s)
 	}
+
 	return all, nil
 }
 
@@ -75,6 +85,7 @@ func listPage(l *commit.Ledger, query []byte, room int) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	page, err := l.List(q)
 	page.Fit(room)
 	return page.Append(nil), err
@@ -92,22 +103,30 @@ func isOfField(record, field uint32) bool {
 func scanPage(l *commit.Ledger, q *link.Scan, room int) (page link.ReadReply, _ error) {
 	var slots view.SlotSet
 	copy(slots[:], q.Slots)
-	within, looked := commit.OfKind(q.From.Grain.Kind()), 0
-	within.From, within.Sorted = q.From.Grain.Key(), true
+	within := commit.OfKind(q.From.Grain.Kind())
+	looked := 0
+	within.From = q.From.Grain.Key()
+	within.Sorted = true
+
 	err := l.Scan(within, func(w commit.Write) bool {
 		if w.Key.Compare(q.From) < 0 { // the scan begins at a grain, and the page at one of its states
 			return true
 		}
+
 		s := link.Stored{Key: w.Key, Value: w.Value}
 		wanted := isOfField(w.Key.State, q.Field) && slots.Has(view.SlotIn(w.Key.Grain, q.Grouping))
-		if looked++; looked > scannedAtOnce || wanted && s.Size() > room && len(page.States) > 0 {
+		looked++
+		if looked > scannedAtOnce || wanted && s.Size() > room && len(page.States) > 0 {
 			page.Next = w.Key
 			return false
 		}
+
 		if wanted {
 			page.States, room = append(page.States, s), room-s.Size()
 		}
+
 		return true
 	})
+
 	return page, err
 }

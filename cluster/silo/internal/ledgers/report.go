@@ -20,13 +20,16 @@ func (s *Set) Report() (all []link.ReportLedger) {
 		stats := r.Group.Stats()
 		one := link.ReportLedger{Number: r.Number, Leads: stats.Leadership.Self, Term: stats.Leadership.Term, Applied: stats.Applied}
 		one.Prepares = int(r.FSM.prepares.Load())
+
 		members, _ := r.Group.Members()
 		for _, m := range members.List {
 			id := view.SiloID(m.ID)
 			one.Replicas = append(one.Replicas, link.ReportReplica{ID: id, Voter: m.Voter, Current: one.Leads && (id == s.Self.ID || m.CaughtUp)})
 		}
+
 		all = append(all, one)
 	}
+
 	return all
 }
 
@@ -41,24 +44,29 @@ func (s *Set) Needs(ctx context.Context, store view.SiloID) error {
 	if s.Layout.Count == 0 {
 		return nil
 	}
+
 	led := s.askLeaders(ctx)
 	for number := 1; number <= s.Layout.Count; number++ {
 		l, ok := led[number]
 		if !ok {
 			return fmt.Errorf("ledger %d has no leader, and may need that store", number)
 		}
+
 		voters, others := 0, 0
 		for _, r := range l.Replicas {
 			if r.Voter {
-				if voters++; r.Current && r.ID != store {
+				voters++
+				if r.Current && r.ID != store {
 					others++
 				}
 			}
 		}
+
 		if 2*others <= voters {
 			return fmt.Errorf("ledger %d would have %d of its %d voters", number, others, voters)
 		}
 	}
+
 	return nil
 }
 
@@ -66,6 +74,7 @@ func (s *Set) Needs(ctx context.Context, store view.SiloID) error {
 func (s *Set) askLeaders(ctx context.Context) map[int]link.ReportLedger {
 	ctx, cancel := context.WithTimeout(ctx, askTime)
 	defer cancel()
+
 	living := s.Self.Views.Current().Living()
 	told := make([][]link.ReportLedger, len(living))
 	var asks sync.WaitGroup
@@ -74,6 +83,7 @@ func (s *Set) askLeaders(ctx context.Context) map[int]link.ReportLedger {
 			told[i] = s.Report()
 			continue
 		}
+
 		asks.Go(func() {
 			if b, err := s.Self.Peers.With(link.ServiceReport).Request(ctx, m.ID, nil); err == nil {
 				if r, err := link.DecodeReport(b); err == nil {
@@ -82,6 +92,7 @@ func (s *Set) askLeaders(ctx context.Context) map[int]link.ReportLedger {
 			}
 		})
 	}
+
 	asks.Wait()
 	led := map[int]link.ReportLedger{}
 	for _, l := range slices.Concat(told...) {
@@ -90,5 +101,6 @@ func (s *Set) askLeaders(ctx context.Context) map[int]link.ReportLedger {
 			led[l.Number] = l
 		}
 	}
+
 	return led
 }

@@ -103,6 +103,7 @@ func (s *Set) Replicas() (all []*Replica) {
 			all = append(all, r)
 		}
 	}
+
 	return all
 }
 
@@ -139,6 +140,7 @@ func Standing(stores consensus.Members, id view.SiloID) link.LogStanding {
 	case member:
 		return link.NonVoter
 	}
+
 	return link.NotInLog
 }
 
@@ -148,32 +150,41 @@ func (s *Set) openLedgers(ctx context.Context, founders []consensus.Server, seed
 	if s.Layout.Count == 0 {
 		return nil
 	}
+
 	s.Life.Opened(func(context.Context) error {
 		return lifetime.AtOnce(s.Replicas(), func(r *Replica) error { return r.Group.Close() })
 	})
+
 	var ids []view.SiloID
 	for _, f := range founders {
 		ids = append(ids, view.SiloID(f.ID))
 	}
+
 	for i, placed := range s.Layout.Place(ids) {
-		number, founds := i+1, slices.Contains(placed, s.Self.ID)
+		number := i + 1
+		founds := slices.Contains(placed, s.Self.ID)
 		s.holders[number].recalled = make(chan uint64, 1)
+
 		if !founds && !s.Self.Store.Keeps(PartOf(number)) {
 			continue
 		}
+
 		part, err := s.Self.Store.KeptPart(PartOf(number))
 		if err == nil && founds {
 			first := slices.DeleteFunc(slices.Clone(founders), func(f consensus.Server) bool { return !slices.Contains(placed, view.SiloID(f.ID)) })
 			_, _, err = s.Self.Store.FoundPart(PartOf(number), first)
 		}
+
 		// A part that has no group yet, or was removed from its group, waits for a recall.
 		if err == nil && part.Cluster() != "" && !part.Removed() {
 			err = s.openReplica(ctx, number, part, seeds[number])
 		}
+
 		if err != nil {
 			return fmt.Errorf("silo: ledger %d: %w", number, err)
 		}
 	}
+
 	return nil
 }
 
@@ -183,23 +194,37 @@ func (s *Set) openReplica(ctx context.Context, number int, part *consensus.Store
 	r.FSM = &FSM{ledger: r.Ledger, number: r.Number, applied: r.news.applied, failed: s.Life.Fail, stores: s.Stores, own: s.Self.Store}
 	r.Ledger.Watch(wire.ReminderState, r.news.note)
 	c := s.Common
+
 	// Returns says that a store which was removed may be added again.
-	c.ClusterID, c.Identity, c.Returns, c.Seed, c.Founders = part.Cluster(), part, true, seed, nil
-	c.Dir, c.Store, c.Segment = s.Dir.Below(PartOf(number)), s.InMemory(number), 4<<20
-	c.FSM, c.Form = r.FSM, commit.Form
+	c.ClusterID = part.Cluster()
+	c.Identity = part
+	c.Returns = true
+	c.Seed = seed
+	c.Founders = nil
+	c.Dir = s.Dir.Below(PartOf(number))
+	c.Store = s.InMemory(number)
+	c.Segment = 4 << 20
+	c.FSM = r.FSM
+	c.Form = commit.Form
 	c.CommitLag = tuning.Get().LedgerLag
-	c.Group, c.Logger = LedgerGroup+byte(number), s.Self.Log.With("ledger", number)
+	c.Group = LedgerGroup + byte(number)
+	c.Logger = s.Self.Log.With("ledger", number)
+
 	founding, _ := part.Founded()
 	for _, f := range founding.Founders {
 		at, _ := address.OfLog(f.Addr) // checked when the cluster was founded
 		c.Founders = append(c.Founders, consensus.Server{ID: f.ID, Addr: at})
 	}
+
 	if s.Port != nil {
 		c.Listener = s.Port.Group(c.Group)
 	}
-	if r.Group, err = consensus.Open(ctx, c); err != nil {
+
+	r.Group, err = consensus.Open(ctx, c)
+	if err != nil {
 		return err
 	}
+
 	s.arrivals.Add(1)
 	s.holders[number].open.Store(r)
 	return nil

@@ -55,9 +55,11 @@ func (s *Leaders) mayAnswer(ctx context.Context, number int, group *consensus.Gr
 	if !s.comparison.needed || s.comparison.fits[number].Load() {
 		return true
 	}
+
 	if group.IsLeader() {
 		s.compareShared(ctx)
 	}
+
 	return s.comparison.fits[number].Load()
 }
 
@@ -78,6 +80,7 @@ func (s *Leaders) compare() (all bool) {
 	for i := range numbers {
 		numbers[i] = i
 	}
+
 	first := s.tallies(numbers)
 	second := s.tallies(slices.Collect(maps.Keys(first)))
 	if gap, found := commit.FindGap(first, second); found {
@@ -85,15 +88,19 @@ func (s *Leaders) compare() (all bool) {
 			Dir: s.Ledgers.Dir.Path, Proof: fmt.Sprintf("ledger %d lacks its part of %d atomic blocks that ledger %d has", gap.Lacks, gap.Blocks, gap.Has),
 			Advice: "Restore a backup. If there is none, see Config.AcceptMixedCopies",
 		}
+
 		if !s.AcceptMixedCopies {
 			s.Ledgers.Life.Halt(mixed)
 			return false
 		}
+
 		s.Self.Log.Warn("Config.AcceptMixedCopies lets this silo serve although atomic blocks are split", "proof", mixed.Proof)
 	}
+
 	for number := range second {
 		s.comparison.fits[number].Store(true)
 	}
+
 	return len(second) == len(numbers)
 }
 
@@ -101,6 +108,7 @@ func (s *Leaders) compare() (all bool) {
 func (s *Leaders) tallies(numbers []int) map[int]commit.Tallies {
 	ctx, cancel := context.WithTimeout(s.Ledgers.Life.Context(), identity.AskTimeout)
 	defer cancel()
+
 	var mu sync.Mutex
 	all := map[int]commit.Tallies{}
 	_ = lifetime.AtOnce(numbers, func(number int) error { // the others are asked again
@@ -108,13 +116,16 @@ func (s *Leaders) tallies(numbers []int) map[int]commit.Tallies {
 		if err != nil {
 			return err
 		}
+
 		t, err := commit.DecodeTallies(reply.Result)
 		if err == nil {
 			mu.Lock()
 			defer mu.Unlock()
 			all[number] = t
 		}
+
 		return err
 	})
+
 	return all
 }

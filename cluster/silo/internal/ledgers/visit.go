@@ -30,9 +30,11 @@ type visitors struct {
 func (v *visitors) add(id view.SiloID) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
+
 	if v.asked == nil {
 		v.asked = map[view.SiloID]time.Time{}
 	}
+
 	v.asked[id] = time.Now()
 }
 
@@ -52,6 +54,7 @@ func (s *Set) Visit(ctx context.Context) ([]*Replica, error) {
 			kept = append(kept, number)
 		}
 	}
+
 	go func() {
 		for again := len(kept) > 0; again; again = backoff.Sleep(ctx, visitTime/6) {
 			for _, m := range s.Self.Views.Current().Living() { // any may come to lead
@@ -61,6 +64,7 @@ func (s *Set) Visit(ctx context.Context) ([]*Replica, error) {
 			}
 		}
 	}()
+
 	for began := time.Now(); ; {
 		all := s.All()
 		lacking := slices.IndexFunc(kept, func(number int) bool {
@@ -91,13 +95,16 @@ func nextWith(r view.Roster, visitors []view.SiloID) (view.VoterChange, bool) {
 	all := r.Servers
 	visitors = slices.DeleteFunc(visitors, func(id view.SiloID) bool { return slices.Contains(r.Wanted, id) })
 	r.Servers = slices.DeleteFunc(slices.Clone(all), func(s view.Server) bool { return !s.Voting && slices.Contains(visitors, s.ID) })
+
 	if c, ok := r.Next(); ok {
 		return c, true
 	}
+
 	for _, id := range visitors {
 		if m, ok := r.Table.Member(id); ok && m.Alive() && !slices.ContainsFunc(all, func(s view.Server) bool { return s.ID == id }) {
 			return view.VoterChange{Op: view.AddServer, ID: id, Addr: r.Addr(m)}, true
 		}
 	}
+
 	return view.VoterChange{}, false
 }

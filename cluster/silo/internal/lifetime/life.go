@@ -87,6 +87,7 @@ func (s *Life) Fail(err error) {
 func (s *Life) Repeat(every time.Duration, f func()) {
 	tick := time.NewTicker(every)
 	defer tick.Stop()
+
 	for s.Err() == nil {
 		f()
 		select {
@@ -94,6 +95,7 @@ func (s *Life) Repeat(every time.Duration, f func()) {
 			backoff.Align(tick, every)
 		case <-s.Done():
 		}
+
 		s.idleClock.Await(s.Done())
 	}
 }
@@ -112,8 +114,10 @@ func (s *Life) Close(ctx context.Context, left func() bool) error {
 	grace := graceInAll
 	for i := len(s.closers) - 1; i >= 0; i-- {
 		used, err := s.closePart(ctx, s.closers[i], min(grace, graceTime), left())
-		grace, errs = grace-used, append(errs, err)
+		grace = grace - used
+		errs = append(errs, err)
 	}
+
 	return errors.Join(errs...)
 }
 
@@ -134,8 +138,10 @@ func (s *Life) closePart(ctx context.Context, part func(context.Context) error, 
 	if !ok || time.Until(deadline) > grace || errors.Is(ctx.Err(), context.Canceled) || !left {
 		return 0, part(ctx)
 	}
+
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), grace)
 	defer cancel()
+
 	began := time.Now()
 	err := part(ctx)
 	return max(0, min(time.Since(began), time.Since(deadline), grace)), err

@@ -12,6 +12,7 @@ func AtOnce[T any](all []T, do func(T) error) error {
 	for i, one := range all {
 		doing.Go(func() { errs[i] = do(one) })
 	}
+
 	doing.Wait()
 	return errors.Join(errs...)
 }

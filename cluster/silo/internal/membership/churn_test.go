@@ -21,7 +21,8 @@ func TestReplacedSilosLeaveNothingBehind(t *testing.T) {
 		return view.Member{Run: view.Run{ID: view.SiloID(fmt.Sprint("store-", n)), Incarnation: 1}, Addr: fmt.Sprint("silo-", n, ":1"), Kinds: []string{"k"}}
 	}
 
-	views, log := &view.Holder{}, slog.New(slog.DiscardHandler)
+	views := &view.Holder{}
+	log := slog.New(slog.DiscardHandler)
 	m, err := New(Config{Member: member(0), Views: views, Log: log, Now: func() time.Duration { return time.Second }})
 	require.NoError(t, err)
 	m.lead = view.NewLead(view.LeadConfig{}, 0, m.registry.Current())

@@ -59,6 +59,7 @@ func (c *clock) look() *reading {
 		if took >= least {
 			continue
 		}
+
 		least = took
 		passed := t.Sub(c.start)
 		r = &reading{wall: time.Duration(t.UnixNano()) - passed}
@@ -66,6 +67,7 @@ func (c *clock) look() *reading {
 			r.boot = boot - passed
 		}
 	}
+
 	// Concurrent looks differ by together at most, so it does not matter which is stored last.
 	c.last.Store(r)
 	return r
@@ -83,5 +85,6 @@ func (c *clock) read() time.Duration {
 	if moved := time.Duration(t.UnixNano()) - passed - r.wall; moved > jump || moved < -jump {
 		r = c.look()
 	}
+
 	return passed + r.boot
 }

@@ -60,11 +60,13 @@ func (d *Driver) Run(ctx context.Context) {
 	m := d.Membership
 	var loops sync.WaitGroup
 	defer loops.Wait()
+
 	loops.Go(func() { d.leading(ctx) })
 	loops.Go(func() { d.govern(ctx) })
 	loops.Go(func() { d.watchReachability(ctx) })
 	tick := time.NewTicker(m.tickEvery())
 	defer tick.Stop()
+
 	for {
 		select {
 		case <-ctx.Done():
@@ -74,10 +76,12 @@ func (d *Driver) Run(ctx context.Context) {
 			m.step(view.Tick{})
 		case <-m.wake:
 		}
+
 		m.mu.Lock()
 		out := m.pending
 		m.pending = nil
 		m.mu.Unlock()
+
 		for _, e := range out {
 			d.carryOut(e)
 		}
@@ -128,6 +132,7 @@ func (d *Driver) toLeader(s actor.Service, payload []byte, in view.Input) {
 	if !ok {
 		return
 	}
+
 	addr, err := address.OfSilo(leader.Addr)
 	switch {
 	case err != nil:
@@ -157,6 +162,7 @@ func (d *Driver) leading(ctx context.Context) {
 			m.leads = time.Now()
 		}
 		m.mu.Unlock()
+
 		select {
 		case <-changed:
 		case <-ctx.Done():

@@ -27,11 +27,13 @@ func (m *Membership) Format() int { return max(int(m.format.newest.Load()), 1) }
 func (m *Membership) CountFormat(ledger *consensus.Group) {
 	m.format.mu.Lock()
 	defer m.format.mu.Unlock()
+
 	members, _ := ledger.Members()
 	copies := make(map[view.SiloID]bool, len(members.List))
 	for _, s := range members.List {
 		copies[view.SiloID(s.ID)] = true
 	}
+
 	m.format.copies.Store(&copies)
 	m.format.newest.Store(int64(m.views.Current().FormatOf(m.HasCopy)))
 }

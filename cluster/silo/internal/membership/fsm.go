@@ -25,6 +25,7 @@ func (f viewFSM) Apply(_ uint64, entry []byte) []byte {
 	if err != nil {
 		return []byte(err.Error())
 	}
+
 	return result
 }
 
@@ -39,14 +40,17 @@ func (f viewFSM) Restore(r io.Reader) error {
 	if err != nil {
 		return fmt.Errorf("snapshot: %w", err)
 	}
+
 	end := len(b) - 8
 	if end < 0 || binary.BigEndian.Uint64(b[end:]) != xxh3.Hash(b[:end]) {
 		return fmt.Errorf("snapshot of the membership: its %d bytes are not what was written, or more than %d", len(b), maxViews)
 	}
+
 	faults.Pause("membership/snapshot-restored")
 	if err := f.membership.restore(bytes.NewReader(b[:end])); err != nil {
 		return fmt.Errorf("snapshot: %w", err)
 	}
+
 	return nil
 }
 

@@ -23,6 +23,7 @@ func newViews(t *testing.T) viewFSM {
 		Now:    func() time.Duration { return time.Second }, Views: &view.Holder{}, Node: node, Log: slog.New(slog.DiscardHandler),
 	})
 	require.NoError(t, err)
+
 	return viewFSM{m}
 }
 
@@ -32,11 +33,13 @@ func up(id view.SiloID, incarnation uint64) []byte {
 	if err != nil {
 		panic(err)
 	}
+
 	return view.EncodeCommands(join, view.Ready{Run: run}, view.Renew{Renewals: []view.Renewal{{Run: run, Mark: 1}}})
 }
 
 func TestRestoreViews(t *testing.T) {
 	t.Parallel()
+
 	from, to := newViews(t), newViews(t)
 	from.Apply(1, up("a", 7))
 	to.Apply(1, up("b", 3))
@@ -44,6 +47,7 @@ func TestRestoreViews(t *testing.T) {
 	require.NoError(t, to.Restore(bytes.NewReader(b)))
 	require.Equal(t, b, saved(t, to))
 	require.True(t, to.membership.Standing().Leased(2*time.Second), "a renewal that came with the snapshot counts")
+
 	for cut := range len(b) {
 		require.Error(t, newViews(t).Restore(bytes.NewReader(b[:cut])), "torn at %d", cut)
 	}
@@ -53,6 +57,7 @@ func saved(t *testing.T, f consensus.FSM) []byte {
 	capture, err := f.Snapshot()
 	require.NoError(t, err)
 	defer capture.Release()
+
 	var b bytes.Buffer
 	require.NoError(t, capture.Write(&b))
 	return b.Bytes()
@@ -61,17 +66,20 @@ func saved(t *testing.T, f consensus.FSM) []byte {
 // Bytes that are no entry change nothing, on any silo.
 func TestHostileEntriesOfViews(t *testing.T) {
 	t.Parallel()
+
 	v := newViews(t)
 	for i, entry := range [][]byte{nil, {}, {0}, {1, 0xff}, {2, 9}} {
 		v.Apply(uint64(i+1), entry)
 	}
+
 	require.Zero(t, v.membership.views.Current().Number)
 	require.Empty(t, v.membership.views.Current().Members)
 }
 
 func TestACrashDiffersFromAGracefulShutdown(t *testing.T) {
 	t.Parallel()
-	v, run := newViews(t), view.Run{ID: "b", Incarnation: 1}
+	v := newViews(t)
+	run := view.Run{ID: "b", Incarnation: 1}
 	v.Apply(1, up("b", 1))
 	require.False(t, v.membership.Crashed("b"))
 	v.Apply(2, view.EncodeCommands(view.Leave{Run: run}))

@@ -42,6 +42,7 @@ func TestAStoreThatWasLetInIsNotGone(t *testing.T) {
 // The ledger's leader removes no store that its copy of the views does not know yet.
 func TestTheLedgerWaitsForTheViews(t *testing.T) {
 	t.Parallel()
+
 	f := newViews(t)
 	m := f.membership
 	now := 10 * time.Second
@@ -51,6 +52,7 @@ func TestTheLedgerWaitsForTheViews(t *testing.T) {
 	self := view.Member{Run: m.self, Addr: m.addr, Kinds: []string{"k"}}
 	m.keeper, err = view.NewKeeper(view.KeeperConfig{Member: self, Times: m.times})
 	require.NoError(t, err)
+
 	join, err := view.NewJoin(self)
 	require.NoError(t, err)
 	f.Apply(1, view.EncodeCommands(join))
@@ -64,9 +66,11 @@ func TestTheLedgerWaitsForTheViews(t *testing.T) {
 	require.False(t, m.goneFromLedger(stores("a", "b"), lacks)["b"], "it has seen b in the ledger only now")
 	now += time.Second / 2
 	require.False(t, m.goneFromLedger(stores("a", "b"), lacks)["b"], "these views may be older than b")
+
 	renew(now)
 	require.False(t, m.goneFromLedger(stores("a", "b"), func() consensus.Members { return stores("a", "b") })["b"])
 	require.False(t, m.goneFromLedger(stores("a", "b"), lacks)["b"], "it was a member in between")
+
 	now += time.Second / 2
 	renew(now)
 	gone := m.goneFromLedger(stores("a", "b"), lacks)
@@ -76,9 +80,11 @@ func TestTheLedgerWaitsForTheViews(t *testing.T) {
 
 func TestALeaderKnowsSinceWhenItLeads(t *testing.T) {
 	t.Parallel()
+
 	now := time.Now()
 	m := &Membership{leads: now}
 	require.False(t, m.LedAt(now.Add(time.Second)), "it does not lead")
+
 	m.lead = new(view.Lead)
 	require.False(t, m.LedAt(now.Add(-time.Second)))
 	require.True(t, m.LedAt(now.Add(time.Second)))
@@ -92,7 +98,8 @@ func TestTheViewFollowsTheVotesOfTheLog(t *testing.T) {
 	table := view.Frozen(1, nil, member("demoted", view.Dead, true), member("forgotten", view.Dead, false), member("joining", view.Joining, false),
 		member("promoted", view.Active, false), member("removed", view.Dead, true), member("voter", view.Active, true))
 	log := stores("promoted", "voter", "demoted", "unknown")
-	log.List[0].Voter, log.List[1].Voter = true, true
+	log.List[0].Voter = true
+	log.List[1].Voter = true
 
 	require.Equal(t, []view.Command{view.Demote{ID: "demoted"}, view.Promote{ID: "promoted"}, view.Demote{ID: "removed"}}, voteReports(table, log))
 	require.Empty(t, voteReports(table, consensus.Members{}), "the members are not known yet")

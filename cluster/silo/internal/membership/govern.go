@@ -26,6 +26,7 @@ func (d *Driver) govern(ctx context.Context) {
 	m := d.Membership
 	tick := time.NewTicker(GovernEvery)
 	defer tick.Stop()
+
 	for {
 		m.views.Lull.Await(ctx.Done())
 		select {
@@ -34,9 +35,11 @@ func (d *Driver) govern(ctx context.Context) {
 		case <-tick.C:
 			backoff.Align(tick, GovernEvery)
 		}
+
 		m.CountFormat(d.LedgerLog)
 		d.MarkFormat()
 		d.noteDeaths()
+
 		if d.MembershipLog.IsLeader() {
 			table := m.views.Current()
 			members, _ := d.MembershipLog.Members()
@@ -44,12 +47,14 @@ func (d *Driver) govern(ctx context.Context) {
 			d.recordAbsences(table, members)
 			d.governOnce(ctx, d.MembershipLog, members, d.keepNeeded(ctx, m.gone(members)))
 		}
+
 		if d.LedgerLog.IsLeader() {
 			if views, _ := d.MembershipLog.Members(); views.Self == consensus.Removed {
 				faults.Probe("membership/removed-silo-leads-ledger")
 				_ = d.LedgerLog.StepDown() // repeated until it works: the next leader removes this store from the ledger too
 				continue
 			}
+
 			members, _ := d.LedgerLog.Members()
 			d.recordDepartures(members)
 			d.governOnce(ctx, d.LedgerLog, members, m.goneFromLedger(members, func() consensus.Members {
@@ -69,22 +74,28 @@ const GovernEvery = 250 * time.Millisecond
 // ledger already has. Removing that store would be for good. So a store is gone only if the membership log still lacks it
 // after this silo has got a renewal of its lease, which it asked for after it had seen the store in the ledger.
 func (m *Membership) goneFromLedger(data consensus.Members, views func() consensus.Members) map[view.SiloID]bool {
-	now, standing := m.now(), m.Standing()
+	now := m.now()
+	standing := m.Standing()
 	members := views() // after the standing, so that they are at least as new
-	absent, gone := map[string]time.Duration{}, map[view.SiloID]bool{}
+	absent := map[string]time.Duration{}
+	gone := map[view.SiloID]bool{}
 	for _, s := range data.List {
 		// Version 0 says that this replica knows no members yet.
 		if _, member := members.Find(s.ID); member || members.Version == 0 {
 			continue
 		}
+
 		since, known := m.absent[s.ID]
 		if !known {
 			since = now
 		}
+
 		absent[s.ID] = since
+
 		// A lease counts from when it was asked for. So one that lasts beyond since+Lease was asked for after since.
 		gone[view.SiloID(s.ID)] = standing.Leased(since + m.times.Lease)
 	}
+
 	m.absent = absent
 	return gone
 }
@@ -105,6 +116,7 @@ func voteReports(table *view.Table, members consensus.Members) (reports []view.C
 	if members.Version == 0 {
 		return nil // this replica knows no members yet
 	}
+
 	for _, known := range table.Members {
 		switch s, _ := members.Find(string(known.ID)); {
 		case s.Voter && !known.Voter:
@@ -113,6 +125,7 @@ func voteReports(table *view.Table, members consensus.Members) (reports []view.C
 			reports = append(reports, view.Demote{ID: known.ID})
 		}
 	}
+
 	return reports
 }
 
@@ -133,6 +146,7 @@ func (d *Driver) governOnce(ctx context.Context, group *consensus.Group, members
 	if m.VacateForMembers(ctx, group, members) {
 		return
 	}
+
 	caughtUp := map[view.SiloID]bool{}
 	e := view.Electorate{
 		Table: m.views.Current(), Leader: m.self.ID, Awaited: d.awaited, Crashed: m.Crashed, Departed: m.HasDeparted,
@@ -145,15 +159,18 @@ func (d *Driver) governOnce(ctx context.Context, group *consensus.Group, members
 			return at
 		},
 	}
+
 	// A ledger that is alone should be led by the silo that has the grains.
 	if group == d.LedgerLog {
 		e.Wanted = e.Table.WantedLeader()
 	}
+
 	for _, s := range members.List {
 		id := view.SiloID(s.ID)
 		caughtUp[id] = s.CaughtUp
 		e.Servers = append(e.Servers, view.Server{ID: id, Addr: s.Addr, Voting: s.Voter})
 	}
+
 	if c, ok := e.Next(); ok {
 		faults.Pause("membership/voter-change-decided")
 		if m.Change(ctx, group, c, members.Version) && group == d.MembershipLog && c.Op == view.RemoveServer {
@@ -161,6 +178,7 @@ func (d *Driver) governOnce(ctx context.Context, group *consensus.Group, members
 		}
 		return
 	}
+
 	d.handLead(ctx, group, members, e)
 }
 
@@ -176,6 +194,7 @@ func (d *Driver) warnOfLostWrites(table *view.Table, id view.SiloID) {
 func (m *Membership) Change(ctx context.Context, group *consensus.Group, c view.VoterChange, version uint64) bool {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
+
 	var err error
 	switch c.Op {
 	case view.AddServer:
@@ -187,11 +206,13 @@ func (m *Membership) Change(ctx context.Context, group *consensus.Group, c view.
 	case view.RemoveServer:
 		err = group.Remove(ctx, string(c.ID), version)
 	}
+
 	if err == nil {
 		m.log.Info("a log's members", "group", group.ClusterID(), "change", c.Op.String(), "silo", string(c.ID))
 	} else if !errors.Is(err, consensus.ErrNotLeader) && !errors.As(err, new(*consensus.MembersChanged)) {
 		m.log.Warn("a log's members could not be changed", "group", group.ClusterID(), "change", c.Op.String(), "silo", string(c.ID), "error", err)
 	}
+
 	return err == nil
 }
 
@@ -209,5 +230,6 @@ func (d *Driver) keepNeeded(ctx context.Context, gone map[view.SiloID]bool) map[
 			}
 		}
 	}
+
 	return gone
 }

@@ -28,7 +28,9 @@ func (m *Membership) Leave(ctx context.Context, logFailed <-chan struct{}) {
 	m.step(view.Stop{})
 	tick := time.NewTicker(m.tickEvery())
 	defer tick.Stop()
+
 	var together time.Time // since when no other silo has been active
+
 	// cutOff counts the ticks in a row without a lease.
 	for cutOff := 0; ; {
 		switch {
@@ -42,12 +44,17 @@ func (m *Membership) Leave(ctx context.Context, logFailed <-chan struct{}) {
 				return
 			}
 		}
+
 		if m.Standing().Leased(m.now()) {
 			cutOff = 0
-		} else if cutOff++; time.Duration(cutOff)*m.tickEvery() > m.times.Wait() {
-			faults.Probe("membership/leaves-while-cut-off")
-			return
+		} else {
+			cutOff++
+			if time.Duration(cutOff)*m.tickEvery() > m.times.Wait() {
+				faults.Probe("membership/leaves-while-cut-off")
+				return
+			}
 		}
+
 		select {
 		case <-tick.C:
 		case <-m.left:
@@ -73,12 +80,15 @@ func (m *Membership) allKnow(ctx context.Context) bool {
 	if len(others) == 0 {
 		return true
 	}
+
 	// First this silo's own view must show that it leaves. Then each other silo must have a view that is at least as new.
 	if own, ok := t.Has(m.self); ok && own.State != view.Leaving {
 		return false
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, togetherTime/4)
 	defer cancel()
+
 	var asked sync.WaitGroup
 	var behind atomic.Bool
 	for _, o := range others {
@@ -87,12 +97,14 @@ func (m *Membership) allKnow(ctx context.Context) bool {
 			if errors.Is(err, actor.ErrNotExecuted) && ctx.Err() == nil {
 				return // it has gone
 			}
+
 			if theirs, bad := view.DecodeTable(b); err != nil || bad != nil || theirs.Number < t.Number {
 				faults.Probe("membership/all-leave-and-one-lags")
 				behind.Store(true)
 			}
 		})
 	}
+
 	asked.Wait()
 	return !behind.Load()
 }

@@ -86,13 +86,16 @@ func New(c Config) (*Membership, error) {
 		expelled:   map[view.SiloID]bool{}, wake: make(chan struct{}, 1),
 		serving: make(chan struct{}), left: make(chan struct{}), removed: make(chan struct{}),
 	}
+
 	keeper, err := view.NewKeeper(view.KeeperConfig{Member: c.Member, Times: c.Times, WindsDown: true})
 	if err != nil {
 		return nil, err
 	}
+
 	ms.keeper = keeper
 	ms.standing.Store(keeper.Standing())
 	c.Views.Set(ms.registry.Table())
+
 	return ms, nil
 }
 
@@ -135,9 +138,11 @@ func (m *Membership) apply(entry []byte) ([]byte, error) {
 		}
 	}
 	m.mu.Unlock()
+
 	if err != nil {
 		return nil, err
 	}
+
 	// The standing was stored first, because hosts read it when they are told of a view.
 	m.views.Set(a.Table)
 	return a.Result(), nil
@@ -158,9 +163,11 @@ func (m *Membership) restore(r io.Reader) error {
 		m.stepAll(a)
 	}
 	m.mu.Unlock()
+
 	if err == nil {
 		m.views.Set(a.Table)
 	}
+
 	return err
 }
 
@@ -174,6 +181,7 @@ func (m *Membership) stepAll(in view.Input) {
 	if m.lead != nil {
 		out = m.lead.Step(now, in, out)
 	}
+
 	m.queueEffects(out)
 }
 
@@ -189,9 +197,11 @@ func (m *Membership) queueEffects(out []view.Effect) {
 	if len(out) == 0 {
 		return
 	}
+
 	m.pending = append(m.pending, out...)
 	clear(out)
 	m.effects = out
+
 	select {
 	case m.wake <- struct{}{}:
 	default:
@@ -209,6 +219,7 @@ func (m *Membership) tickEvery() time.Duration {
 	if most := m.probeEvery / 5; most > 0 {
 		every = min(every, most)
 	}
+
 	return every
 }
 
@@ -226,14 +237,17 @@ func (m *Membership) Asked(from actor.Peer, payload []byte) {
 		m.refuse("a request for the membership", from, err)
 		return
 	}
+
 	if j, ok := commands[0].(view.Join); ok && m.isExpelled(j.Member.ID) {
 		return // for good
 	}
+
 	run, addr, ok := m.author(commands[0])
 	if !ok || addr != from.Addr || run.Incarnation != from.Incarnation || from.Store != "" && from.Store != string(run.ID) {
 		m.refuse("a request for the membership in another's name", from, nil)
 		return
 	}
+
 	m.noteAsked(run.ID)
 	m.step(view.Asked{Command: commands[0]})
 }
@@ -260,6 +274,7 @@ func (m *Membership) author(c view.Command) (run view.Run, addr string, ok bool)
 	default:
 		return run, "", false
 	}
+
 	member, ok := m.views.Current().Has(run)
 	return run, member.Addr, ok
 }
@@ -271,6 +286,7 @@ func (m *Membership) Voted(from actor.Peer, payload []byte) {
 		m.refuse("a vote", from, err)
 		return
 	}
+
 	m.step(v)
 }
 
@@ -281,15 +297,19 @@ func (m *Membership) Probed(from actor.Peer, payload []byte) {
 	if n < 0 {
 		return
 	}
+
 	p, err := view.DecodeProbe(payload[n:])
 	if err != nil || !m.is(from, p.From) {
 		return // its sender is new or has ended; a new one probes again
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	if number > m.views.Current().Number {
 		m.stepAll(view.Heard{Number: number})
 	}
+
 	m.stepAll(view.Probed{Probe: p})
 }
 
@@ -315,13 +335,16 @@ func (m *Membership) LedAt(then time.Time) bool {
 func (m *Membership) Expel(id view.SiloID) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	if m.lead == nil {
 		return false
 	}
+
 	m.expelled[id] = true
 	if member, ok := m.registry.Table().Member(id); ok && member.Alive() {
 		m.stepAll(view.Expel{Run: member.Run})
 	}
+
 	return true
 }
 
@@ -335,8 +358,10 @@ func (m *Membership) isExpelled(id view.SiloID) bool {
 func (m *Membership) Suspects() []view.Suspect {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	if m.lead == nil {
 		return nil
 	}
+
 	return m.lead.Suspects()
 }

@@ -20,12 +20,15 @@ func (m *Membership) VacateForMembers(ctx context.Context, group *consensus.Grou
 	for _, s := range members.List {
 		holders[s.Addr] = s.ID
 	}
+
 	for _, member := range m.views.Current().Members {
 		at, _ := address.OfLog(member.Addr) // checked when it joined
-		if holder := holders[at]; member.Alive() && holder != "" && holder != string(member.ID) && m.Vacate(ctx, group, consensus.Server{ID: string(member.ID), Addr: at}) {
+		if holder := holders[at]; member.Alive() && holder != "" && holder != string(member.ID) &&
+			m.Vacate(ctx, group, consensus.Server{ID: string(member.ID), Addr: at}) {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -41,15 +44,19 @@ func (m *Membership) Vacate(ctx context.Context, group *consensus.Group, to cons
 	if i < 0 || members.List[i].ID == to.ID {
 		return false
 	}
+
 	other := view.SiloID(members.List[i].ID)
 	if known, ok := m.views.Current().Member(other); ok && known.Alive() {
 		if at, _ := address.OfLog(known.Addr); at == to.Addr {
 			return false
 		}
 	}
-	spelled, port := to.Addr, strings.LastIndex(to.Addr, ":")+1
+
+	spelled := to.Addr
+	port := strings.LastIndex(to.Addr, ":") + 1
 	for holder(spelled) >= 0 {
 		spelled = spelled[:port] + "0" + spelled[port:]
 	}
+
 	return m.Change(ctx, group, view.VoterChange{Op: view.AddServer, ID: other, Addr: spelled}, members.Version)
 }

@@ -50,14 +50,17 @@ func (s *Watcher) tellOfMembers(before, now *view.Table) {
 			then[before.Members[i].Run] = before.Members[i].State
 		}
 	}
+
 	for i := range now.Members {
 		m := &now.Members[i]
 		was, known := then[m.Run]
 		earlier := m.ID == s.Self.ID && m.Run != s.Self.Run()
+
 		// Skip what has not changed, other silos in the first view, and earlier incarnations of this store.
 		if known && was == m.State || before == nil && m.Run != s.Self.Run() || earlier {
 			continue
 		}
+
 		says := map[view.State]string{view.Active: "serves", view.Leaving: "leaves: it gives its grains to the others"}[m.State]
 		if m.State == view.Dead && known {
 			says = "is gone: the others serve its grains"
@@ -65,6 +68,7 @@ func (s *Watcher) tellOfMembers(before, now *view.Table) {
 				says = "was not heard for longer than its lease, and is removed: the others serve its grains"
 			}
 		}
+
 		if !known && before != nil {
 			// Outlived says that the new incarnation has proof that the last one has ended.
 			if last, ok := before.Member(m.ID); ok && last.Alive() && m.Outlived(last.Run) {
@@ -74,6 +78,7 @@ func (s *Watcher) tellOfMembers(before, now *view.Table) {
 				}
 			}
 		}
+
 		switch {
 		case says == "":
 		case m.Run == s.Self.Run():
@@ -107,7 +112,8 @@ func (s *Watcher) compareSettings(t *view.Table) {
 			s.Self.Log.Warn("another silo hosts other kinds than this one: blocks cannot change variables that one of them lacks", "other", m.Addr)
 		}
 		if its := versions.Setting(m, versions.SettingMessage); its != versions.Setting(own, versions.SettingMessage) {
-			s.Self.Log.Error("another silo has another Config.MaxMessage: what is larger than the lesser breaks connections; give all silos the same", "other", m.Addr, "its", its, "own", s.MaxMessage)
+			s.Self.Log.Error("another silo has another Config.MaxMessage: what is larger than the lesser breaks connections; give all silos the same",
+				"other", m.Addr, "its", its, "own", s.MaxMessage)
 		}
 	}
 }

@@ -16,17 +16,21 @@ import (
 // The log says once who serves, leaves, and is gone, and how; of those that were there before, nothing.
 func TestTheLogTellsOfMembers(t *testing.T) {
 	t.Parallel()
+
 	var out bytes.Buffer
 	self := &identity.Self{ID: "a", Config: identity.Config{Incarnation: 1, Views: &view.Holder{}, Log: slog.New(slog.NewTextHandler(&out, nil))}}
 	s := NewWatcher(WatcherConfig{Self: self})
+
 	table := func(number uint64, states ...view.State) *view.Table {
 		t := &view.Table{Number: number}
 		for i, state := range states {
 			id := string(rune('a' + i))
 			t.Members = append(t.Members, view.Member{Run: view.Run{ID: view.SiloID(id), Incarnation: 1}, State: state, Addr: id + ":1"})
 		}
+
 		return t
 	}
+
 	var before *view.Table
 	for _, step := range []struct {
 		now  *view.Table
@@ -45,10 +49,12 @@ func TestTheLogTellsOfMembers(t *testing.T) {
 		if step.now.Number == 7 {
 			self.Incarnation++
 		}
+
 		out.Reset()
 		s.tellOfMembers(before, step.now)
 		said := regexp.MustCompile(`(?m)^.*msg="([^"]*)"(?: other=(\S+))?.*$`).ReplaceAllString(out.String(), "$1 $2")
 		require.Equal(t, step.says, strings.ReplaceAll(strings.TrimSpace(said), " \n", "\n"), "view %d", step.now.Number)
+
 		before = step.now
 	}
 }

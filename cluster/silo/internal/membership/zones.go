@@ -38,6 +38,7 @@ func (d *Driver) noteDeaths() {
 			}
 		}
 	}
+
 	d.died = died
 }
 
@@ -61,20 +62,27 @@ type successor struct {
 // diskless leader wait: it may be one of the last two voters, and its crash would then stop the log permanently.
 func (d *Driver) handLead(ctx context.Context, group *consensus.Group, members consensus.Members, e view.Electorate) {
 	id, ok := e.Successor()
-	h, now := d.successors[group], time.Now()
+	h := d.successors[group]
+	now := time.Now()
+
 	if !ok {
 		d.successors[group] = successor{tried: h.tried}
 		return
 	}
+
 	// The wait begins anew for another choice, or after a gap in which handLead was not called.
 	if h.id != id || now.Sub(h.seen) > HandOverAgain/2 {
-		h.id, h.since = id, now
+		h.id = id
+		h.since = now
 	}
+
 	fit := id == e.Wanted || !e.Table.MayVote(e.Leader) || now.Sub(h.since) >= HandOverAgain
-	if h.seen = now; !fit || now.Sub(h.tried) < HandOverAgain {
+	h.seen = now
+	if !fit || now.Sub(h.tried) < HandOverAgain {
 		d.successors[group] = h
 		return
 	}
+
 	d.successors[group] = successor{tried: now}
 	if !d.Membership.Reaches(ctx, id) {
 		return

@@ -96,15 +96,19 @@ func (s *Admin) drain(from actor.Peer, r *link.AdminRequest) *link.AdminReply {
 	case !ok || own.State == view.Joining:
 		return access.Refused(link.AdminLater, "silo %s is joining its cluster", s.Self.Addr)
 	}
+
 	if alone := hostedAlone(table, own); own.State == view.Active && len(alone) > 0 {
-		return access.Refused(link.AdminAlone, "no other active silo hosts %s. Start one first. If those grains may be away, stop this silo like any other process", strings.Join(alone, ", "))
+		return access.Refused(link.AdminAlone,
+			"no other active silo hosts %s. Start one first. If those grains may be away, stop this silo like any other process", strings.Join(alone, ", "))
 	}
 	if own.State == view.Active && isOnlyPossibleVoter(table, own) {
-		return access.Refused(link.AdminAlone, "no other active silo has a data directory, so none can take this silo's vote. Start one of those that have one first")
+		return access.Refused(link.AdminAlone,
+			"no other active silo has a data directory, so none can take this silo's vote. Start one of those that have one first")
 	}
 	if no := s.keepsEvents(s.Self.ID); no != nil {
 		return no
 	}
+
 	s.Self.Log.Info("an administrator has this silo leave", "from", from.Addr, "principal", from.Principal)
 	s.Drain()
 	return &link.AdminReply{Status: link.AdminOK}
@@ -126,6 +130,7 @@ func hostedAlone(table *view.Table, own view.Member) (alone []string) {
 			alone = append(alone, kind)
 		}
 	}
+
 	return alone
 }
 
@@ -136,6 +141,7 @@ func (s *Admin) removeStore(ctx context.Context, from actor.Peer, r *link.AdminR
 	if !s.Ledgers.MembershipLog.IsLeader() {
 		return s.passOn(ctx, r)
 	}
+
 	members, _ := s.Ledgers.MembershipLog.Members()
 	known, inView := s.Self.Views.Current().Member(r.Silo)
 	store, inLog := members.Find(string(r.Silo))
@@ -143,13 +149,16 @@ func (s *Admin) removeStore(ctx context.Context, from actor.Peer, r *link.AdminR
 	case !inView && !inLog:
 		return access.Refused(link.AdminUnknown, "no store %s is a member: it was removed, or never let in", r.Silo)
 	case inView && known.Alive() && !r.Force:
-		return access.Refused(link.AdminLiving, "silo %s is %s: drain it first; if it cannot be reached, wait until the others have found it dead, or force the removal, which cuts its calls off", known.Addr, known.State)
+		return access.Refused(link.AdminLiving, "silo %s is %s: drain it first; if it cannot be reached, "+
+			"wait until the others have found it dead, or force the removal, which cuts its calls off", known.Addr, known.State)
 	}
+
 	if !r.Force {
 		if no := s.keepsEvents(r.Silo); no != nil {
 			return no
 		}
 	}
+
 	data, _ := s.Ledgers.LedgerLog.Members()
 	inLedger, _ := data.Find(string(r.Silo))
 	if store.Voter || inLedger.Voter {
@@ -159,9 +168,11 @@ func (s *Admin) removeStore(ctx context.Context, from actor.Peer, r *link.AdminR
 			return s.tooFew(missing, s.Membership.LedAt(since))
 		}
 	}
+
 	if err := s.Ledgers.Needs(ctx, r.Silo); err != nil { // it may be an election, so the administrator asks again for a while
 		return access.Refused(link.AdminLater, "%v. Start the silos that are down, and wait until siloctl status shows the ledger healthy", err)
 	}
+
 	// A leader does not remove itself. It steps down, and siloctl asks again.
 	if r.Silo == s.Self.ID {
 		if err := s.Ledgers.MembershipLog.StepDown(); err != nil {
@@ -169,9 +180,11 @@ func (s *Admin) removeStore(ctx context.Context, from actor.Peer, r *link.AdminR
 		}
 		return access.Refused(link.AdminLater, "silo %s has handed over the lead of the membership log", s.Self.Addr)
 	}
+
 	if !s.Membership.Expel(r.Silo) {
 		return access.Refused(link.AdminLater, "silo %s does not lead the membership log any more", s.Self.Addr)
 	}
+
 	s.Self.Log.Info("an administrator has a store removed", "store", string(r.Silo), "from", from.Addr, "principal", from.Principal)
 	return &link.AdminReply{Status: link.AdminOK}
 }
@@ -186,11 +199,13 @@ func minority(self, without string, since time.Time, views, ledger consensus.Mem
 			if !m.Voter || m.ID == without {
 				continue
 			}
+
 			voters++
 			known, _ := views.Find(m.ID)
 			if m.ID == self || m.LastContact.After(since) || known.LastContact.After(since) {
 				continue
 			}
+
 			lost++
 			addr, err := address.OfSilo(m.Addr)
 			if err != nil {
@@ -200,8 +215,10 @@ func minority(self, without string, since time.Time, views, ledger consensus.Mem
 				missing = append(missing, addr)
 			}
 		}
+
 		few = few || 2*(voters-lost) <= voters
 	}
+
 	return missing, few
 }
 
@@ -211,7 +228,8 @@ func (s *Admin) tooFew(missing []string, led bool) *link.AdminReply {
 	if !led {
 		return access.Refused(link.AdminLater, "silo %s has just begun to lead the membership log, and has not heard from %s yet", s.Self.Addr, orNone(missing))
 	}
-	return access.Refused(link.AdminMajority, "without it, nothing could be decided any more, because %s do not answer. Start those again from their directories first", orNone(missing))
+	return access.Refused(link.AdminMajority,
+		"without it, nothing could be decided any more, because %s do not answer. Start those again from their directories first", orNone(missing))
 }
 
 func orNone(names []string) string {
@@ -231,20 +249,24 @@ func (s *Admin) passOn(ctx context.Context, r *link.AdminRequest) *link.AdminRep
 	case !ok:
 		return access.Refused(link.AdminLater, "silo %s knows no leader of the membership log: a majority of the voting silos must be up", s.Self.Addr)
 	}
+
 	addr, err := address.OfSilo(leader.Addr)
 	if err != nil {
 		return access.Refused(link.AdminLater, "the address of the membership log's leader: %v", err)
 	}
+
 	passed := *r
 	passed.Passed = true
 	b, err := s.Self.Node.RequestPeer(ctx, actor.Peer{Addr: addr, Silo: true}, link.ServiceAdmin, passed.Append(nil))
 	if err != nil {
 		return access.Refused(link.AdminLater, "silo %s, which leads the membership log, does not answer: %v", addr, err)
 	}
+
 	reply, err := link.DecodeAdminReply(b)
 	if err != nil {
 		return access.Refused(link.AdminLater, "the answer of %s: %v", addr, err)
 	}
+
 	return reply
 }
 
@@ -253,21 +275,26 @@ func (s *Admin) keepsEvents(store view.SiloID) *link.AdminReply {
 	if !s.HasStreams {
 		return nil
 	}
+
 	select {
 	case <-s.Membership.Serving():
 	default:
 		return access.Refused(link.AdminLater, "silo %s is joining its cluster", s.Self.Addr)
 	}
+
 	keeper, ok := s.Events.(wire.EventKeeper)
 	if !ok {
 		return nil
 	}
+
 	switch alone, err := keeper.KeepsAlone(string(store)); {
 	case err != nil:
 		return access.Refused(link.AdminLater, "the events of streams may still need it: %v", err)
 	case alone:
-		return access.Refused(link.AdminAlone, "it has the only copy of the events of streams, and of states that are kept with them. Keep it running until they have moved to the other silos. A forced removal gives them up")
+		return access.Refused(link.AdminAlone, "it has the only copy of the events of streams, and of states that are kept with them. "+
+			"Keep it running until they have moved to the other silos. A forced removal gives them up")
 	}
+
 	return nil
 }
 
@@ -278,11 +305,13 @@ func (s *Admin) ServeMigrations(ctx context.Context, from actor.Peer, _ []byte) 
 		defer cancel()
 		s.Backfill.Refresh(soon)
 	}
+
 	all := s.Backfill.Report()
 	if !s.Administrators.Include(from) { // keys and errors may be personal data
 		for i := range all {
 			all[i].Failures = nil
 		}
 	}
+
 	return json.Marshal(all)
 }

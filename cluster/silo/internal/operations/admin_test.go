@@ -14,6 +14,7 @@ import (
 // A removal must leave a majority of those that answer in both logs, whose voters may differ.
 func TestNoLogLosesItsMajority(t *testing.T) {
 	t.Parallel()
+
 	now := time.Now()
 	log := func(voters ...string) (m consensus.Members) {
 		for _, id := range voters {
@@ -23,13 +24,16 @@ func TestNoLogLosesItsMajority(t *testing.T) {
 			}
 			m.List = append(m.List, member)
 		}
+
 		return m
 	}
+
 	since := now.Add(-time.Second)
 	few := func(views, ledger consensus.Members) bool {
 		_, few := minority("self", "gone", since, views, ledger)
 		return few
 	}
+
 	all := log("self", "a", "gone")
 	require.False(t, few(all, all))
 	require.True(t, few(log("self", "dead", "gone"), all))
@@ -41,6 +45,7 @@ func TestNoLogLosesItsMajority(t *testing.T) {
 	led.List = append([]consensus.Member(nil), all.List...)
 	led.List[1].LastContact = time.Time{} // another leads the ledger
 	require.False(t, few(all, led), "the leader of the views hears it")
+
 	missing, _ := minority("self", "gone", since, log("self", "dead", "gone"), log("dead", "gone"))
 	require.Equal(t, []string{"dead:1"}, missing)
 }

@@ -19,10 +19,12 @@ func (s *Admin) Put(ctx context.Context, from actor.Peer, r records.Record) reco
 	if err != nil {
 		return failure(err)
 	}
+
 	holder, isElsewhere := s.Self.Views.Current().At(all[0].Elsewhere)
 	if all[0].Elsewhere == "" || !isElsewhere {
 		return all[0]
 	}
+
 	reply, err := s.AskSilo(ctx, holder.ID, records.Request{Put: &order})
 	switch {
 	case err != nil:
@@ -30,6 +32,7 @@ func (s *Admin) Put(ctx context.Context, from actor.Peer, r records.Record) reco
 	case reply.Status != link.AdminOK || len(reply.Puts) != 1:
 		return records.Done{Detail: reply.Detail, Refusal: reply.Refusal}
 	}
+
 	return reply.Puts[0]
 }
 
@@ -42,10 +45,12 @@ func (s *Admin) RemoveEntry(ctx context.Context, r records.Record) records.Done 
 	if err := h.CheckKey(r.Key); err != nil {
 		return records.Done{Refusal: err.Error()}
 	}
+
 	before, err := s.stateOf(ctx, wire.NewID(r.Kind, r.Key))
 	if err != nil {
 		return failure(err)
 	}
+
 	c, err := h.JudgeRemoval(r, before)
 	if err != nil {
 		return records.Done{Refusal: err.Error()}
@@ -53,5 +58,6 @@ func (s *Admin) RemoveEntry(ctx context.Context, r records.Record) records.Done 
 	if _, _, err := h.Correct(atMajority(ctx), r.Key, c); err != nil {
 		return failedPut(refusalIfFinal(err), true)
 	}
+
 	return records.Done{Outcome: c.Outcome}
 }

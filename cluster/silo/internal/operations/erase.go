@@ -56,8 +56,10 @@ func (s *Admin) erase(ctx context.Context, from actor.Peer, order records.Erase,
 		if ledgers.IsOwnKind(s.Hosts.Kinds, g.Kind) {
 			return e.Erased, refusal{fmt.Errorf("%.100s has records of silos: name a kind of the application", g.Kind)}
 		}
+
 		e.grains, kinds = append(e.grains, id), append(kinds, g.Kind)
 	}
+
 	switch {
 	case len(e.grains) > records.MostErased && !ofAccounts:
 		return e.Erased, refusal{fmt.Errorf("an erasure may have %d keys", records.MostErased)}
@@ -69,9 +71,11 @@ func (s *Admin) erase(ctx context.Context, from actor.Peer, order records.Erase,
 		s.Self.Log.InfoContext(sparse.Always(ctx), "an administrator erases", "step", string(order.Step), "kinds", slices.Compact(kinds), "keys", len(e.grains),
 			"from", from.Addr, "principal", from.Principal)
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(s.Hosts.Life.Context(), cancel)()
+
 	switch order.Step {
 	case records.StepSurvey:
 		err = e.survey(ctx)
@@ -80,11 +84,13 @@ func (s *Admin) erase(ctx context.Context, from actor.Peer, order records.Erase,
 			err = e.delete(ctx, e.grains[i], order.Step == records.StepCheck)
 		}
 	case records.StepFind: // the first step that has all keys
-		if err = e.checkAliases(ctx); err == nil {
+		err = e.checkAliases(ctx)
+		if err == nil {
 			err = e.find(ctx)
 		}
 	case records.StepSweep:
-		if err = e.askRegions(ctx); err == nil {
+		err = e.askRegions(ctx)
+		if err == nil {
 			err = e.sweep(ctx)
 		}
 	case records.StepRegions:
@@ -100,6 +106,7 @@ func (s *Admin) erase(ctx context.Context, from actor.Peer, order records.Erase,
 	default:
 		err = refusal{errors.New("the silo is older than this command: upgrade it")}
 	}
+
 	return e.Erased, err
 }
 
@@ -111,6 +118,7 @@ func (e *erasing) delete(ctx context.Context, id wire.ID, onlyCheck bool) error 
 	if seam.IsRecord(id, seam.State) {
 		return e.deleteFile(ctx, id, onlyCheck)
 	}
+
 	k, err := e.kindOf(ctx, id)
 	// Nothing is deleted for a stateless worker.
 	if err != nil || e.Hosts.Kinds[id.Kind()].Grain().Workers > 0 {
@@ -119,35 +127,43 @@ func (e *erasing) delete(ctx context.Context, id wire.ID, onlyCheck bool) error 
 	if err := e.holds(id); err != nil {
 		return err
 	}
+
 	if k.Schema.Is == wire.IsStream { // and then the grain that publishes for the key
 		if err := e.deleteEvents(ctx, id, onlyCheck); err != nil || onlyCheck {
 			return err
 		}
 	}
+
 	var outside []state.Provider
 	if slices.ContainsFunc(k.States(), func(p *records.Part) bool { return p.Is != wire.IsTxnState }) {
-		if outside, err = e.outside(ctx, id.Kind()); err != nil {
+		outside, err = e.outside(ctx, id.Kind())
+		if err != nil {
 			return err
 		}
 	}
+
 	// numbers collects the states that deleteTransactional deletes.
 	numbers := []uint32{wire.ReminderState}
 	if k.Schema.Is == wire.IsSaga {
 		numbers = []uint32{records.RunState, records.LimiterState, wire.ReminderState}
 	}
+
 	if onlyCheck {
 		return e.checkSettled(ctx, k, id, numbers)
 	}
 	if err := e.unlink(ctx, id); err != nil {
 		return err
 	}
+
 	if len(outside) > 0 {
 		e.remainsOutside("the states of %s are deleted at their provider, whose own files and logs may still have them: clean those with its tools", id.Kind())
 	}
+
 	return e.Hosts.Grains.Erase(ctx, id, func(by state.Owner) error {
 		if err := e.checkSettled(ctx, k, id, numbers); err != nil { // the grain may have run since the check
 			return err
 		}
+
 		for _, p := range k.States() {
 			if p.Is == wire.IsTxnState {
 				numbers = append(numbers, p.Number)
@@ -155,6 +171,7 @@ func (e *erasing) delete(ctx context.Context, id wire.ID, onlyCheck bool) error 
 				return err
 			}
 		}
+
 		var saved []uint32
 		for _, f := range e.order.Found { // with fields that were dropped before there were schemas
 			switch {
@@ -166,9 +183,11 @@ func (e *erasing) delete(ctx context.Context, id wire.ID, onlyCheck bool) error 
 				numbers = append(numbers, f.Number)
 			}
 		}
+
 		if err := e.deleteSaved(ctx, by, saved); err != nil {
 			return err
 		}
+
 		slices.Sort(numbers)
 		return e.deleteTransactional(ctx, k, id, slices.Compact(numbers))
 	})
@@ -182,17 +201,21 @@ func (e *erasing) kindOf(ctx context.Context, id wire.ID) (*records.Kind, error)
 	case !own || e.Hosts.Kinds[id.Kind()].Grain() == nil:
 		return nil, refusal{fmt.Errorf("no silo hosts grains of the kind %.100s: start one", id.Kind())}
 	}
+
 	if err := e.Backfill.States.CatchUp(ctx); err != nil {
 		return nil, err
 	}
+
 	known, err := builds.Read(e.Ledgers.Ledger.Get)
 	if err != nil {
 		return nil, err
 	}
+
 	k, err := records.NewCatalog(known).Erasable(e.wholeName(id.Kind()))
 	if err != nil {
 		return nil, refusal{err}
 	}
+
 	return k, nil
 }
 
@@ -206,8 +229,10 @@ func (e *erasing) checkSettled(ctx context.Context, k *records.Kind, id wire.ID,
 		return err
 	}
 	if calls, _ := e.Letters.Of([]wire.ID{id}); len(calls) > 0 {
-		return refusal{fmt.Errorf("a durable call from or to it is the dead letter %s, and may be owed to others. Retry it with siloctl dead-letters, or give it up with --drop-calls", slices.Min(calls))}
+		return refusal{fmt.Errorf("a durable call from or to it is the dead letter %s, and may be owed to others. "+
+			"Retry it with siloctl dead-letters, or give it up with --drop-calls", slices.Min(calls))}
 	}
+
 	return nil
 }
 
@@ -232,18 +257,22 @@ func (e *erasing) deleteSaved(ctx context.Context, by state.Owner, numbers []uin
 		if err != nil {
 			return err
 		}
+
 		if !reply.Version.IsZero() {
 			reads, writes = append(reads, commit.Read{Key: key, Version: reply.Version}), append(writes, commit.Write{Key: key, Delete: true})
 		}
 	}
+
 	if len(writes) == 0 {
 		return nil
 	}
+
 	claim := commit.StateKey{Grain: wire.NewID(by.Grain.Kind(), strconv.Itoa(by.Slot)), State: commit.SlotState}
 	version, _, err := e.Hosts.Blocks.Load(ctx, claim)
 	if err == nil {
 		_, err = e.Hosts.Blocks.Write(ctx, append(reads, commit.Read{Key: claim, Version: version}), writes)
 	}
+
 	e.Deleted += len(writes)
 	return err
 }
@@ -252,41 +281,51 @@ func (e *erasing) deleteSaved(ctx context.Context, by state.Owner, numbers []uin
 // deleted, as wire.DeleteJournal does, so a failure leaves no part that would pass for the whole. The segments then go from
 // the last to the first, because a search for them ends at the first that is missing. The mark goes last.
 func (e *erasing) deleteDurable(ctx context.Context, by state.Owner, p *records.Part) (err error) {
-	at, versions := e.Hosts.Grains.States, map[uint32]string{}
+	at := e.Hosts.Grains.States
+	versions := map[uint32]string{}
 	load := func(number uint32) (stored bool) {
 		var all []state.Record
 		if err == nil {
 			all, err = at.Load(ctx, by, []state.Field{{Number: number, Name: p.Name}})
 		}
-		if stored = err == nil && all[0].Version != ""; stored {
+
+		stored = err == nil && all[0].Version != ""
+		if stored {
 			versions[number] = all[0].Version
 			e.Deleted++
 		}
+
 		return stored
 	}
+
 	save := func(number uint32, value []byte) {
 		if err == nil {
 			versions[number], err = at.Save(ctx, by, state.Field{Number: number, Name: p.Name}, state.Record{Version: versions[number], Value: value})
 		}
 	}
+
 	load(p.Number)
 	var segments []uint32 // and the first that is absent: a provider may have noted its key
 	if p.Is == wire.IsJournal {
 		for number := range wire.SegmentsOf(p.Number) {
-			if segments = append(segments, number); !load(number) {
+			segments = append(segments, number)
+			if !load(number) {
 				break
 			}
 		}
 	}
+
 	if len(segments) > 1 {
 		if versions[p.Number] == "" {
 			save(p.Number, []byte{})
 		}
 		save(p.Number, wire.AppendDeletionMark(nil, uint32(len(segments))))
 	}
+
 	for _, number := range slices.Backward(segments) {
 		save(number, nil)
 	}
+
 	save(p.Number, nil)
 	return err
 }
@@ -299,15 +338,19 @@ func (e *erasing) read(ctx context.Context, k *records.Kind, id wire.ID, numbers
 		case err != nil:
 			return nil, err
 		case k.Schema.Is == wire.IsSaga && number == records.RunState && records.IsUnfinished(value):
-			return nil, refusal{errors.New("the run is unfinished, or its parent has yet to collect its result. Wait for it, or cancel or abandon it or its parent with siloctl sagas")}
+			return nil, refusal{errors.New("the run is unfinished, or its parent has yet to collect its result. Wait for it, " +
+				"or cancel or abandon it or its parent with siloctl sagas")}
 		case k.Schema.Is == wire.IsSaga && number == records.LimiterState && len(value) > 0:
-			return nil, refusal{errors.New("that is not a run, but the queue of a limit, in which runs may be waiting. It is deleted automatically when it is idle")}
+			return nil,
+				refusal{errors.New("that is not a run, but the queue of a limit, in which runs may be waiting. It is deleted automatically when it is idle")}
 		case number == wire.ReminderState && !e.order.DropCalls && e.owes(k, id, value):
-			return nil, refusal{errors.New("it keeps durable calls, which may be owed to others. Wait until siloctl get shows none, or give them up with --drop-calls")}
+			return nil,
+				refusal{errors.New("it keeps durable calls, which may be owed to others. Wait until siloctl get shows none, or give them up with --drop-calls")}
 		case !version.IsZero():
 			stored = append(stored, commit.Read{Key: key, Version: version})
 		}
 	}
+
 	return stored, nil
 }
 
@@ -318,11 +361,14 @@ func (e *erasing) deleteTransactional(ctx context.Context, k *records.Kind, id w
 		if len(reads) == 0 {
 			return err
 		}
+
 		var writes []commit.Write
 		for _, r := range reads {
 			writes = append(writes, commit.Write{Key: r.Key, Delete: true})
 		}
-		if _, err = e.Hosts.Blocks.Write(ctx, reads, writes); err == nil {
+
+		_, err = e.Hosts.Blocks.Write(ctx, reads, writes)
+		if err == nil {
 			e.Deleted += len(writes)
 		} else if !errors.Is(err, blocks.ErrStale) {
 			return err

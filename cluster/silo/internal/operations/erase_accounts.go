@@ -22,18 +22,22 @@ import (
 func (s *Admin) orderAccounts(ctx context.Context, from actor.Peer, o records.AccountsOrder) (*records.DeletedAccounts, error) {
 	ctx, cancel := link.Bounded(ctx)
 	defer cancel()
+
 	if other := s.Deleter.Elsewhere(); other != "" {
 		return nil, elsewhere(other)
 	}
+
 	if o.Delete {
 		if err := s.Deleter.Check(o.Principal); err != nil {
 			return nil, refusal{err}
 		}
+
 		s.Self.Log.InfoContext(sparse.Always(ctx), "an administrator deletes an account", "from", from.Addr, "principal", from.Principal)
 		if err := s.Deleter.Delete(ctx, o.Principal, true); err != nil {
 			return nil, err
 		}
 	}
+
 	list, err := s.Deleter.List(ctx, o.Principal, records.MostDeletedAccounts)
 	return &list, err
 }
@@ -44,11 +48,14 @@ func (s *Admin) StepAtAny(ctx context.Context, order records.Erase) (done record
 	for _, m := range s.Self.Views.Current().Living() {
 		next = append(next, m.Addr)
 	}
+
 	for asked := map[string]bool{}; len(next) > 0 && ctx.Err() == nil; {
 		addr := next[0]
-		if next = next[1:]; asked[addr] {
+		next = next[1:]
+		if asked[addr] {
 			continue
 		}
+
 		asked[addr] = true
 		var failure error
 		done, failure = s.stepAt(ctx, addr, records.Request{ForAccounts: &order})
@@ -56,16 +63,21 @@ func (s *Admin) StepAtAny(ctx context.Context, order records.Erase) (done record
 			next = slices.Insert(next, 0, string(other))
 			continue
 		}
+
 		if failure == nil && len(done.Remains) > 0 {
 			failure = refusal{errors.New(strings.Join(done.Remains, "; "))}
 		}
-		if err = failure; err == nil || errors.As(err, new(refusal)) {
+
+		err = failure
+		if err == nil || errors.As(err, new(refusal)) {
 			return done, err
 		}
 	}
+
 	if err == nil {
 		err = errors.New("no silo can make the step at the moment")
 	}
+
 	return done, err
 }
 
@@ -79,11 +91,13 @@ func (e *erasing) findAliases(ctx context.Context) error {
 	if !e.isLinkedLogin(wire.NewID(logins.UserKind, e.order.Principal)) {
 		return nil
 	}
+
 	ctx = variable.WithLevel(ctx, variable.Majority)
 	shared, err := e.openLogins(ctx)
 	if err == nil {
 		e.Aliases, err = shared.Aliases(ctx, e.order.Principal)
 	}
+
 	return err
 }
 
@@ -96,6 +110,7 @@ func (e *erasing) endLogin(ctx context.Context) error {
 	case err != nil:
 		return err
 	}
+
 	err := e.unlink(ctx, id)
 	e.Remains = nil // The step delete repeats this, and reports what remains then.
 	return err

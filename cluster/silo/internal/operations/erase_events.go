@@ -28,19 +28,23 @@ func (e *erasing) deleteEvents(ctx context.Context, topic wire.ID, onlyCheck boo
 	if onlyCheck {
 		return nil
 	}
+
 	done, err := e.Hosts.Deletions.Delete(ctx, topic.Kind(), topic.Key())
 	if err != nil {
 		return err
 	}
+
 	e.Deleted += done.Events
 	e.Remains = append(e.Remains, fmt.Sprintf("the events of %s are deleted, but their bytes may stay in the files of their provider, and in the tables "+
 		"around grains that have published them in blocks. See \"Delete events\" in docs/publish.md", topic.Kind()))
+
 	var naming []commit.StateKey
 	e.Ledgers.Ledger.Records(func(w commit.Write) {
 		if w.Key.State == wire.EventState && !bytes.Equal(w.Value, stream.WithoutDeleted(w.Key.Grain, w.Value, topic, done.UpTo)) {
 			naming = append(naming, w.Key)
 		}
 	})
+
 	return e.Backfill.States.Directory.Change(ctx, naming, func(values [][]byte) error {
 		for i, key := range naming {
 			values[i] = stream.WithoutDeleted(key.Grain, values[i], topic, done.UpTo)

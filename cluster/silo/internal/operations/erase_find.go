@@ -18,12 +18,14 @@ func (e *erasing) find(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	stored, err := storedOf(ledger.Scan, e.grains)
 	e.Found = make([][]records.Found, len(e.grains))
 	for _, key := range stored {
 		i := slices.Index(e.grains, key.Grain)
 		e.Found[i] = append(e.Found[i], records.Found{Ledger: e.order.Ledger, Number: key.State})
 	}
+
 	return err
 }
 
@@ -37,17 +39,24 @@ func storedOf(scan func(commit.Range, func(commit.Write) bool) error, grains []w
 	for _, id := range grains {
 		byKind[id.Kind()] = append(byKind[id.Kind()], id.Key())
 	}
+
 	for kind, keys := range byKind {
 		slices.Sort(keys)
+
 		// gap counts the unwanted states since the last wanted key. Only a scan that longestGap has ended is followed by
 		// another.
 		for gap := longestGap; gap == longestGap; {
 			r := commit.OfKind(kind)
-			r.From, r.Sorted, gap = keys[0], true, 0
+			r.From = keys[0]
+			r.Sorted = true
+
+			gap = 0
 			err := scan(r, func(w commit.Write) bool {
 				for len(keys) > 0 && keys[0] < w.Key.Grain.Key() {
-					keys, gap = keys[1:], 0
+					keys = keys[1:]
+					gap = 0
 				}
+
 				switch {
 				case len(keys) == 0:
 					return false
@@ -56,6 +65,7 @@ func storedOf(scan func(commit.Range, func(commit.Write) bool) error, grains []w
 				default:
 					gap++
 				}
+
 				return gap < longestGap
 			})
 			if err != nil {
@@ -63,5 +73,6 @@ func storedOf(scan func(commit.Range, func(commit.Write) bool) error, grains []w
 			}
 		}
 	}
+
 	return stored, nil
 }

@@ -13,6 +13,7 @@ import (
 
 func TestKeysShareAScanUnlessTheyAreFarApart(t *testing.T) {
 	t.Parallel()
+
 	const end = 100 * longestGap
 	id := func(n int) wire.ID { return wire.NewID("k", fmt.Sprintf("%08d", n)) }
 	states := func(n int) []commit.StateKey {
@@ -21,10 +22,12 @@ func TestKeysShareAScanUnlessTheyAreFarApart(t *testing.T) {
 	grains := []wire.ID{id(end + 2), id(end), id(end)}
 	var want []commit.StateKey
 	for n := 0; n < 600; n += 3 {
-		if grains = append(grains, id(n)); n%2 == 0 {
+		grains = append(grains, id(n))
+		if n%2 == 0 {
 			want = append(want, states(n)...)
 		}
 	}
+
 	scans := 0
 	stored, err := storedOf(func(r commit.Range, each func(commit.Write) bool) error { // even keys have states
 		scans++
@@ -36,6 +39,7 @@ func TestKeysShareAScanUnlessTheyAreFarApart(t *testing.T) {
 				}
 			}
 		}
+
 		return err
 	}, grains)
 	require.NoError(t, err)

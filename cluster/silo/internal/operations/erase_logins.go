@@ -36,21 +36,26 @@ func (e *erasing) checkAliases(ctx context.Context) error {
 		if !e.isLinkedLogin(id) {
 			continue
 		}
+
 		shared, err := e.openLogins(ctx)
 		if err != nil {
 			return err
 		}
+
 		aliases, err := shared.Aliases(ctx, id.Key())
 		if err != nil {
 			return err
 		}
+
 		for _, alias := range aliases {
 			if !slices.Contains(e.grains, wire.NewID(id.Kind(), alias)) {
-				return refusal{fmt.Errorf("the person %s also has the principal %s. Add %s %[2]s and the keys of its data to the command, in each region. Nothing was deleted",
+				return refusal{fmt.Errorf("the person %s also has the principal %s. Add %s %[2]s and the keys of its data to the command, "+
+					"in each region. Nothing was deleted",
 					id.Key(), alias, id.Kind())}
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -100,7 +105,8 @@ func (e *erasing) eraseLogin(ctx context.Context, principal string) error {
 // The leader of a ledger publishes the times of such erasures, but its pass may be under way, or begin before the login is dropped.
 // So this publishes the time too, both before the drop, after which a repetition would not find the subject, and after it.
 func (e *erasing) eraseLoginHere(ctx context.Context, a account, now int64, why error) error {
-	e.Remains = append(e.Remains, fmt.Sprintf("the login is erased only in this region, because %v: erase the person in the others too, and here again once that has passed", why))
+	e.Remains = append(e.Remains,
+		fmt.Sprintf("the login is erased only in this region, because %v: erase the person in the others too, and here again once that has passed", why))
 	if e.Hosts.Policy.Builds.Everywhere(builtin.Logins) != nil { // A build without that variable cannot drop a login. Unlink does the rest.
 		return nil
 	}
@@ -139,10 +145,12 @@ func (s *Admin) dropErasedLogins(ctx context.Context) error {
 	if s.Directory == nil || !s.Ledgers.Ledger.HasDeleted(builtin.Logins) {
 		return nil
 	}
+
 	shared, err := s.openLogins(variable.WithLevel(ctx, variable.Majority))
 	if err != nil {
 		return err
 	}
+
 	for _, r := range s.Ledgers.All() {
 		if err := s.eachAccount(ctx, r.Number, func(ctx context.Context, a account) error {
 			_, err := s.dropIfEnded(ctx, shared, a)
@@ -151,5 +159,6 @@ func (s *Admin) dropErasedLogins(ctx context.Context) error {
 			return err
 		}
 	}
+
 	return nil
 }

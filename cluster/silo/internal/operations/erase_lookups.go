@@ -20,21 +20,26 @@ func (e *erasing) unlink(ctx context.Context, id wire.ID) error {
 	if lookup == nil {
 		return nil
 	}
+
 	if e.isLinkedLogin(id) {
 		if err := e.eraseLogin(ctx, id.Key()); err != nil {
 			return fmt.Errorf("ending the login in the linked regions: %w", err)
 		}
 	}
+
 	if err := lookup.Unlink(ctx, wire.NewCaller(&e.Hosts.Engine), id.Key()); err != nil {
 		return fmt.Errorf("deleting what %s has of it: %w", lookup.Kind, err)
 	}
+
 	// Only a silo that hosts the kind knows of its lookup. The others purge without it, and report nothing.
 	for store, addr := range e.stores() {
 		if m, ok := e.Self.Views.Current().Member(view.SiloID(store)); !ok || !m.Hosts(id.Kind()) {
-			e.Remains = append(e.Remains, fmt.Sprintf("silo %s does not host %s, so its files may keep what %s had of the key: give it a build with that kind, and erase again",
-				addr, id.Kind(), lookup.Kind))
+			e.Remains = append(e.Remains,
+				fmt.Sprintf("silo %s does not host %s, so its files may keep what %s had of the key: give it a build with that kind, and erase again",
+					addr, id.Kind(), lookup.Kind))
 		}
 	}
+
 	return nil
 }
 
@@ -45,8 +50,10 @@ func (e *erasing) lookups() (kinds []string) {
 			kinds = append(kinds, k.Lookup.Kind)
 		}
 	}
+
 	if slices.Contains(e.families, builtin.Logins) {
 		kinds = append(kinds, logins.SubjectKind, logins.UserKind)
 	}
+
 	return kinds
 }

@@ -41,6 +41,7 @@ func (e *erasing) survey(ctx context.Context) error {
 	if err := e.Directory.AwaitAdoptions(ctx); err != nil {
 		return err
 	}
+
 	e.Store, e.Stamp, e.Stores = string(e.Self.ID), e.stamp(), e.stores()
 	return nil
 }
@@ -55,6 +56,7 @@ func (e *erasing) stores() map[string]string {
 			all[m.ID] = known.Addr
 		}
 	}
+
 	return all
 }
 
@@ -66,10 +68,12 @@ func (e *erasing) stamp() string { return fmt.Sprint(e.Self.Run(), " ", e.Ledger
 func (e *erasing) advance(ctx context.Context, r *ledgers.Replica) error {
 	soon, cancel := context.WithTimeout(ctx, link.DefaultTimeout)
 	defer cancel()
+
 	pos, err := e.propose(soon, r.Number, commit.Erase{})
 	if err != nil {
 		return err
 	}
+
 	return r.Group.WaitApplied(ctx, pos)
 }
 
@@ -81,6 +85,7 @@ func (e *erasing) purge(ctx context.Context) error {
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
+
 	visit, endVisit := context.WithCancel(e.Hosts.Life.Context())
 	stop := context.AfterFunc(ctx, endVisit)
 	defer func() {
@@ -88,6 +93,7 @@ func (e *erasing) purge(ctx context.Context) error {
 			e.lastVisit.replace(endVisit)
 		}
 	}()
+
 	all, err := e.Ledgers.Visit(visit)
 	if err != nil {
 		return err
@@ -104,33 +110,42 @@ func (e *erasing) purge(ctx context.Context) error {
 	if err := e.awaitScrubbed(ctx); err != nil {
 		return err
 	}
+
 	if slices.ContainsFunc(e.grains, e.isLinkedLogin) {
 		e.families = append(e.families, builtin.Logins)
 	}
+
 	e.checkDeclared(all)
+
 	// The backfill keeps its failures in memory, with their keys.
 	e.Backfill.Forget(e.grains)
 	if err := e.purgeVariables(ctx); err != nil {
 		return err
 	}
+
 	e.Stamp = e.stamp()
+
 	// The stamp holds only for the replicas that are purged. So none may have been opened or closed since Visit.
 	if now := e.Ledgers.All(); !slices.EqualFunc(all, now, func(a, b *ledgers.Replica) bool { return a.Group == b.Group }) {
 		faults.Probe("erasure/ledgers-moved")
 		return errors.New("its ledgers are moving")
 	}
+
 	if err := e.Hosts.Pages.Settle(ctx); err != nil {
 		return err
 	}
+
 	faults.Pause("erasure/variables-purged")
 	if err := e.purgeTables(ctx, all); err != nil {
 		return err
 	}
+
 	for _, r := range all {
 		if err := r.Group.Purge(ctx, func(ctx context.Context) error { return e.advance(ctx, r) }); err != nil {
 			return fmt.Errorf("ledger %d: %w", r.Number, err)
 		}
 	}
+
 	e.noteSetAside()
 	e.Activity.Clear() // Any request may mention the person.
 	return e.checkAbsent(ctx, all)
@@ -163,22 +178,27 @@ func (e *erasing) checkAbsent(ctx context.Context, all []*ledgers.Replica) error
 		if err := e.advance(ctx, r); err != nil {
 			return err
 		}
+
 		stored, err := storedOf(r.Ledger.Scan, e.grains)
 		for i := 0; i < len(stored) && err == nil; i++ {
 			id := stored[i].Grain
 			err = e.noteInUse(id, fmt.Sprintf("a grain of the kind %s has stored something since it was deleted: stop what calls it", id.Kind()))
 		}
+
 		if err != nil {
 			return err
 		}
 	}
+
 	hasRequest := func(some []wire.ID) bool { return idempotency.Keeps(e.Ledgers.Ledger, some) }
 	hasFailure := func(some []wire.ID) bool {
 		calls, others := e.Letters.Of(some)
 		return len(calls)+len(others)+len(reminder.Naming(e.Ledgers.Ledger, some)) > 0
 	}
+
 	return cmp.Or(
-		e.findInUse(e.grains, hasRequest, "a request with an idempotency key to one of the grains still runs, or was answered since they were deleted: stop what sends it"),
+		e.findInUse(e.grains, hasRequest,
+			"a request with an idempotency key to one of the grains still runs, or was answered since they were deleted: stop what sends it"),
 		e.findInUse(e.grains, hasFailure, "background work for one of the keys has failed since they were deleted: stop what causes it"))
 }
 
@@ -199,9 +219,11 @@ func (e *erasing) noteInUse(id wire.ID, why string) error {
 	if !e.ofAccounts {
 		return refusal{errors.New(why)}
 	}
+
 	if e.InUse == nil {
 		e.InUse = map[string]string{}
 	}
+
 	e.InUse[id.Key()] = why
 	return nil
 }

@@ -42,10 +42,12 @@ func (e *erasing) askRegions(ctx context.Context) error {
 	if err := e.describeRegions(ctx); err != nil || e.Regions == nil || !e.Regions.Global {
 		return err
 	}
+
 	// The siloctl of an earlier release does not wait for confirmations.
 	if len(e.Regions.Linked) > 0 && !e.order.AwaitsRegions {
 		e.Remains = append(e.Remains, "other regions have not confirmed: use the siloctl of the silos' release")
 	}
+
 	return e.Hosts.CommandRegion(ctx, commit.Purge{Ask: true})
 }
 
@@ -54,14 +56,17 @@ func (e *erasing) describeRegions(ctx context.Context) error {
 	if err := e.Hosts.Leaders.CatchUp(ctx); err != nil {
 		return err
 	}
+
 	r := e.Ledgers.Ledger.Region()
 	if len(r.Others) == 0 {
 		return nil
 	}
+
 	e.Regions = &records.OtherRegions{Global: slices.ContainsFunc(e.grains, func(id wire.ID) bool { return r.IsGlobal(id.Kind()) || e.isSharedLogin(id) })}
 	if e.Regions.Global {
 		e.Regions.Unconfirmed = r.Unpurged()
 	}
+
 	for _, other := range r.Others {
 		if other.Removed {
 			e.Regions.Removed = append(e.Regions.Removed, other.ID.Name)
@@ -69,6 +74,7 @@ func (e *erasing) describeRegions(ctx context.Context) error {
 			e.Regions.Linked = append(e.Regions.Linked, other.ID.Name)
 		}
 	}
+
 	return nil
 }
 
@@ -89,13 +95,16 @@ func (s *Admin) eraseForRegion(ctx context.Context, step records.EraseStep) (_ r
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(s.Hosts.Life.Context(), cancel)()
+
 	e := &erasing{Admin: s}
-	if err = e.survey(ctx); err != nil { // it brings the ledger up to date
+	err = e.survey(ctx)
+	if err != nil { // it brings the ledger up to date
 		return e.Erased, err
 	}
 	if step == records.StepLogins {
 		return e.Erased, s.dropErasedLogins(ctx)
 	}
+
 	// A record has its key, and so has the entry that deletes it. So all processes must have retired before any file is replaced.
 	var unretired []wire.ID
 	for _, kind := range s.Ledgers.Ledger.Region().Families {
@@ -103,14 +112,17 @@ func (s *Admin) eraseForRegion(ctx context.Context, step records.EraseStep) (_ r
 			e.families, unretired = append(e.families, kind), append(unretired, s.Hosts.Flows.Unretired(kind)...)
 		}
 	}
+
 	if left := e.awaitRetired(ctx, unretired); len(left) > 0 {
 		process, _, _ := record.Split(left[0].Key())
 		return e.Erased, fmt.Errorf("process %s still has a record of a deleted key", process)
 	}
+
 	if step != records.StepPurge {
 		e.noteSetAside() // the purge would be in vain
 		return e.Erased, nil
 	}
+
 	s.Self.Log.InfoContext(sparse.Always(ctx), "the silo replaces its files for an erasure of another region")
 	err = e.purge(ctx)
 	return e.Erased, err
@@ -121,16 +133,22 @@ func (s *Admin) FollowErasures() {
 	if s.Hosts.Regions == nil {
 		return
 	}
-	life, failing, pause := s.Hosts.Life, new(wire.Failing), erasuresEvery
+
+	life := s.Hosts.Life
+	failing := new(wire.Failing)
+	pause := erasuresEvery
+
 	s.Hosts.Health.Watch(func(f *wire.Findings) {
 		failing.Report(f, wire.Trouble{
 			Area: trouble.AreaRegion, Name: "erasure", What: "an erasure of another region is not carried out here",
 			Next: "Start the silos that are down, or remove them and destroy their directories. Otherwise see the cause",
 		})
 	})
+
 	life.Repeat(erasuresEvery, func() {
 		began, err := s.confirmErasures(life.Context())
-		if failing.Note(err); err == nil {
+		failing.Note(err)
+		if err == nil {
 			pause = erasuresEvery
 		} else if began {
 			backoff.Sleep(life.Context(), pause)
@@ -198,9 +216,11 @@ func (s *Admin) purgeAll(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	now, err := s.stepAtAll(ctx, records.Request{ForRegion: records.StepSurvey})
 	if err == nil && !records.SameStamps(purged, now) {
 		err = errors.New("silos have started or fetched a ledger meanwhile")
 	}
+
 	return err
 }

@@ -29,22 +29,27 @@ func (s *Admin) stepAtAll(ctx context.Context, r records.Request) (map[string]re
 		case len(done.Remains) > 0:
 			return nil, errors.New(strings.Join(done.Remains, "; "))
 		}
+
 		all[store] = done
 	}
+
 	return all, nil
 }
 
 // stepAt has the silo at an address make one step. The error may be a refusal, or name another silo (elsewhere).
 func (s *Admin) stepAt(ctx context.Context, addr string, r records.Request) (records.Erased, error) {
-	step, limit := r.ForRegion, link.DefaultTimeout
+	step := r.ForRegion
+	limit := link.DefaultTimeout
 	if r.ForAccounts != nil {
 		step = r.ForAccounts.Step
 	}
 	if step == records.StepPurge || step == records.StepLogins || step == records.StepSweep {
 		limit = purgeTime
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
+
 	if addr == s.Self.Addr {
 		reply, err := s.answerRecords(ctx, actor.Peer{Addr: addr, Silo: true}, r)
 		if err != nil {
@@ -52,12 +57,14 @@ func (s *Admin) stepAt(ctx context.Context, addr string, r records.Request) (rec
 		}
 		return *reply.Erased, nil
 	}
+
 	request, _ := json.Marshal(r) // texts and bytes
 	var reply records.Reply
 	b, err := s.Self.Node.RequestPeer(ctx, actor.Peer{Addr: addr, Silo: true}, link.ServiceRecords, request)
 	if err == nil {
 		err = json.Unmarshal(b, &reply)
 	}
+
 	switch {
 	case err != nil:
 		return records.Erased{}, err
@@ -68,5 +75,6 @@ func (s *Admin) stepAt(ctx context.Context, addr string, r records.Request) (rec
 	case reply.Status == link.AdminDenied || reply.Erased == nil:
 		return records.Erased{}, errors.New(cmp.Or(reply.Detail, "its release cannot make this erasure. Finish the upgrade"))
 	}
+
 	return *reply.Erased, nil
 }

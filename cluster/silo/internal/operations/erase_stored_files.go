@@ -13,6 +13,7 @@ func (e *erasing) deleteFile(ctx context.Context, id wire.ID, onlyCheck bool) er
 	if e.Files.Host == nil {
 		return errors.New("its build has no store of files: start a silo that has one")
 	}
+
 	keeps, err := e.Files.Storage.KeepsDeleted(ctx)
 	if err != nil {
 		return fmt.Errorf("the storage of files does not say whether it keeps versions: %w", err)
@@ -20,12 +21,15 @@ func (e *erasing) deleteFile(ctx context.Context, id wire.ID, onlyCheck bool) er
 	if onlyCheck {
 		return nil
 	}
+
 	existed, err := e.Files.Host.Erase(ctx, id)
 	if existed {
 		e.Deleted++
 	}
 	if keeps {
-		e.Remains = append(e.Remains, fmt.Sprintf("the files of %s are deleted, but their storage keeps versions: remove the deleted versions with its tools", id.Kind()))
+		e.Remains = append(e.Remains,
+			fmt.Sprintf("the files of %s are deleted, but their storage keeps versions: remove the deleted versions with its tools", id.Kind()))
 	}
+
 	return err
 }

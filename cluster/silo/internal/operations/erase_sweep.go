@@ -36,18 +36,22 @@ func (e *erasing) sweep(ctx context.Context) error {
 	if err := e.Backfill.States.CatchUp(ctx); err != nil {
 		return err
 	}
+
 	done := map[string]bool{}
 	for _, s := range commit.AllStored {
 		if s.Erasure != commit.Swept || done[s.Name] {
 			continue
 		}
-		if done[s.Name] = true; sweeps[s.Name] == nil {
+
+		done[s.Name] = true
+		if sweeps[s.Name] == nil {
 			return refusal{fmt.Errorf("this build cannot erase %s", s.Name)}
 		}
 		if err := sweeps[s.Name](e, ctx); err != nil {
 			return fmt.Errorf("%s: %w", s.Name, err)
 		}
 	}
+
 	return nil
 }
 
@@ -58,6 +62,7 @@ func (e *erasing) sweepLetters(ctx context.Context) error {
 	if e.order.DropCalls { // otherwise they are new, and the purge reports them
 		letters = append(letters, calls...)
 	}
+
 	_, err := e.Letters.Drop(ctx, letters)
 	e.Deleted += len(letters)
 	return err
@@ -71,6 +76,7 @@ func (e *erasing) sweepSlots(ctx context.Context) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -81,6 +87,7 @@ func (e *erasing) sweepReplies(ctx context.Context) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -91,17 +98,22 @@ func (e *erasing) sweepReceipts(ctx context.Context) error {
 		e.Remains = append(e.Remains, "the reasons of changes that were denied may name the person: finish the upgrade, and erase again")
 		return nil
 	}
+
 	for from, more := "", true; more; {
 		reply, err := e.Hosts.Leaders.Link.Do(ctx, &link.LeaderRequest{Op: link.OpPropose, Entry: commit.EncodeEntry(commit.Erase{Reasons: true, From: from})})
 		if err != nil {
 			return err
 		}
+
 		results, err := commit.DecodeResults(reply.Result)
 		if err != nil {
 			return err
 		}
-		from, more = string(results[0].Reply), results[0].HasReply
+
+		from = string(results[0].Reply)
+		more = results[0].HasReply
 	}
+
 	return nil
 }
 

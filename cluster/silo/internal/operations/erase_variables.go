@@ -26,19 +26,23 @@ func (e *erasing) deleteVariable(ctx context.Context, id wire.ID, onlyCheck bool
 	if onlyCheck {
 		return nil
 	}
+
 	// The read only serves the count of what was deleted. An empty variable has the hash 0.
 	_ = e.Hosts.Variables.Read(ctx, id, func(o wire.Object) { // it is deleted even if no replica is up
 		if o.Hash() != 0 {
 			e.Deleted++
 		}
 	})
+
 	if err := e.Hosts.DeleteVariable(ctx, id); err != nil {
 		return err
 	}
+
 	left, _ := e.Hosts.Flows.RecordsOf(id)
 	if len(e.awaitRetired(ctx, left)) > 0 {
 		return errors.New("it is deleted, but a process still has a record of its key. Look at siloctl status, and erase again")
 	}
+
 	return nil
 }
 
@@ -59,12 +63,15 @@ func (e *erasing) purgeVariables(ctx context.Context) error {
 	for _, id := range e.grains {
 		if e.Hosts.Kinds[id.Kind()].Variable() != nil || e.Ledgers.Ledger.IsDeleted(id) { // this build may lack it
 			records, owners := e.Hosts.Flows.RecordsOf(id)
-			all, e.grains = append(append(all, id), records...), append(e.grains, owners...)
+			all = append(append(all, id), records...)
+			e.grains = append(e.grains, owners...)
 		}
 	}
+
 	if len(all) > 0 {
 		e.awaitWriters(ctx, all)
 	}
+
 	// The keys of these families are not known, so all their deleted variables are purged.
 	families := slices.Concat(e.families, e.Ledgers.Ledger.Region().Dropped)
 	return e.Hosts.Variables.Purge(ctx, all, record.Name, families...) // nothing says which records have named the variables once
@@ -75,15 +82,18 @@ func (e *erasing) purgeVariables(ctx context.Context) error {
 func (e *erasing) awaitWriters(ctx context.Context, erased []wire.ID) {
 	var left []wire.ID
 	e.Hosts.Variables.Names(record.Name, func(id wire.ID) { left = append(left, id) })
+
 	isClean := func(id wire.ID) bool {
 		var named []wire.ID
 		err := e.Hosts.Variables.ReadCopy(id, func(o wire.Object) { named, _ = record.Variables(o.State()) }) // that of a move names none
 		return err == nil && !slices.ContainsFunc(named, func(v wire.ID) bool { return slices.Contains(erased, v) })
 	}
+
 	left = slices.DeleteFunc(left, isClean)
 	for began := time.Now(); len(left) > 0 && time.Since(began) < retireTime && backoff.Sleep(ctx, retirePause); {
 		left = slices.DeleteFunc(left, isClean)
 	}
+
 	for _, id := range left {
 		process, _, _ := record.Split(id.Key())
 		text := fmt.Sprintf("process %s still has a record of what it assigned to one of the variables: look at siloctl status, and erase again", process)

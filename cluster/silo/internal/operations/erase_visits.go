@@ -17,13 +17,15 @@ type lingeringVisit struct {
 // replace ends the visit, and keeps a newer one instead. While purges repeat, the newer one lasts for twice their interval, so
 // that it is still there for the next.
 func (v *lingeringVisit) replace(end func()) {
-	now, linger := time.Now(), shortestLinger
+	now := time.Now()
+	linger := shortestLinger
 	if v.end != nil {
 		v.end()
 		if interval := now.Sub(v.purgedAt); interval < longestLinger {
 			linger = min(max(linger, 2*interval, v.until.Sub(now)), longestLinger)
 		}
 	}
+
 	*v = lingeringVisit{end, now, now.Add(linger)}
 	time.AfterFunc(linger, end)
 }

@@ -22,6 +22,7 @@ func TestAVisitOutlastsTheIntervalOfRepeatedPurges(t *testing.T) {
 			time.Sleep(interval)
 			v.replace(endSecond)
 			require.Error(t, first.Err())
+
 			began := time.Now()
 			<-second.Done()
 			require.Equal(t, want, time.Since(began), "after %v", interval)

@@ -28,6 +28,7 @@ func (s *Admin) AnswerLetters(ctx context.Context, r LetterRequest) (reply Lette
 		s.Self.Log.Info("dead letters are dropped", "letters", len(r.Drop), "first", r.Drop[0])
 		reply.Missing, err = s.Letters.Drop(ctx, r.Drop)
 	}
+
 	return reply, err
 }
 
@@ -37,13 +38,16 @@ func (s *Admin) ServeLetters(ctx context.Context, from actor.Peer, payload []byt
 		s.Self.Log.Warn("refused: dead letters for somebody who has not shown to be an administrator", "from", from.Addr, "principal", from.Principal)
 		return json.Marshal(LetterReply{Status: link.AdminDenied, Detail: s.Administrators.Denial(from)})
 	}
+
 	var r LetterRequest
 	if err := json.Unmarshal(payload, &r); err != nil {
 		return nil, err
 	}
+
 	reply, err := s.AnswerLetters(ctx, r)
 	if err != nil {
 		reply = LetterReply{Status: link.AdminLater, Detail: err.Error()}
 	}
+
 	return json.Marshal(reply)
 }

@@ -55,6 +55,7 @@ func (s *Admin) ShareLogins() {
 	if s.Directory == nil {
 		return
 	}
+
 	sharing := &loginSharing{Admin: s, passes: map[int]loginsPass{}}
 	s.Hosts.Health.Watch(sharing.examine)
 	failing := s.Hosts.Health.Chore("logins", "principals are not exchanged with the other regions", "See the cause, and whether the ledgers have leaders")
@@ -68,6 +69,7 @@ func (s *loginSharing) tend(ctx context.Context) error {
 	if regions.Has(builtin.Logins) && regions.MayShare(builtin.Logins) == nil {
 		led = slices.DeleteFunc(s.Ledgers.All(), func(r *ledgers.Replica) bool { return !r.Group.IsLeader() })
 	}
+
 	s.mu.Lock()
 	for number := range s.passes {
 		if !slices.ContainsFunc(led, func(r *ledgers.Replica) bool { return r.Number == number }) {
@@ -75,10 +77,12 @@ func (s *loginSharing) tend(ctx context.Context) error {
 		}
 	}
 	s.mu.Unlock()
+
 	// A region that lacked an old erasure would publish aliases of the erased principal, and then lose them.
 	if len(led) == 0 || !regions.ServesNow(builtin.Logins) || !regions.IsCaughtUp() {
 		return nil
 	}
+
 	shared, err := s.openLogins(ctx)
 	switch {
 	case err != nil:
@@ -88,6 +92,7 @@ func (s *loginSharing) tend(ctx context.Context) error {
 	case !shared.HasKey(): // no region has logins
 		return nil
 	}
+
 	region := s.Ledgers.Ledger.Region()
 	version := fmt.Sprint(shared.Version(), region.Erasures())
 	for _, r := range led {
@@ -95,9 +100,11 @@ func (s *loginSharing) tend(ctx context.Context) error {
 		last := s.passes[r.Number]
 		s.passes[r.Number] = last
 		s.mu.Unlock()
+
 		if last.version == version && time.Since(last.at) < loginsEvery {
 			continue
 		}
+
 		pass, err := s.publish(ctx, shared, r.Number)
 		if err == nil {
 			err = s.publishErasures(ctx, shared, r.Number)
@@ -105,14 +112,18 @@ func (s *loginSharing) tend(ctx context.Context) error {
 		if err == nil {
 			err = shared.NotePublished(ctx, region.ID.Name, r.Number, s.Ledgers.Layout.Count)
 		}
+
 		if err != nil {
 			return err
 		}
-		pass.version, pass.at = version, time.Now()
+
+		pass.version = version
+		pass.at = time.Now()
 		s.mu.Lock()
 		s.passes[r.Number] = pass
 		s.mu.Unlock()
 	}
+
 	return nil
 }
 
@@ -123,16 +134,21 @@ func (s *loginSharing) publish(ctx context.Context, shared logins.Shared, ledger
 		if ended, err := s.dropIfEnded(ctx, shared, a); ended || err != nil {
 			return err
 		}
+
 		others, err := shared.Publish(ctx, a.subject, a.principal)
 		if len(others) > 0 {
 			all := strings.Join(append(others, a.principal), ", ")
 			s.Self.Log.WarnContext(sparse.Always(ctx), "a person has different principals in different regions", "principals", all)
 			mu.Lock()
 			defer mu.Unlock()
-			pass.doubles, pass.example = pass.doubles+1, all
+
+			pass.doubles = pass.doubles + 1
+			pass.example = all
 		}
+
 		return err
 	})
+
 	return pass, err
 }
 
@@ -143,19 +159,23 @@ func (s *loginSharing) examine(f *wire.Findings) {
 			Next: "Route each person to one region, and erase logins in each",
 		})
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	var sum loginsPass
 	var publishing bool
 	for _, pass := range s.passes {
 		sum.doubles, sum.example, publishing = sum.doubles+pass.doubles, max(sum.example, pass.example), publishing || pass.version == ""
 	}
+
 	if publishing {
 		f.Trouble(wire.Trouble{
 			Area: trouble.AreaRegion, Name: "logins", What: "the principals of this region are being shared with the others",
 			Next: "That passes by itself. Until then, do not route this region's users to another",
 		})
 	}
+
 	if sum.doubles > 0 {
 		f.Trouble(wire.Trouble{
 			Area: trouble.AreaRegion, Name: "principals", What: "people have different principals in different regions", Count: sum.doubles, Cause: sum.example,
@@ -177,6 +197,7 @@ func (s *Admin) eachAccount(ctx context.Context, number int, each func(context.C
 	if err != nil {
 		return err
 	}
+
 	r := commit.OfKind(logins.SubjectKind)
 	for r.Sorted = true; ; {
 		var page []account
@@ -188,16 +209,21 @@ func (s *Admin) eachAccount(ctx context.Context, number int, each func(context.C
 		}); err != nil {
 			return err
 		}
+
 		for some := range slices.Chunk(page, loginsAtOnce) {
 			soon, cancel := context.WithTimeout(ctx, link.DefaultTimeout)
 			err := cmp.Or(lifetime.AtOnce(some, func(a account) error { return each(soon, a) }), ctx.Err())
-			if cancel(); err != nil {
+			cancel()
+
+			if err != nil {
 				return err
 			}
 		}
+
 		if len(page) < loginsPage {
 			return nil
 		}
+
 		r.From = page[len(page)-1].subject + "\x00"
 	}
 }

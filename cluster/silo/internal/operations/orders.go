@@ -34,10 +34,12 @@ func (s *Orders) Serve(ctx context.Context, from actor.Peer, payload []byte) ([]
 	if err != nil {
 		return nil, err
 	}
+
 	if !s.Administrators.Include(from) {
 		s.Self.Log.Warn("refused: an order by somebody who has not shown to be an administrator", "from", from.Addr, "principal", from.Principal)
 		return (&link.AdminReply{Status: link.AdminDenied, Detail: s.Administrators.Denial(from)}).Append(nil), nil
 	}
+
 	return s.administer(ctx, from, r).Append(nil), nil
 }
 
@@ -52,6 +54,7 @@ func (s *Orders) administer(ctx context.Context, from actor.Peer, r *link.AdminR
 		}
 		return s.Joiner.Invitable(r.Addrs)
 	}
+
 	admin := s.Admin()
 	if admin == nil {
 		return access.Refused(link.AdminLater, "silo %s is no member of a cluster yet", s.Self.Addr)
@@ -62,5 +65,6 @@ func (s *Orders) administer(ctx context.Context, from actor.Peer, r *link.AdminR
 	if r.Op == link.AdminReturnRights {
 		return admin.Rights.Return(ctx, from, r.Silo)
 	}
+
 	return admin.removeStore(ctx, from, r)
 }

@@ -58,33 +58,41 @@ func (p putting) putAll(ctx context.Context, given []records.Record) ([]records.
 		if targets[r.Kind] == nil {
 			targets[r.Kind] = p.targetOf(r.Kind)
 		}
+
 		if variable := [2]string{r.Kind, r.Key}; r.Is == records.IsEntry && targets[r.Kind].variable != nil {
 			entries[variable] = append(entries[variable], i)
 		} else {
 			others = append(others, i)
 		}
 	}
+
 	if len(others)+len(entries) > records.MostPuts || len(given) > records.MostEntries {
 		return nil, refusal{fmt.Errorf("a request may put %d records, or %d entries", records.MostPuts, records.MostEntries)}
 	}
+
 	all := make([]records.Done, len(given))
 	var running errgroup.Group
 	running.SetLimit(putsAtOnce)
+
 	for _, i := range others {
 		running.Go(func() (err error) {
-			if all[i], err = p.put(ctx, targets[given[i].Kind], given[i]); err != nil {
+			all[i], err = p.put(ctx, targets[given[i].Kind], given[i])
+			if err != nil {
 				// decide sets these outcomes before the write.
 				all[i] = failedPut(err, !p.checkOnly && (all[i].Outcome == records.Created || all[i].Outcome == records.Replaced))
 			}
+
 			return nil
 		})
 	}
+
 	for variable, indexes := range entries {
 		running.Go(func() error {
 			p.putEntries(ctx, targets[variable[0]].variable, given, indexes, all)
 			return nil
 		})
 	}
+
 	return all, running.Wait()
 }
 
@@ -102,14 +110,18 @@ func (s *Admin) targetOf(kind string) *target {
 	if h := records.HostedAt(&s.Hosts.Engine, kind); h != nil {
 		return &target{variable: h}
 	}
+
 	own, err := s.hosts(kind)
 	if err != nil {
 		return &target{err: err}
 	}
+
 	described, ok := schema.Of(s.Hosts.Kinds[kind])
 	if !own || !ok || described.Is != wire.IsGrain {
-		return &target{err: refusal{fmt.Errorf("no silo hosts grains of the kind %.100s with a schema, and this one has no such variable: start one, or finish the upgrade", kind)}}
+		return &target{err: refusal{fmt.Errorf("no silo hosts grains of the kind %.100s with a schema, and this one has no such variable: "+
+			"start one, or finish the upgrade", kind)}}
 	}
+
 	return &target{Kind: records.NewKind(described), stores: s.Hosts.Kinds[kind].Grain().Stores()}
 }
 
@@ -120,41 +132,54 @@ func (p putting) put(ctx context.Context, to *target, r records.Record) (done re
 	if to.variable != nil {
 		return p.putVariable(ctx, to.variable, r)
 	}
+
 	id := wire.NewID(r.Kind, r.Key)
 	e, err := p.encode(ctx, to, id, r)
 	if err != nil {
 		return done, refusal{err}
 	}
+
 	// decide returns what to store in place of a value, or nil. It logs the order before that can take effect.
 	decide := func(stored []byte, found bool) ([]byte, error) {
-		if done.Tag = records.Absent; found {
+		done.Tag = records.Absent
+		if found {
 			done.Tag = records.TagOf(stored)
 		}
+
 		var wrong error
-		if done.Outcome, wrong = p.Judge(e, r.Tag, stored, found); wrong != nil {
+		done.Outcome, wrong = p.Judge(e, r.Tag, stored, found)
+		if wrong != nil {
 			return nil, refusal{wrong}
 		}
 		if p.checkOnly || done.Outcome == records.Unchanged || done.Outcome == records.Kept {
 			return nil, nil
 		}
+
 		value, err := p.withExpiry(ctx, id, to.storeOf(e.Part), e.Value, stored, found)
 		if err != nil {
 			done.Outcome = ""
 			return nil, err
 		}
+
 		before := done.Tag
 		done.Tag = records.TagOf(value)
 		p.Self.Log.InfoContext(sparse.Always(ctx), "an administrator puts a state", "grain", id.String(), "state", e.Part.Name, "was", before, "tag", done.Tag,
 			"from", p.from.Addr, "principal", p.from.Principal)
+
 		return value, nil
 	}
+
 	if e.Part.Is == wire.IsTxnState {
 		err = p.putTransactional(ctx, commit.StateKey{Grain: id, State: e.Part.Number}, decide)
 	} else if p.checkOnly && p.isUnplaced(id) { // Replace would record a slot, which the grain's first call is to choose
 		_, err = decide(nil, false)
-	} else if err = p.holds(id); err == nil {
-		err = p.Hosts.Grains.Replace(ctx, id, state.Field{Number: e.Part.Number, Name: e.Part.Name}, decide)
+	} else {
+		err = p.holds(id)
+		if err == nil {
+			err = p.Hosts.Grains.Replace(ctx, id, state.Field{Number: e.Part.Number, Name: e.Part.Name}, decide)
+		}
 	}
+
 	return done, err
 }
 
@@ -179,9 +204,11 @@ func (p putting) withExpiry(ctx context.Context, id wire.ID, s wire.Store, value
 		end = time.Now().Add(s.Expires)
 		err = p.Hosts.Grains.SetExpiry(ctx, id, s, end, true)
 	}
+
 	if s.Durable() {
 		value = wire.AppendExpiry(slices.Clip(value), end)
 	}
+
 	return value, err
 }
 
@@ -191,13 +218,18 @@ func (p putting) encode(ctx context.Context, to *target, id wire.ID, r records.R
 	if err := grainhost.CheckKey(id, p.Hosts.Grains.MaxKey); err != nil {
 		return e, err
 	}
-	if e, err = to.Encode(r); err != nil {
+
+	e, err = to.Encode(r)
+	if err != nil {
 		return e, err
 	}
+
 	store := to.storeOf(e.Part)
-	given, version := e.Value, e.Part.Version()
+	given := e.Value
+	version := e.Part.Version()
 	converted, err := p.Backfill.Migrate(ctx, func() ([]byte, error) { return store.Convert(given, version) })
 	e.Value = append([]byte{}, converted...)
+
 	return e, err
 }
 
@@ -208,10 +240,12 @@ func (p putting) putTransactional(ctx context.Context, key commit.StateKey, deci
 		if err != nil {
 			return err
 		}
+
 		value, err := decide(stored, !version.IsZero())
 		if value == nil {
 			return err
 		}
+
 		_, err = p.Hosts.Blocks.Write(ctx, []commit.Read{{Key: key, Version: version}}, []commit.Write{{Key: key, Value: value}})
 		if !errors.Is(err, blocks.ErrStale) || ctx.Err() != nil {
 			return err

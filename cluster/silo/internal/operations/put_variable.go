@@ -28,9 +28,11 @@ func (s *Admin) show(ctx context.Context, r records.Show) (reply records.Reply, 
 	default:
 		reply.Shown, reply.Problem, err = h.Convert(r.States...)
 	}
+
 	if err != nil && !front.Explain(err).Retry {
 		err = refusal{err}
 	}
+
 	return reply, err
 }
 
@@ -40,24 +42,32 @@ func (p putting) putVariable(ctx context.Context, h *records.Hosted, r records.R
 	if err := h.CheckKey(r.Key); err != nil {
 		return done, refusal{err}
 	}
+
 	before, err := p.stateOf(ctx, id)
 	if err != nil {
 		return done, err
 	}
+
 	c, err := h.Judge(p.Rule, r, before)
 	if err != nil {
 		return done, refusal{err}
 	}
-	if done.Outcome, done.Tag = c.Outcome, c.Tag; !c.Writes() || p.checkOnly {
+
+	done.Outcome = c.Outcome
+	done.Tag = c.Tag
+	if !c.Writes() || p.checkOnly {
 		return done, nil
 	}
-	p.Self.Log.InfoContext(sparse.Always(ctx), "an administrator puts a variable", "variable", id.String(), "was", c.Tag, "from", p.from.Addr, "principal", p.from.Principal)
+
+	p.Self.Log.InfoContext(sparse.Always(ctx), "an administrator puts a variable", "variable",
+		id.String(), "was", c.Tag, "from", p.from.Addr, "principal", p.from.Principal)
 	if written, _, err := h.Correct(atMajority(ctx), r.Key, c); written > 0 && err != nil {
 		// The cause is not wrapped, because it may say that nothing was written.
 		return done, fmt.Errorf("the variable has got only a part of the difference: %s", err.Error())
 	} else if err != nil {
 		return done, refusalIfFinal(err)
 	}
+
 	after, err := p.stateOf(ctx, id)
 	if err == nil {
 		done.Tag, err = h.Tag(after)
@@ -65,6 +75,7 @@ func (p putting) putVariable(ctx context.Context, h *records.Hosted, r records.R
 	if err != nil { // the write is made, so no error may say that it is not
 		done.Tag = ""
 	}
+
 	return done, nil
 }
 
@@ -75,6 +86,7 @@ func (p putting) putEntries(ctx context.Context, h *records.Hosted, given []reco
 	for at, i := range indexes {
 		entries[at] = given[i]
 	}
+
 	done, err := p.correctEntries(ctx, h, entries)
 	for at, i := range indexes {
 		if err != nil {
@@ -91,10 +103,12 @@ func (p putting) correctEntries(ctx context.Context, h *records.Hosted, entries 
 	if err := h.CheckKey(id.Key()); err != nil {
 		return nil, refusal{err}
 	}
+
 	before, err := p.stateOf(ctx, id)
 	if err != nil {
 		return nil, err
 	}
+
 	done, c, err := h.JudgeEntries(p.Rule, entries, before)
 	if err != nil {
 		return nil, refusal{err}
@@ -102,13 +116,16 @@ func (p putting) correctEntries(ctx context.Context, h *records.Hosted, entries 
 	if !c.Writes() || p.checkOnly {
 		return done, nil
 	}
-	p.Self.Log.InfoContext(sparse.Always(ctx), "an administrator puts entries of a variable", "variable", id.String(), "from", p.from.Addr, "principal", p.from.Principal)
+
+	p.Self.Log.InfoContext(sparse.Always(ctx), "an administrator puts entries of a variable",
+		"variable", id.String(), "from", p.from.Addr, "principal", p.from.Principal)
 	written, tried, err := h.Correct(atMajority(ctx), id.Key(), c)
 	for change, entry := range c.Entries() {
 		if err != nil && change >= written {
 			done[entry] = failedPut(refusalIfFinal(err), change < tried)
 		}
 	}
+
 	return done, nil
 }
 
@@ -128,6 +145,7 @@ func (s *Admin) stateOf(ctx context.Context, id wire.ID) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	return reply.Values[0], nil
 }
 

@@ -41,6 +41,7 @@ func (s *Admin) ServeRecords(ctx context.Context, from actor.Peer, payload []byt
 			return nil, err
 		}
 	}
+
 	// Any silo may send Events, ForRegion, ForAccounts and History. The request is then cut down to that field, so it can order nothing else.
 	if r.Events != nil { // applications delete events, also in a cluster that has no administrators
 		r = records.Request{Events: r.Events}
@@ -54,11 +55,14 @@ func (s *Admin) ServeRecords(ctx context.Context, from actor.Peer, payload []byt
 		s.Self.Log.Warn("refused: stored values for somebody who has not shown to be an administrator", "from", from.Addr, "principal", from.Principal)
 		return json.Marshal(records.Reply{Status: link.AdminDenied, Detail: s.Administrators.Denial(from)})
 	}
+
 	reply, err := s.answerRecords(ctx, from, r)
-	if reply.Status = link.AdminOK; err != nil {
+	reply.Status = link.AdminOK
+	if err != nil {
 		failed := failure(err)
 		reply = records.Reply{Status: link.AdminLater, Detail: failed.Detail, Elsewhere: failed.Elsewhere, Refusal: failed.Refusal}
 	}
+
 	return json.Marshal(reply)
 }
 
@@ -77,6 +81,7 @@ func (s *Admin) answerRecords(ctx context.Context, from actor.Peer, r records.Re
 	default:
 		return reply, errors.New("it is joining its cluster")
 	}
+
 	switch {
 	case r.Feed != nil && r.Feed.Op != records.FeedSchemas:
 		reply.Feed, err = s.Feeds.Answer(ctx, *r.Feed)
@@ -118,14 +123,17 @@ func (s *Admin) answerRecords(ctx context.Context, from actor.Peer, r records.Re
 	case r.Requests != nil || r.History:
 		reply.Activity = s.Activity.Report(r.Requests)
 	case r.Region != nil:
-		reply.Ordered, err = true, s.orderRegion(ctx, from, *r.Region)
+		reply.Ordered = true
+		err = s.orderRegion(ctx, from, *r.Region)
 	default:
 		// A request without a field asks for the schemas, and so does a feed's FeedSchemas.
 		reply.Ledgers = s.Ledgers.Layout.Count
-		if reply.Known, reply.Outside, err = s.schemas(ctx); err == nil && r.Feed != nil {
+		reply.Known, reply.Outside, err = s.schemas(ctx)
+		if err == nil && r.Feed != nil {
 			reply.Feed, err = s.Feeds.Answer(ctx, *r.Feed)
 		}
 	}
+
 	return reply, err
 }
 
@@ -134,12 +142,14 @@ func (s *Admin) schemas(ctx context.Context) (encoded []byte, outside []string, 
 	if err := s.Hosts.Leaders.CatchUp(ctx); err != nil {
 		return nil, nil, err
 	}
+
 	known, err := builds.Read(s.Ledgers.Ledger.Get)
 	for kind := range known.Kinds {
 		if s.Backfill.States.MayBeOutside(kind) {
 			outside = append(outside, kind)
 		}
 	}
+
 	return known.Encode(), outside, err
 }
 
@@ -151,6 +161,7 @@ func (s *Admin) holds(id wire.ID) error {
 	case holder.ID != s.Self.ID:
 		return elsewhere(holder.Addr)
 	}
+
 	return nil
 }
 
@@ -164,6 +175,7 @@ func (s *Admin) hosts(kind string) (bool, error) {
 			other = elsewhere(m.Addr)
 		}
 	}
+
 	return false, other
 }
 
@@ -191,7 +203,11 @@ func (s *Admin) outside(ctx context.Context, kind string) ([]state.Provider, err
 	if move, ok := at.(*blocks.Move); ok {
 		found = []state.Provider{move.From(), move.To()}
 	}
-	return slices.DeleteFunc(found, func(p state.Provider) bool { _, ledger := p.(*blocks.States); return ledger || p == state.Ledger }), err
+
+	return slices.DeleteFunc(found, func(p state.Provider) bool {
+		_, ledger := p.(*blocks.States)
+		return ledger || p == state.Ledger
+	}), err
 }
 
 // page collects the least keys that a list asks for, in bounded memory.
@@ -207,7 +223,9 @@ func (p *page) add(key string) {
 	if beyond || key < string(p.From) || !strings.HasPrefix(key, string(p.Prefix)) {
 		return
 	}
-	if p.keys = append(p.keys, key); len(p.keys) >= 2*p.Limit {
+
+	p.keys = append(p.keys, key)
+	if len(p.keys) >= 2*p.Limit {
 		p.sort()
 	}
 }
@@ -215,7 +233,8 @@ func (p *page) add(key string) {
 func (p *page) sort() {
 	slices.Sort(p.keys)
 	p.keys = slices.Compact(p.keys)
-	if p.full = len(p.keys) >= p.Limit; p.full {
+	p.full = len(p.keys) >= p.Limit
+	if p.full {
 		p.keys = p.keys[:p.Limit]
 	}
 }
@@ -227,13 +246,18 @@ func (s *Admin) list(ctx context.Context, l records.List) (keys [][]byte, err er
 	p := &page{List: l}
 	if l.Variable {
 		err = s.listVariables(ctx, p)
-	} else if err = s.listLedger(ctx, p); err == nil && l.Ledger == 0 {
-		err = s.listProviders(ctx, p)
+	} else {
+		err = s.listLedger(ctx, p)
+		if err == nil && l.Ledger == 0 {
+			err = s.listProviders(ctx, p)
+		}
 	}
+
 	p.sort()
 	for _, key := range p.keys {
 		keys = append(keys, []byte(key))
 	}
+
 	return keys, err
 }
 
@@ -247,18 +271,22 @@ func (s *Admin) listVariables(ctx context.Context, p *page) error {
 
 // current returns this silo's replica of a ledger, once it has all that was committed before.
 func (s *Admin) current(ctx context.Context, number int) (*commit.Ledger, error) {
-	ledger, group := s.Ledgers.Ledger, s.Ledgers.LedgerLog
+	ledger := s.Ledgers.Ledger
+	group := s.Ledgers.LedgerLog
 	if r := s.Ledgers.Replica(number); r != nil {
-		ledger, group = r.Ledger, r.Group
+		ledger = r.Ledger
+		group = r.Group
 	} else if number != 0 {
 		return nil, fmt.Errorf("it has no replica of ledger %d", number)
 	}
+
 	pos, err := s.Hosts.Blocks.Position(ctx, number)
 	if err == nil {
 		waits, cancel := context.WithTimeout(ctx, s.Lease) // a replica that has moved away gets no entries
 		defer cancel()
 		err = group.WaitApplied(waits, pos)
 	}
+
 	return ledger, err
 }
 
@@ -268,8 +296,11 @@ func (s *Admin) listLedger(ctx context.Context, p *page) error {
 	if err != nil {
 		return err
 	}
+
 	r := commit.OfKind(p.Kind)
-	r.From, r.Sorted = max(string(p.From), string(p.Prefix)), true
+	r.From = max(string(p.From), string(p.Prefix))
+	r.Sorted = true
+
 	return ledger.Scan(r, func(w commit.Write) bool {
 		if isListed(p.List, w) {
 			p.add(w.Key.Grain.Key())
@@ -291,27 +322,33 @@ func (s *Admin) listProviders(ctx context.Context, p *page) error {
 	if err != nil {
 		return err
 	}
+
 	for _, at := range all {
 		lister, ok := at.(state.Lister)
 		if !ok {
 			return refusal{fmt.Errorf("the provider of %s cannot list its states, because it is no state.Lister. Get a grain by its key", p.Kind)}
 		}
+
 		for e, err := range lister.List(ctx, p.Kind) {
 			if err != nil {
 				return err
 			}
+
 			if e.Grain.Kind() == p.Kind {
 				p.add(e.Grain.Key())
 			}
 		}
 	}
+
 	return nil
 }
 
 func (s *Admin) loadVariable(ctx context.Context, id wire.ID) (reply records.Reply, err error) {
-	if err = s.Hosts.Engine.Read(atMajority(ctx), id, func(o wire.Object) { reply.Values = [][]byte{o.State()} }); err == nil {
+	err = s.Hosts.Engine.Read(atMajority(ctx), id, func(o wire.Object) { reply.Values = [][]byte{o.State()} })
+	if err == nil {
 		err = s.Hosts.Leaders.CatchUp(ctx) // the replicas may have heard of a deletion first
 	}
+
 	reply.Deleted = s.Ledgers.Ledger.IsDeleted(id)
 	return reply, err
 }
@@ -324,26 +361,33 @@ func (s *Admin) load(ctx context.Context, l records.Load) (values [][]byte, err 
 	if len(l.Numbers) > mostLoaded {
 		return nil, refusal{fmt.Errorf("a request may load %d records", mostLoaded)}
 	}
+
 	var outside []state.Provider
 	if l.Durable {
-		if outside, err = s.providers(ctx, l.Kind); err != nil {
+		outside, err = s.providers(ctx, l.Kind)
+		if err != nil {
 			return nil, err
 		}
 	}
+
 	values = make([][]byte, len(l.Numbers))
 	for i := 0; i < len(values) && err == nil; i++ {
-		key, ledger := commit.StateKey{Grain: id, State: l.Numbers[i]}, 0
+		key := commit.StateKey{Grain: id, State: l.Numbers[i]}
+		ledger := 0
+
 		// A txn.State is in the ledger of its grain's slot. Durable states and reminders are there only if the layout is
 		// Whole, and else in ledger 0.
 		if s.Ledgers.Layout.Whole && commit.OfApplication(key.State) || !l.Durable && key.State < wire.ReminderState {
 			ledger = s.Ledgers.Layout.OfSlot(view.SlotIn(id, l.Group))
 		}
+
 		if len(outside) > 0 {
 			values[i], err = s.loadOutside(ctx, key)
 		} else {
 			values[i], err = s.loadAtLeader(ctx, ledger, key)
 		}
 	}
+
 	return values, err
 }
 
@@ -366,5 +410,6 @@ func (s *Admin) loadOutside(ctx context.Context, key commit.StateKey) (stored []
 			return nil, nil
 		})
 	}
+
 	return stored, err
 }

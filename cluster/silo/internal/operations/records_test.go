@@ -16,9 +16,11 @@ import (
 
 func TestSilosDeleteEventsWithoutASecret(t *testing.T) {
 	t.Parallel()
+
 	var s Admin
 	s.Self, s.Membership = &identity.Self{}, &membership.Membership{}
 	s.Self.Log, s.Administrators.Listen = slog.New(slog.DiscardHandler), "0.0.0.0:7000"
+
 	ask := func(from actor.Peer, request string) link.AdminStatus {
 		b, err := s.ServeRecords(t.Context(), from, []byte(request))
 		require.NoError(t, err)

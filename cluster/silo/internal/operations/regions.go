@@ -16,6 +16,7 @@ func (s *Admin) orderRegion(ctx context.Context, from actor.Peer, o records.Regi
 	if err := s.Hosts.Leaders.CatchUp(ctx); err != nil {
 		return err
 	}
+
 	r := s.Ledgers.Ledger.Region()
 	var c commit.Command
 	switch {
@@ -37,6 +38,8 @@ func (s *Admin) orderRegion(ctx context.Context, from actor.Peer, o records.Regi
 	default:
 		c = commit.SetRegion{Cluster: r.ID.Cluster, Drop: []string{o.Name}}
 	}
-	s.Self.Log.InfoContext(sparse.Always(ctx), "an administrator changes the region", "order", string(o.Op), "name", o.Name, "from", from.Addr, "principal", from.Principal)
+
+	s.Self.Log.InfoContext(sparse.Always(ctx), "an administrator changes the region",
+		"order", string(o.Op), "name", o.Name, "from", from.Addr, "principal", from.Principal)
 	return s.Hosts.CommandRegion(ctx, c)
 }

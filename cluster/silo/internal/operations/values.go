@@ -64,10 +64,12 @@ func (v Values) Kinds(context.Context) ([]live.Kind, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	all := []live.Kind{}
 	for _, k := range r.Catalog.Kinds() {
 		all = append(all, live.Kind{Name: k.Schema.Name, Is: string(k.Schema.Is)})
 	}
+
 	return all, nil
 }
 
@@ -77,34 +79,45 @@ func (v Values) Keys(ctx context.Context, kind, prefix, from string) (live.KeyPa
 	if err != nil {
 		return live.KeyPage{}, err
 	}
+
 	keys, next, err := r.Keys(ctx, kind, prefix, from, shown)
 	page := live.KeyPage{Keys: []string{}, Next: url.QueryEscape(next)}
 	for _, key := range keys {
 		page.Keys = append(page.Keys, url.QueryEscape(key))
 	}
+
 	return page, asBadQuery(err)
 }
 
 // Records implements live.Values.
 func (v Values) Records(ctx context.Context, kind, key string, skip int) (live.RecordPage, error) {
-	page, room := live.RecordPage{Records: []json.RawMessage{}}, shownBytes
+	page := live.RecordPage{Records: []json.RawMessage{}}
+	room := shownBytes
 	r, err := v.reader()
 	if err != nil {
 		return page, err
 	}
+
 	for record, err := range r.Get(ctx, kind, key) {
-		if page.More = len(page.Records) == shown || room <= 0; page.More || err != nil {
+		page.More = len(page.Records) == shown || room <= 0
+		if page.More || err != nil {
 			return page, asBadQuery(err)
 		}
-		if skip--; skip >= 0 {
+
+		skip--
+		if skip >= 0 {
 			continue
 		}
+
 		text, err := record.MarshalJSON()
 		if err != nil {
 			return page, err
 		}
-		page.Records, room = append(page.Records, text), room-len(text)
+
+		page.Records = append(page.Records, text)
+		room = room - len(text)
 	}
+
 	return page, nil
 }
 
@@ -125,15 +138,18 @@ func (s *Admin) askSilos(ctx context.Context, _, _, _ string, r records.Request)
 	if err == nil || failure(err).Refusal != "" {
 		return reply, err
 	}
+
 	reasons, holder := []string{s.Self.Addr + ": " + err.Error()}, failure(err).Elsewhere
 	others := s.Self.Views.Current().Living()
 	if m, ok := s.Self.Views.Current().At(holder); ok {
 		others = append([]view.Member{m}, others...)
 	}
+
 	for _, m := range others {
 		if m.ID == s.Self.ID {
 			continue
 		}
+
 		reply, err := s.AskSilo(ctx, m.ID, r)
 		switch {
 		case err != nil:
@@ -143,8 +159,10 @@ func (s *Admin) askSilos(ctx context.Context, _, _, _ string, r records.Request)
 		case reply.Refusal != "":
 			return reply, errors.New(reply.Refusal)
 		}
+
 		reasons = append(reasons, m.Addr+": "+reply.Detail)
 	}
+
 	return reply, fmt.Errorf("%w (%s)", errUnanswered, strings.Join(reasons, "; "))
 }
 
@@ -155,13 +173,16 @@ func (s *Admin) AskSilo(ctx context.Context, id view.SiloID, r records.Request) 
 		reply.Status = link.AdminOK
 		return reply, err
 	}
+
 	request, err := json.Marshal(r)
 	if err != nil {
 		return reply, err
 	}
+
 	b, err := s.Self.Peers.With(link.ServiceRecords).Request(ctx, id, request)
 	if err == nil {
 		err = json.Unmarshal(b, &reply)
 	}
+
 	return reply, err
 }

@@ -44,8 +44,10 @@ func (s *Regions) take(ctx context.Context, kind string) error {
 	if st.IsGlobal(kind) || st.IsDropped(kind) || !st.Founded || !builtin.Is(kind) || s.mayBecomeGlobal(kind) != nil {
 		return nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, proposalTime)
 	defer cancel()
+
 	entry := commit.EncodeEntry(commit.SetRegion{Cluster: st.ID.Cluster, Families: []string{kind}})
 	_, err := s.Blocks.Leader.Do(ctx, &link.LeaderRequest{Op: link.OpPropose, Entry: entry})
 	for ; err == nil && !st.IsGlobal(kind); st = s.state.Load() {
@@ -55,9 +57,11 @@ func (s *Regions) take(ctx context.Context, kind string) error {
 			err = ctx.Err()
 		}
 	}
+
 	if err != nil {
 		return fmt.Errorf("the ledger of this region has not taken the variable %s: %w", kind, err)
 	}
+
 	return nil
 }
 
@@ -67,17 +71,20 @@ func (s *Regions) Linked() (names []string) {
 	if s == nil || len(s.global) == 0 {
 		return nil
 	}
+
 	st := s.state.Load()
 	for name := range s.Settings.Addresses {
 		if name != s.Settings.Name && st.Other(name) == nil {
 			names = append(names, name)
 		}
 	}
+
 	for _, other := range st.Others {
 		if !other.Removed {
 			names = append(names, other.ID.Name)
 		}
 	}
+
 	slices.Sort(names)
 	return names
 }
@@ -94,6 +101,7 @@ func (s *Regions) MayShare(kind string) error {
 	if err := s.Builds.Everywhere(kind); err != nil {
 		return fmt.Errorf("a silo of this region has an earlier release: %w", err)
 	}
+
 	st := s.state.Load()
 	old := s.older(&st.Region, kind)
 	switch {
@@ -104,6 +112,7 @@ func (s *Regions) MayShare(kind string) error {
 	case !st.IsGlobal(kind):
 		return errors.New("no other region has answered yet")
 	}
+
 	return nil
 }
 
@@ -115,6 +124,7 @@ func (s *Regions) AwaitGlobal(ctx context.Context) error {
 	if i < 0 {
 		return nil
 	}
+
 	_, err := s.Await(ctx, s.global[i], nil)
 	return err
 }
@@ -141,15 +151,18 @@ func (s *Regions) Uses(kind string) bool {
 
 // Writes counts the global writes of each region that has answered. It is empty while one of them lacks a built-in variable.
 func (s *Regions) Writes(kind string) map[string]uint64 {
-	st, writes := s.state.Load(), map[string]uint64{}
+	st := s.state.Load()
+	writes := map[string]uint64{}
 	if !s.isUpgraded(&st.Region, kind) {
 		return writes
 	}
+
 	for _, other := range st.Others {
 		if hasAnswered(other) {
 			writes[other.ID.Name] = other.Has.Of(other.ID.Origin())
 		}
 	}
+
 	return writes
 }
 

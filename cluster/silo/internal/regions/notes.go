@@ -20,7 +20,8 @@ import (
 // with a zero byte, which no frame does, and then has its type. A receiver skips the types that it does not know. Release 0.4 knows
 // no notes, so a sender writes them only if the request has the option wantsNotes (secret.go).
 //
-// The stream begins with a statusNote, which is repeated for watch.go. A profileNote has a versions.Profile: first the sender's own, and then those that it has of
+// The stream begins with a statusNote, which is repeated for watch.go. A profileNote has a versions.Profile: first the
+// sender's own, and then those that it has of
 // other regions, because it forwards their writes too. They are sent again when one changes. A build is in the ledger before it
 // writes, and the receiver stores a profile before it reads on. So no write is checked before the schema that it was made with.
 // A builtinNote follows them, with the name of a built-in variable that the sender's ledger has taken (builtin.go).
@@ -62,34 +63,46 @@ func (w *noteWriter) due(s *Regions, now time.Duration, frame []byte) (notes [][
 			status.Fetches, status.Has, status.InTransfer = other.ID.Cluster, r.Has(), r.Stage.Sender != ""
 			s.hearComplaints(w.caller) // they hold for as long as the stream lasts
 		}
+
 		encoded, err := json.Marshal(status)
 		if err != nil {
 			return nil, err
 		}
-		notes, w.statusAt = append(notes, append([]byte{0, statusNote}, encoded...)), now+statusEvery
+
+		notes = append(notes, append([]byte{0, statusNote}, encoded...))
+		w.statusAt = now + statusEvery
 	}
+
 	if !linked { // the frame is a refusal
 		return notes, nil
 	}
+
 	profiles, err := s.Builds.Profiles(&r)
 	if err != nil {
 		return nil, err
 	}
+
 	var changed [][]byte
 	size := len(frame)
 	for _, p := range profiles {
 		if !slices.ContainsFunc(w.profiles, func(sent []byte) bool { return bytes.Equal(sent, p) }) {
-			changed, size = append(changed, append([]byte{0, profileNote}, p...)), size+len(p)
+			changed = append(changed, append([]byte{0, profileNote}, p...))
+			size = size + len(p)
 		}
 	}
-	if w.profiles = profiles; len(changed) > 0 {
+
+	w.profiles = profiles
+	if len(changed) > 0 {
 		notes = append(notes, region.Announcement(size))
 	}
+
 	for _, kind := range r.Families {
 		if builtin.Is(kind) && !r.IsDropped(kind) && !slices.Contains(w.builtin, kind) {
-			changed, w.builtin = append(changed, append([]byte{0, builtinNote}, kind...)), append(w.builtin, kind)
+			changed = append(changed, append([]byte{0, builtinNote}, kind...))
+			w.builtin = append(w.builtin, kind)
 		}
 	}
+
 	return append(notes, changed...), nil
 }
 
@@ -118,6 +131,7 @@ func (n *noteReader) nextFrame(ctx context.Context, frames *frames, body io.Read
 		case b[1] == builtinNote && n.admitted:
 			err = n.take(ctx, string(b[2:]))
 		}
+
 		if err != nil {
 			return nil, err
 		}
@@ -129,6 +143,7 @@ func (n *noteReader) takeStatus(encoded []byte) error {
 	if err := json.Unmarshal(encoded, &status); err != nil {
 		return n.invalid(err)
 	}
+
 	n.hearStatus(n.sender, status)
 	return nil
 }
@@ -143,13 +158,17 @@ func (n *noteReader) takeProfile(ctx context.Context, encoded []byte) error {
 	if err != nil {
 		return n.invalid(err)
 	}
+
 	_, refused := n.Ledger.ExportNothing(p.ID) // the ledger admits the same clusters in both directions
-	if n.profiles++; n.profiles == 1 {
+	n.profiles++
+	if n.profiles == 1 {
 		n.admitted = refused == nil && p.ID.Name == n.sender
 	}
+
 	if !n.admitted || refused != nil { // if it is the sender, the link refuses its frames and says why
 		return nil
 	}
+
 	return n.updateProfile(ctx, p.ID.Name, func(stored []byte) []byte {
 		if old, err := versions.DecodeProfile(stored); err == nil && p.ID.Name != n.sender && !p.IsNewer(old) {
 			return stored
@@ -166,6 +185,7 @@ func (n *noteReader) forgetDeclared(ctx context.Context) error {
 		if err != nil || p.Declared == nil {
 			return stored
 		}
+
 		p.Declared = nil
 		return p.Encode()
 	})
@@ -180,11 +200,13 @@ func (s *Regions) updateProfile(ctx context.Context, name string, update func(st
 		if bytes.Equal(next, stored) {
 			return nil
 		}
+
 		_, err := s.Blocks.Write(ctx, []commit.Read{{Key: key, Version: version}}, []commit.Write{{Key: key, Value: next}})
 		stale := errors.Is(err, blocks.ErrStale) // another link was first
 		if err == nil || stale {
 			_, err = s.CatchUp(ctx)
 		}
+
 		if err != nil {
 			return commit.LinkUnreachable.Errorf("the ledger of this region does not store the schemas of region %q: %v", name, err)
 		}

@@ -60,20 +60,24 @@ func (p *puller) run() {
 	defer p.status.Store(nil)
 	defer p.tasks.Wait()
 	defer cancel()
+
 	idleClock := p.Views.Lull
 	began := idleClock.Now()
 	random := rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))
 	links := region.NewLinks(region.Config{Ledger: p.Ledger, Check: p.checkDelta, Rand: random}, 0)
 	tick := time.NewTicker(region.TickEvery)
 	defer tick.Stop()
+
 	for in := region.Input(region.Tick{}); p.Log.IsLeader(); {
 		for _, e := range links.Step(idleClock.Now().Sub(began), in, nil) {
 			p.do(e)
 		}
+
 		if _, ticked := in.(region.Tick); ticked {
 			status := links.Status()
 			p.status.Store(&status)
 		}
+
 		select {
 		case in = <-p.inputs:
 		case <-idleClock.Tick(tick):
@@ -93,6 +97,7 @@ func (s *Regions) checkDelta(variable wire.ID, delta []byte) error {
 	if err := s.Variables.CheckDelta(variable, delta); err != nil {
 		return err
 	}
+
 	return cmp.Or(s.Builds.Everywhere(variable.Kind()), s.Builds.MayJoin(variable, delta))
 }
 
@@ -125,14 +130,17 @@ func (p *puller) tell(in region.Input) {
 
 // pull opens a stream, and tells a frame for each read. It returns nil if the sender has ended the stream.
 func (p *puller) pull(ctx context.Context, e region.Open, reads <-chan struct{}) error {
-	address, secrets := p.Settings.Addresses[e.Region], p.Settings.Secrets
+	address := p.Settings.Addresses[e.Region]
+	secrets := p.Settings.Secrets
 	if address == "" {
 		return errors.New("this silo has no address for it. Add one to Config.Region, or remove the region")
 	}
+
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, address, bytes.NewReader(e.Request))
 	if err != nil {
 		return err
 	}
+
 	complaints := p.complaintsAbout(e.Region)
 	g := newGreeting(p.Settings.Name, e.Request, append([]string{wantsNotes}, complaints...)...)
 	request.Header = http.Header{header: {g.header(secrets)}, "Content-Type": {binaryType}, "Accept-Encoding": {"identity"}}
@@ -142,9 +150,11 @@ func (p *puller) pull(ctx context.Context, e region.Open, reads <-chan struct{})
 		return err
 	}
 	defer response.Body.Close()
+
 	if response.StatusCode != http.StatusOK {
 		return refusalOf(e.Region, response)
 	}
+
 	frames, err := g.answered(response.Header.Get(header), secrets)
 	notes := &noteReader{Regions: p.Regions, sender: e.Region}
 	for err == nil {
@@ -153,21 +163,26 @@ func (p *puller) pull(ctx context.Context, e region.Open, reads <-chan struct{})
 		case <-ctx.Done():
 			return ctx.Err()
 		}
+
 		// Only a request carries complaints. A transfer is not interrupted for them, because it would repeat a variable.
 		if !slices.Equal(complaints, p.complaintsAbout(e.Region)) && p.state.Load().Stage.Sender != e.Region {
 			return commit.LinkGap.Errorf("the stream is opened again with other options")
 		}
+
 		var frame []byte
-		if frame, err = notes.nextFrame(ctx, frames, response.Body); err == nil {
+		frame, err = notes.nextFrame(ctx, frames, response.Body)
+		if err == nil {
 			p.tell(region.Received{Stream: e.Stream, Frame: frame})
 		}
 	}
+
 	switch err {
 	case io.EOF:
 		return nil
 	case errForged:
 		return commit.LinkStranger.Errorf("at the address of region %q, %v. Correct the address, and let proxies pass the header %s", e.Region, err, header)
 	}
+
 	return err
 }
 
@@ -176,7 +191,9 @@ func refusalOf(name string, response *http.Response) error {
 	text, _ := io.ReadAll(io.LimitReader(response.Body, 200)) // the status says enough
 	err := fmt.Errorf("its address answers with status %d, %q", response.StatusCode, bytes.TrimSpace(text))
 	if response.StatusCode == http.StatusForbidden {
-		return commit.LinkStranger.Errorf("region %q refuses this one: %v. Check that both have a secret in common, and that their clocks are synchronized", name, err)
+		return commit.LinkStranger.Errorf("region %q refuses this one: %v. Check that both have a secret in common, and that their clocks are synchronized",
+			name, err)
 	}
+
 	return err
 }

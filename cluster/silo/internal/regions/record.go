@@ -39,10 +39,12 @@ func (s *Regions) beginJoining(r *commit.Region, c commit.SetRegion) error {
 	if !begins || len(r.Others)+len(c.Others) == 0 {
 		return nil
 	}
+
 	rec, version := region.ReadRecord(s.Ledger)
 	if rec.Joining != nil && rec.Joining.Cluster == c.Cluster {
 		return nil
 	}
+
 	rec.Joining = &region.Joining{Cluster: c.Cluster, WasRunning: !s.isNew(r)}
 	rec.Repair = rec.Repair.Restored(r, s.History().Founding().Partial)
 	return s.writeRecord(rec, version)
@@ -78,6 +80,7 @@ func (s *Regions) keepRecord() {
 		} else if time.Since(reviewed) >= unreviewedFor {
 			err = s.stopWaiting()
 		}
+
 		failing.Note(err)
 	})
 }
@@ -94,6 +97,7 @@ func (s *Regions) stopWaiting() error {
 	if rec.Joining == nil {
 		return nil
 	}
+
 	rec.Joining.Serves = true
 	return s.writeRecord(rec, version)
 }
@@ -105,12 +109,14 @@ func (s *Regions) facts(links []region.Status, members *view.Table) region.Facts
 	for _, m := range members.Keepers() {
 		f.Keepers = append(f.Keepers, string(m.ID))
 	}
+
 	// A store has not left while variables are placed on it. A repair would send their states there.
 	f.Stores = slices.Compact(slices.Sorted(slices.Values(slices.Concat(ledger.Silos(), f.Keepers))))
 	f.HandedOver = func(store string) bool {
 		m, known := members.Member(view.SiloID(store))
 		return known && rights.HasHandedOver(ledger, m)
 	}
+
 	f.Region = ledger.Region()
 	return f
 }
@@ -122,6 +128,7 @@ func (s *Regions) review(links []region.Status) error {
 	if next := rec.Review(f); !bytes.Equal(next.Encode(), rec.Encode()) {
 		return s.writeRecord(next, version)
 	}
+
 	return nil
 }
 
@@ -133,6 +140,7 @@ func (s *Regions) leastReplicas() int {
 			least = min(least, cmp.Or(n, view.DefaultReplicas))
 		}
 	}
+
 	return least
 }
 
@@ -142,6 +150,7 @@ func (s *Regions) Unready() error {
 	if s == nil {
 		return nil
 	}
+
 	st := s.readState() // followLedger may not have run yet
 	switch {
 	case !st.Founded && len(s.global) > 0 && s.hasAddresses() && s.isNew(&st.Region):
@@ -149,6 +158,7 @@ func (s *Regions) Unready() error {
 	case st.record.Waits(&st.Region) && !st.record.Joining.WasRunning:
 		return fmt.Errorf("the region is new or restored, and has not caught up with the others. %s", waitsFor(st))
 	}
+
 	return nil
 }
 
@@ -159,6 +169,7 @@ func (s *Regions) hasAddresses() bool {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -168,6 +179,8 @@ func waitsFor(st *state) string {
 	if len(awaited) == 0 {
 		return fmt.Sprintf("It waits up to %v for their answers", region.AnswerTime)
 	}
-	return fmt.Sprintf("It waits for the writes of %s. Fix the links that siloctl status lists. Run siloctl remove-region here only for a region that is permanently lost",
+
+	return fmt.Sprintf("It waits for the writes of %s. Fix the links that siloctl status lists. "+
+		"Run siloctl remove-region here only for a region that is permanently lost",
 		strings.Join(awaited, ", "))
 }

@@ -103,19 +103,23 @@ func Open(c Config) *Regions {
 			s.global = append(s.global, name)
 		}
 	}
+
 	if len(s.global) == 0 && c.Settings == nil {
 		return nil
 	}
+
 	s.Settings = cmp.Or(c.Settings, &Settings{})
 	s.watches = watches{senders: map[string]senderWatch{}, told: map[complaint]time.Time{}}
 	s.state.Store(&state{replaced: make(chan struct{})})
 	c.Variables.SetRegion(s)
+
 	// At the close, wait until the answers to other regions have stopped using the ledger.
 	c.Life.Opened(func(context.Context) error {
 		s.serving.Lock()
 		defer s.serving.Unlock()
 		return nil
 	})
+
 	return s
 }
 
@@ -124,11 +128,13 @@ func Check(r commit.Region, kinds map[string]wire.Kind, settings *Settings, inva
 	if settings != nil && r.ID.Name != "" && settings.Name != r.ID.Name {
 		return invalid("Region.Name", fmt.Sprintf("is %q, and the cluster is region %q. Keep that name, or found a new cluster", settings.Name, r.ID.Name))
 	}
+
 	for _, kind := range r.Families {
 		if k := kinds[kind].Variable(); k != nil && !k.Global { // Config.AcceptSchemas has let it pass
 			return invalid("Grains", fmt.Sprintf("has the global variable %q without variable.Global. Put that back", kind))
 		}
 	}
+
 	return nil
 }
 
@@ -137,6 +143,7 @@ func (s *Regions) Start() {
 	if s == nil {
 		return
 	}
+
 	failing := s.Health.Chore("region", "the ledger does not take the settings of the region, so global variables may not work",
 		"See the cause, and whether the ledger has a leader")
 	s.Health.Watch(s.examine)
@@ -145,10 +152,12 @@ func (s *Regions) Start() {
 	s.Life.Go(s.followLedger)
 	s.Life.Go(s.keepRecord)
 	s.Life.Go(s.pullWhileLeading)
+
 	s.Life.Go(func() {
 		s.Life.Repeat(region.TickEvery, func() {
 			err := s.configure()
-			if failing.Note(err); err != nil {
+			failing.Note(err)
+			if err != nil {
 				backoff.Sleep(s.Life.Context(), refusedPause)
 			}
 		})
@@ -161,6 +170,7 @@ func (s *Regions) configure() error {
 	if !s.Log.IsLeader() {
 		return nil
 	}
+
 	r := s.Ledger.Region()
 	c := commit.SetRegion{Name: s.Settings.Name, Cluster: s.Cluster(), Now: time.Now().UnixNano()}
 	for _, kind := range s.global {
@@ -168,34 +178,41 @@ func (s *Regions) configure() error {
 			c.Families = append(c.Families, kind)
 		}
 	}
+
 	// A cluster becomes a region only with its first global variable.
 	if len(r.Families)+len(c.Families) == 0 {
 		return nil
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(s.Settings.Addresses)) {
 		if name != c.Name && r.Other(name) == nil {
 			c.Others = append(c.Others, name)
 		}
 	}
+
 	differs := !r.Founded || len(c.Families)+len(c.Others) > 0
 	if c.Name != "" { // only a silo with settings has a name, and only that one sets the bound
 		c.LogLimit = uint64(cmp.Or(s.Settings.LogBytes, commit.DefaultLogLimit))
 		differs = differs || c.Name != r.ID.Name || c.LogLimit != r.LogLimit
 	}
+
 	if !differs {
 		return nil
 	}
 	if err := s.beginJoining(&r, c); err != nil {
 		return err
 	}
+
 	b, err := s.propose(s.Life.Context(), commit.EncodeEntry(c))
 	if err != nil {
 		return err
 	}
+
 	results, err := commit.DecodeResults(b)
 	if err == nil && results[0].Code != commit.Done {
 		err = errors.New(results[0].Reason)
 	}
+
 	return err
 }
 
@@ -211,10 +228,12 @@ func (s *Regions) mayBecomeGlobal(kind string) error {
 func (s *Regions) propose(ctx context.Context, entry []byte) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, proposalTime)
 	defer cancel()
+
 	reply := s.Lead(ctx, &link.LeaderRequest{Op: link.OpPropose, Entry: entry})
 	if reply.Status != link.LeaderOK {
 		return nil, errors.New(reply.Detail)
 	}
+
 	return reply.Result, nil
 }
 
@@ -222,12 +241,15 @@ func (s *Regions) propose(ctx context.Context, entry []byte) ([]byte, error) {
 func (s *Regions) CatchUp(ctx context.Context) (uint64, error) {
 	ctx, cancel := context.WithTimeout(ctx, ledgerTime)
 	defer cancel()
+
 	pos, err := s.Blocks.Position(ctx, 0)
 	if err == nil {
 		err = s.Log.WaitApplied(ctx, pos)
 	}
+
 	if err != nil {
 		return 0, fmt.Errorf("the ledger of the region does not answer (%s): %w", wire.WithoutFate(err.Error()), wire.ErrNotExecuted)
 	}
+
 	return pos, nil
 }

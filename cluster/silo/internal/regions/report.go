@@ -34,20 +34,32 @@ func (s *Regions) Report() *trouble.Region {
 	if s == nil {
 		return nil
 	}
+
 	st := s.state.Load()
 	r := &st.Region
 	out := &trouble.Region{Name: cmp.Or(s.Settings.Name, r.ID.Name), LogBytes: r.LogBytes, LogLimit: r.LogLimit}
 	unpurged := r.Unpurged()
 	for _, c := range s.conditions(st) {
-		l := trouble.Link{Region: c.Region, State: c.state, Lag: c.Lag.Seconds(), Behind: c.Behind, Ahead: c.Ahead, ErasureDue: slices.Contains(unpurged, c.Region)}
+		l := trouble.Link{
+			Region:     c.Region,
+			State:      c.state,
+			Lag:        c.Lag.Seconds(),
+			Behind:     c.Behind,
+			Ahead:      c.Ahead,
+			ErasureDue: slices.Contains(unpurged, c.Region),
+		}
+
 		if c.what != "" {
 			l.Problem = fmt.Sprintf("%s %s: %s. %s", trouble.AreaRegion, c.Region, c.what, c.next)
 		}
+
 		out.Links = append(out.Links, l)
 	}
+
 	if len(out.Links) == 0 {
 		return nil
 	}
+
 	return out
 }
 
@@ -58,31 +70,40 @@ func (s *Regions) conditions(st *state) (all []condition) {
 	for _, other := range r.Others {
 		names = append(names, other.ID.Name)
 	}
+
 	slices.Sort(names)
 	var running []region.Status
 	if status := s.status.Load(); status != nil {
 		running = *status
 	}
+
 	for _, name := range slices.Compact(names) {
-		c, at := condition{Status: region.Status{Region: name}}, slices.IndexFunc(running, func(one region.Status) bool { return one.Region == name })
+		c := condition{Status: region.Status{Region: name}}
+		at := slices.IndexFunc(running, func(one region.Status) bool { return one.Region == name })
 		switch other := r.Other(name); {
 		case name == s.Settings.Name:
 			continue
 		case other == nil:
-			c.state, c.what = trouble.LinkConnecting, "its link has not begun"
+			c.state = trouble.LinkConnecting
+			c.what = "its link has not begun"
 			c.next = "It begins when the leader of the ledger has its address, and all silos have a build with a global variable"
 		case other.Removed:
 			c.state = trouble.LinkRemoved
 		case at < 0:
-			c.state, c.what, c.next = trouble.LinkUnknown, "no silo runs its link", "The leader of the ledger begins it within a second. If this lasts, see whether there is a leader"
+			c.state = trouble.LinkUnknown
+			c.what = "no silo runs its link"
+			c.next = "The leader of the ledger begins it within a second. If this lasts, see whether there is a leader"
 		default:
 			c.Status = running[at]
-			if c.state, c.what, c.next = judge(c.Status); c.state == trouble.LinkWorks || c.state == trouble.LinkCatchingUp {
+			c.state, c.what, c.next = judge(c.Status)
+			if c.state == trouble.LinkWorks || c.state == trouble.LinkCatchingUp {
 				c.noteLack(st)
 			}
 		}
+
 		all = append(all, c)
 	}
+
 	return all
 }
 
@@ -90,11 +111,14 @@ func (s *Regions) conditions(st *state) (all []condition) {
 func (c *condition) noteLack(st *state) {
 	switch {
 	case slices.Contains(st.record.Repair.From, c.Region):
-		c.state, c.what = trouble.LinkCatchingUp, "this region may have lost replicas of global variables, and fetches its states to repair them"
+		c.state = trouble.LinkCatchingUp
+		c.what = "this region may have lost replicas of global variables, and fetches its states to repair them"
 		c.next = "That passes by itself. If it lasts, see siloctl status in that region, and upgrade it if it runs an earlier release"
 	case c.state == trouble.LinkCatchingUp:
 	case slices.Contains(st.record.Awaited(&st.Region), c.Region), c.Behind > 0 && (!c.CaughtUp || c.Lag >= health.TroubleAfter || st.record.Waits(&st.Region)):
-		c.state, c.what, c.next = trouble.LinkCatchingUp, "this region fetches writes that it lacks", "That passes by itself. If it lasts, check the bandwidth between the regions"
+		c.state = trouble.LinkCatchingUp
+		c.what = "this region fetches writes that it lacks"
+		c.next = "That passes by itself. If it lasts, check the bandwidth between the regions"
 	}
 }
 
@@ -104,6 +128,7 @@ func judge(l region.Status) (state, what, next string) {
 	if l.Pause != nil {
 		cause = l.Pause.Cause
 	}
+
 	switch {
 	case cause == commit.LinkUnreachable && max(l.PausedFor, l.Silence) >= health.TroubleAfter:
 		return trouble.LinkSilent, "its link is silent",
@@ -118,6 +143,7 @@ func judge(l region.Status) (state, what, next string) {
 	case !l.Heard:
 		return trouble.LinkConnecting, "it has not answered yet", "That passes within seconds"
 	}
+
 	return trouble.LinkWorks, "", ""
 }
 
@@ -126,6 +152,7 @@ func (s *Regions) examine(f *wire.Findings) {
 	if !s.Log.IsLeader() {
 		return
 	}
+
 	st := s.state.Load()
 	r := &st.Region
 	report := func(name, what, next string, since time.Time) {
@@ -138,6 +165,7 @@ func (s *Regions) examine(f *wire.Findings) {
 		report(r.ID.Name, "this region is new or restored, and serves global variables that may be empty or outdated, because no other region answered in time",
 			"That passes when it has caught up with another region. If there is none, run siloctl remove-region", time.Time{})
 	}
+
 	for _, c := range s.conditions(st) {
 		// With a zero time, a trouble counts from when it was first found.
 		switch c.state {
@@ -151,10 +179,12 @@ func (s *Regions) examine(f *wire.Findings) {
 			report(c.Region, c.what, c.next, time.Now().Add(-lasts))
 		}
 	}
+
 	if r.LogLimit > 0 && float64(r.LogBytes) >= logNearlyFull*float64(r.LogLimit) {
 		report("Region.LogBytes", "the log for other regions is near its bound, beyond which they must fetch all states",
 			"Fix the link of the region that lacks these writes, remove that region, or raise the bound", time.Time{})
 	}
+
 	for _, kind := range r.Families {
 		if !r.IsDropped(kind) && !s.Builds.Anywhere(kind) {
 			report(kind, "this global variable is in no build, so links pause when its data must travel",

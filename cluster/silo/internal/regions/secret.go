@@ -91,6 +91,7 @@ func admit(text string, secrets []string) (g greeting, answer string, _ *frames,
 	if len(text) > mostHeader {
 		return g, "", nil, errNoSecret
 	}
+
 	values, _ := url.ParseQuery(text) // what is missing proves nothing
 	g = greeting{values.Get("from"), values.Get("time"), values.Get("nonce"), values.Get("sum")}
 	for _, secret := range secrets {
@@ -102,9 +103,11 @@ func admit(text string, secrets []string) (g greeting, answer string, _ *frames,
 		if seconds, _ := strconv.ParseInt(g.time, 10, 64); time.Since(time.Unix(seconds, 0)).Abs() > clockTolerance {
 			return g, "", nil, errClock
 		}
+
 		nonce := rand.Text()
 		return g, url.Values{"secret": {strconv.Itoa(i)}, "nonce": {nonce}}.Encode(), g.frames(secret, nonce), nil
 	}
+
 	return g, "", nil, errNoSecret
 }
 
@@ -115,6 +118,7 @@ func (g greeting) answered(text string, secrets []string) (*frames, error) {
 	if err != nil || i < 0 || i >= len(secrets) || values.Get("nonce") == "" {
 		return nil, errForged
 	}
+
 	return g.frames(secrets[i], values.Get("nonce")), nil
 }
 
@@ -147,17 +151,21 @@ func (f *frames) read(r io.Reader) ([]byte, error) {
 	if _, err := io.ReadFull(r, length[:]); err != nil {
 		return nil, err
 	}
+
 	size := binary.BigEndian.Uint32(length[:])
 	if size > uint32(region.MaxFrame+f.cipher.Overhead()) {
 		return nil, errForged
 	}
+
 	sealed := make([]byte, size)
 	if _, err := io.ReadFull(r, sealed); err != nil {
 		return nil, err
 	}
+
 	frame, err := f.cipher.Open(sealed[:0], f.nextNonce(), sealed, nil)
 	if err != nil {
 		return nil, errForged
 	}
+
 	return frame, nil
 }

@@ -45,17 +45,20 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusForbidden)
 		return
 	}
+
 	s := h.Serving()
 	if s == nil {
 		http.Error(w, "the silo does not serve", http.StatusServiceUnavailable)
 		return
 	}
+
 	// Whoever has recorded a request could send it again. This allows one stream for it at a time on this silo.
 	if _, repeated := s.streams.LoadOrStore(g.nonce, nil); repeated {
 		http.Error(w, "the request is being answered already", http.StatusConflict)
 		return
 	}
 	defer s.streams.Delete(g.nonce)
+
 	control := http.NewResponseController(w) // a writer without deadlines does without
 	_ = control.SetReadDeadline(time.Now().Add(bodyTime))
 	request, err := io.ReadAll(http.MaxBytesReader(w, r.Body, region.MaxRequest))
@@ -63,6 +66,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "the body is not that of the header", http.StatusBadRequest)
 		return
 	}
+
 	_ = control.SetReadDeadline(time.Time{})
 	w.Header().Set(header, answerHeader)
 	w.Header().Set("Content-Type", binaryType)
@@ -73,13 +77,16 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer cancel()
 	defer context.AfterFunc(r.Context(), cancel)()
 	defer context.AfterFunc(h.shutdownOf(r), cancel)()
+
 	s.serving.RLock()
 	defer s.serving.RUnlock()
+
 	if s.Life.Err() == nil {
 		a := &answer{Regions: s, ctx: ctx, w: w, control: control, frames: frames, seen: s.state.Load(), began: s.Views.Lull.Now()}
 		if g.has(wantsNotes) {
 			a.notes = &noteWriter{caller: g}
 		}
+
 		err = region.Serve(region.Sender{Ledger: s.Ledger, Host: a, Caller: g.from, FrameBytes: s.FrameBytes, Page: s.Page}, request)
 		s.Logger.Debug("a stream to another region has ended", "region", g.from, "error", err)
 	}
@@ -91,6 +98,7 @@ func (h *Handler) shutdownOf(r *http.Request) context.Context {
 	if !ok {
 		return context.Background()
 	}
+
 	fresh, end := context.WithCancel(context.Background())
 	running, known := h.servers.LoadOrStore(server, fresh)
 	if known {
@@ -98,6 +106,7 @@ func (h *Handler) shutdownOf(r *http.Request) context.Context {
 	} else {
 		server.RegisterOnShutdown(end)
 	}
+
 	return running.(context.Context)
 }
 
@@ -124,25 +133,30 @@ func (a *answer) Send(frame []byte) error {
 		if err != nil {
 			return err
 		}
+
 		for _, note := range notes {
 			sealed = a.frames.seal(sealed, note)
 		}
 	}
+
 	if err := a.write(a.frames.seal(sealed, frame)); err != nil {
 		return err
 	}
+
 	return a.ctx.Err() // the ledger may have been closed meanwhile
 }
 
 func (a *answer) write(sealed []byte) error {
 	a.serving.RUnlock() // a receiver that does not read must not keep the silo from stopping
 	defer a.serving.RLock()
+
 	_ = a.control.SetWriteDeadline(time.Now().Add(sendTime + region.TimeFor(uint64(len(sealed)))))
 	interrupted := make(chan struct{})
 	stop := context.AfterFunc(a.ctx, func() { // Write does not see the context
 		_ = a.control.SetWriteDeadline(time.Now())
 		close(interrupted)
 	})
+
 	defer func() {
 		if stop() {
 			_ = a.control.SetWriteDeadline(time.Time{})
@@ -150,10 +164,12 @@ func (a *answer) write(sealed []byte) error {
 			<-interrupted // the writer must not be used after the handler has returned
 		}
 	}()
+
 	_, err := a.w.Write(sealed)
 	if err == nil {
 		err = a.control.Flush()
 	}
+
 	return err
 }
 
@@ -161,11 +177,13 @@ func (a *answer) write(sealed []byte) error {
 func (a *answer) Await(d time.Duration) error {
 	tick := time.NewTicker(d)
 	defer tick.Stop()
+
 	select {
 	case <-a.seen.replaced:
 	case <-a.Views.Lull.Tick(tick):
 	case <-a.ctx.Done():
 	}
+
 	a.seen = a.state.Load()
 	return a.ctx.Err()
 }
@@ -183,26 +201,35 @@ func (a *answer) States(variables []wire.ID, pos uint64, limit int, each func(wi
 	for _, id := range variables {
 		ctx, cancel := context.WithTimeout(a.ctx, sendTime)
 		deltas, err := a.Variables.Export(ctx, id, pos, limit)
-		if cancel(); errors.Is(err, wire.ErrNoSuchKind) {
-			return commit.LinkLacks.Errorf("a silo of region %q lacks the global variable %.100q, so it cannot send states. Give all its silos a build that has it, or run siloctl drop-global",
+		cancel()
+
+		if errors.Is(err, wire.ErrNoSuchKind) {
+			return commit.LinkLacks.Errorf("a silo of region %q lacks the global variable %.100q, so it cannot send states. "+
+				"Give all its silos a build that has it, or run siloctl drop-global",
 				a.Settings.Name, id.Kind())
 		} else if err != nil { // its text has the key
-			return cmp.Or[error](a.ctx.Err(), commit.LinkUnreachable.Errorf("region %q cannot read a variable of %.100q, so it cannot send states. See siloctl status there, and start its silos that are down",
+			return cmp.Or[error](a.ctx.Err(), commit.LinkUnreachable.Errorf("region %q cannot read a variable of %.100q, "+
+				"so it cannot send states. See siloctl status there, and start its silos that are down",
 				a.Settings.Name, id.Kind()))
 		}
+
 		// region.Serve goes by the record, which follows a change of the members only at the leader's next review.
 		if members := a.Views.Current(); members != checked {
 			if rec, _ := region.ReadRecord(a.Ledger); rec.Repair.Overlooks(a.facts(nil, members)) {
-				return commit.LinkUnreachable.Errorf("region %q sends no states, because silos with replicas are down or have been removed. If this lasts, see siloctl status there, and finish its upgrade",
+				return commit.LinkUnreachable.Errorf("region %q sends no states, "+
+					"because silos with replicas are down or have been removed. If this lasts, see siloctl status there, and finish its upgrade",
 					a.Settings.Name)
 			}
+
 			checked = members
 		}
+
 		for delta := range deltas {
 			if err := each(id, delta); err != nil {
 				return err
 			}
 		}
 	}
+
 	return nil
 }

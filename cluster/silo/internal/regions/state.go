@@ -31,10 +31,12 @@ const (
 
 var (
 	errCatchingUp = fmt.Errorf("the region is fetching its global variables. Try again: %w", wire.ErrNotExecuted)
-	errJoining    = fmt.Errorf("the region is new or restored, and has not caught up with the others. Try again, or see siloctl status: %w", wire.ErrNotExecuted)
-	errNoRegion   = fmt.Errorf("the ledger has yet to take the variable as global. Try again, or see siloctl status: %w", wire.ErrNotExecuted)
-	errBehind     = fmt.Errorf("writes of another region have not arrived: %w: %w", wire.ErrNotExecuted, wire.ErrBehind)
-	errOutage     = fmt.Errorf("the writes of the token may be only on silos that are down. Start those, or remove them: %w: %w", wire.ErrNotExecuted, wire.ErrBehind)
+	errJoining    = fmt.Errorf("the region is new or restored, and has not caught up with the others. Try again, or see siloctl status: %w",
+		wire.ErrNotExecuted)
+	errNoRegion = fmt.Errorf("the ledger has yet to take the variable as global. Try again, or see siloctl status: %w", wire.ErrNotExecuted)
+	errBehind   = fmt.Errorf("writes of another region have not arrived: %w: %w", wire.ErrNotExecuted, wire.ErrBehind)
+	errOutage   = fmt.Errorf("the writes of the token may be only on silos that are down. Start those, or remove them: %w: %w",
+		wire.ErrNotExecuted, wire.ErrBehind)
 )
 
 // state is what the ledger has said of its region lately. Readers use it without the ledger's lock. It is never changed.
@@ -61,19 +63,25 @@ func (s *Regions) readState() *state {
 func (s *Regions) followLedger() {
 	changed := make(chan struct{}, 1)
 	defer s.Ledger.WatchRegion(func() { lifetime.Signal(changed) })()
+
 	defer s.Ledger.WatchWrites(func(writes []commit.Write) {
 		if slices.ContainsFunc(writes, func(w commit.Write) bool { return w.Key == region.RecordKey }) {
 			lifetime.Signal(changed)
 		}
 	})()
+
 	for {
 		old, next := s.state.Load(), s.readState()
+
 		// opened follows the position while the region does not serve, and stands still afterwards.
-		if next.opened = old.opened; !old.isOpen() {
+		next.opened = old.opened
+		if !old.isOpen() {
 			next.opened = next.pos
 		}
+
 		s.state.Store(next)
 		close(old.replaced)
+
 		select {
 		case <-changed:
 		case <-s.Life.Done():
@@ -101,9 +109,11 @@ func (s *Regions) Await(ctx context.Context, kind string, seen []wire.Stamp) (po
 		case late == nil:
 			late = time.After(longestWait(ctx))
 		}
+
 		if s.hasLostOwn(ctx, st, wanted) {
 			return 0, wire.ErrSessionLost
 		}
+
 		select {
 		case <-st.replaced:
 			continue
@@ -111,6 +121,7 @@ func (s *Regions) Await(ctx context.Context, kind string, seen []wire.Stamp) (po
 		case <-ctx.Done():
 		case <-s.Life.Done():
 		}
+
 		return 0, why
 	}
 }
@@ -122,6 +133,7 @@ func vectorOf(seen []wire.Stamp) (v commit.Vector) {
 			v = append(v, commit.Serial{Origin: crdt.Actor(stamp.Silo), Number: stamp.Number, Era: stamp.View})
 		}
 	}
+
 	return v
 }
 
@@ -138,6 +150,7 @@ func (s *Regions) AwaitEverywhere(ctx context.Context, seen []wire.Stamp) error 
 	if _, err := s.Await(ctx, "", seen); err != nil || len(wanted) == 0 {
 		return err
 	}
+
 	for st := s.state.Load(); ; {
 		v := s.Views.Current()
 		if known := s.shown.Load(); known != nil && known.view == v.Number && known.has.Covers(wanted) {
@@ -146,11 +159,13 @@ func (s *Regions) AwaitEverywhere(ctx context.Context, seen []wire.Stamp) error 
 		if f := s.facts(nil, v); f.ShowOutage() { // The leader records it a moment later.
 			return errOutage
 		}
+
 		err := s.Variables.AwaitSilos(ctx, v, st.pos)
 		if err == nil {
 			s.shown.Store(&shown{v.Number, st.Has()})
 			return nil
 		}
+
 		if !backoff.Sleep(ctx, answerTime) {
 			return fmt.Errorf("a silo has not confirmed the writes of the token (%s): %w", wire.WithoutFate(err.Error()), wire.ErrBehind)
 		}
@@ -189,6 +204,7 @@ func (s *Regions) obstacle(st *state, kind string, wanted commit.Vector) error {
 	case !st.Serves():
 		return errCatchingUp
 	}
+
 	return nil
 }
 
@@ -199,6 +215,7 @@ func (s *Regions) hasLostOwn(ctx context.Context, st *state, wanted commit.Vecto
 	if !st.Founded || wanted.Of(own) <= st.Has().Of(own) {
 		return false
 	}
+
 	_, err := s.CatchUp(ctx)
 	r := s.Ledger.Region()
 	return err == nil && wanted.Of(own) > r.Has().Of(own)
@@ -210,10 +227,12 @@ func (s *Regions) AwaitView(ctx context.Context, name string) error {
 	if s == nil {
 		return nil
 	}
+
 	node := s.Kinds[name].Node()
 	if st := s.state.Load(); node == nil || st.Founded && !st.record.Waits(&st.Region) {
 		return nil
 	}
+
 	return s.awaitSources(ctx, node.Bound.Spec())
 }
 
@@ -223,11 +242,13 @@ func (s *Regions) awaitSources(ctx context.Context, spec *flow.Spec) error {
 			return err
 		}
 	}
+
 	for _, in := range spec.Inputs {
 		if err := s.awaitSources(ctx, in); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -238,6 +259,7 @@ func (s *Regions) MayDelete(ctx context.Context, kind string) error {
 			return err
 		}
 	}
+
 	_, err := s.Await(ctx, kind, nil)
 	return err
 }
@@ -250,9 +272,11 @@ func (s *Regions) Stamps(ctx context.Context) (all []wire.Stamp, _ error) {
 	if _, err := s.CatchUp(ctx); err != nil {
 		return nil, err
 	}
+
 	r := s.Ledger.Region()
 	for _, one := range r.Has() {
 		all = append(all, wire.RegionStamp(uint64(one.Origin), one.Number, one.Era))
 	}
+
 	return all, nil
 }

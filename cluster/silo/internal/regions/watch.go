@@ -53,13 +53,18 @@ type senderWatch struct {
 func (w *senderWatch) hear(now, clock time.Time, status senderStatus, own *commit.Region) {
 	// The time in transit makes the sender's clock seem behind, and never ahead. If it is behind, the other region finds that out.
 	if ahead := status.Clock.Sub(clock); ahead > mostSkew {
-		w.ahead, w.aheadAt = ahead, now
+		w.ahead = ahead
+		w.aheadAt = now
 	}
-	has, origin := own.Has(), own.ID.Origin()
+
+	has := own.Has()
+	origin := own.ID.Origin()
+
 	// A copy of this cluster's disks has its id, but makes other writes.
 	knowsUs := status.Fetches == own.ID.Cluster && status.Has.Of(origin) <= has.Of(origin) && own.Contradicts(status.Has) == nil
 	lacking := status.Has.Lacks(w.awaited)
 	fetches := knowsUs && (lacking == 0 || lacking < w.lacking || status.InTransfer)
+
 	// Silence proves nothing, and a region that has removed this one has refused the link, which says so.
 	if fetches || now.Sub(w.heardAt) > freshFor || !status.Linked {
 		w.fetchedAt = now
@@ -67,10 +72,12 @@ func (w *senderWatch) hear(now, clock time.Time, status senderStatus, own *commi
 	if lacking == 0 {
 		w.awaited, lacking = has, status.Has.Lacks(has)
 	}
+
 	patience := switchTime
 	if knowsUs {
 		patience = stallTime
 	}
+
 	w.heardAt, w.lacking, w.unfetched = now, lacking, now.Sub(w.fetchedAt) >= patience
 }
 
@@ -81,6 +88,7 @@ func (w *senderWatch) complaints(now time.Time) (all []string) {
 	if now.Sub(w.aheadAt) <= freshFor {
 		all = append(all, clockAhead)
 	}
+
 	return all
 }
 
@@ -98,6 +106,7 @@ func (s *Regions) hearStatus(sender string, status senderStatus) {
 	own := s.Ledger.Region()
 	s.watches.mu.Lock()
 	defer s.watches.mu.Unlock()
+
 	w := s.watches.senders[sender]
 	w.hear(s.Views.Lull.Now(), time.Now(), status, &own)
 	s.watches.senders[sender] = w
@@ -115,6 +124,7 @@ func (s *Regions) complaintsAbout(sender string) []string {
 func (s *Regions) hearComplaints(g greeting) {
 	s.watches.mu.Lock()
 	defer s.watches.mu.Unlock()
+
 	for _, about := range []string{unfetched, clockAhead} {
 		if g.has(about) {
 			s.watches.told[complaint{g.from, about}] = s.Views.Lull.Now()
@@ -125,9 +135,12 @@ func (s *Regions) hearComplaints(g greeting) {
 // examineWatches reports the complaints that this silo makes or is told.
 func (s *Regions) examineWatches(f *wire.Findings) {
 	const setClocks = "Set the clocks of both regions, and keep them right with NTP. Of two concurrent writes to a register, the one with the later time wins"
-	now, r := s.Views.Lull.Now(), s.state.Load()
+	now := s.Views.Lull.Now()
+	r := s.state.Load()
+
 	s.watches.mu.Lock()
 	defer s.watches.mu.Unlock()
+
 	for _, other := range r.Others {
 		name := other.ID.Name
 		report := func(applies bool, what, next string) {
@@ -135,14 +148,18 @@ func (s *Regions) examineWatches(f *wire.Findings) {
 				f.Trouble(wire.Trouble{Area: trouble.AreaRegion, Name: name, What: what, Next: next})
 			}
 		}
+
 		w := s.watches.senders[name]
 		made := w.complaints(now)
 		told := func(about string) bool { return now.Sub(s.watches.told[complaint{name, about}]) <= freshFor }
 		report(slices.Contains(made, unfetched), "it does not fetch the writes of this cluster",
-			"If this cluster is a copy, stop it, or start it without Config.Region. Otherwise see siloctl status in that region, and whether its address for this region leads here")
+			"If this cluster is a copy, stop it, or start it without Config.Region. Otherwise see siloctl status in that region, "+
+				"and whether its address for this region leads here")
 		report(told(unfetched), "a cluster that uses its name and the secret reports that its writes are not fetched here",
-			"Repair the link from that region if it does not work. If this lasts for a minute while it works, there are two such clusters: stop the copy and rotate the secret, or correct the address")
-		report(slices.Contains(made, clockAhead), "its clock is ahead of this region's", fmt.Sprintf("They differ by at least %.1f s. %s", w.ahead.Seconds(), setClocks))
+			"Repair the link from that region if it does not work. If this lasts for a minute while it works, there are two such clusters: "+
+				"stop the copy and rotate the secret, or correct the address")
+		report(slices.Contains(made, clockAhead), "its clock is ahead of this region's",
+			fmt.Sprintf("They differ by at least %.1f s. %s", w.ahead.Seconds(), setClocks))
 		report(told(clockAhead), "its clock is behind this region's", fmt.Sprintf("They differ by more than %v. %s", mostSkew, setClocks))
 	}
 }
@@ -152,15 +169,18 @@ func (s *Regions) examineSchemas(f *wire.Findings) {
 	if !s.Log.IsLeader() {
 		return
 	}
+
 	conflicts, _ := s.Builds.Conflicts() // a record that cannot be read is reported by package schemas
 	reported := map[string]bool{}
 	for _, d := range conflicts {
 		if !reported[d.Kind] {
 			f.Trouble(wire.Trouble{
 				Area: trouble.AreaRegion, Name: d.Kind, What: "another region has a conflicting schema of this global variable, so links pause at its writes",
-				Next: fmt.Sprintf("The conflict: %s. Deploy one build in all regions, and name the variable in Config.AcceptSchemas where the other build has run", d.Text),
+				Next: fmt.Sprintf("The conflict: %s. Deploy one build in all regions, "+
+					"and name the variable in Config.AcceptSchemas where the other build has run", d.Text),
 			})
 		}
+
 		reported[d.Kind] = true
 	}
 }

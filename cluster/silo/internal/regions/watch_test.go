@@ -12,6 +12,7 @@ import (
 // Each case hears statuses for twenty minutes. Meanwhile this region makes 100 writes between two of them.
 func TestOnlyARegionThatStandsStillIsSaidNotToFetch(t *testing.T) {
 	t.Parallel()
+
 	id := commit.RegionID{Name: "eu", Cluster: "first"}
 	having := func(writes uint64) senderStatus {
 		return senderStatus{Linked: true, Fetches: id.Cluster, Has: commit.Vector{{Origin: id.Origin(), Number: writes}}}
@@ -27,17 +28,23 @@ func TestOnlyARegionThatStandsStillIsSaidNotToFetch(t *testing.T) {
 		"it is heard between cuts": {2 * time.Minute, func(uint64) senderStatus { return having(1) }, false},
 		"it has removed this one":  {statusEvery, func(uint64) senderStatus { return senderStatus{} }, false},
 		"it has never fetched":     {statusEvery, func(uint64) senderStatus { return senderStatus{Linked: true} }, true},
-		"it gets a long transfer":  {statusEvery, func(uint64) senderStatus { return senderStatus{Linked: true, Fetches: id.Cluster, InTransfer: true} }, false},
+		"it gets a long transfer": {
+			statusEvery,
+			func(uint64) senderStatus { return senderStatus{Linked: true, Fetches: id.Cluster, InTransfer: true} },
+			false,
+		},
 		"it gets another's states": {statusEvery, func(uint64) senderStatus { return senderStatus{Linked: true, Fetches: "second", InTransfer: true} }, true},
 	} {
 		var w senderWatch
-		complained, began := false, time.Unix(1e9, 0)
+		complained := false
+		began := time.Unix(1e9, 0)
 		for step := uint64(1); time.Duration(step)*c.every < 20*time.Minute; step++ {
 			now := began.Add(time.Duration(step) * c.every)
 			own := commit.Region{ID: id, Origins: []commit.Origin{{ID: id.Origin(), Number: 100 * step}}}
 			w.hear(now, now, c.status(step), &own)
 			complained = complained || len(w.complaints(now)) > 0
 		}
+
 		require.Equal(t, c.complains, complained, name)
 	}
 }

@@ -42,6 +42,7 @@ var errManyIDs = fmt.Errorf("too many writes with a Once were made in the last h
 func (s *Regions) Write(ctx context.Context, once string, prepare func() (commit.Operation, error)) (pos uint64, _ error) {
 	ctx, cancel := link.Bounded(ctx)
 	defer cancel()
+
 	for {
 		var reads []commit.Read
 		var writes []commit.Write
@@ -50,6 +51,7 @@ func (s *Regions) Write(ctx context.Context, once string, prepare func() (commit
 			if err != nil {
 				return 0, err
 			}
+
 			hash := xxh3.HashString128(once)
 			key := commit.StateKey{Grain: wire.NewID(idsKind, strconv.FormatUint(hash.Hi%idRecords, 10)), State: wire.PlaceState}
 			version, ids, _ := s.Ledger.Get(key)
@@ -60,12 +62,16 @@ func (s *Regions) Write(ctx context.Context, once string, prepare func() (commit
 			if len(ids) > mostIDs*idBytes {
 				return 0, errManyIDs
 			}
-			reads, writes = []commit.Read{{Key: key, Version: version}}, []commit.Write{{Key: key, Value: ids}}
+
+			reads = []commit.Read{{Key: key, Version: version}}
+			writes = []commit.Write{{Key: key, Value: ids}}
 		}
+
 		op, err := prepare()
 		if err == nil {
 			err = s.Blocks.Operate(ctx, op, reads, writes)
 		}
+
 		if !errors.Is(err, blocks.ErrStale) {
 			return s.Blocks.Decided(), err
 		}
@@ -83,9 +89,11 @@ func withID(record []byte, hash uint64, now time.Time) (next []byte, had bool) {
 		if bytes.HasPrefix(id, added) {
 			return nil, true
 		}
+
 		if binary.BigEndian.Uint32(id[len(added):]) >= minute(now) {
 			next = append(next, id...)
 		}
 	}
+
 	return binary.BigEndian.AppendUint32(append(next, added...), minute(now.Add(idTime))), false
 }

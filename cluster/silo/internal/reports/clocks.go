@@ -22,24 +22,28 @@ func (s *Reporter) pollClocks() {
 	if s.Simulated && s.Ahead == nil {
 		return
 	}
+
 	t := wire.Trouble{Area: wire.AreaSilo, Name: trouble.ClockName, What: "the clocks cannot be compared", Next: "See whether the silos reach each other"}
 	s.Health.Poll(ClocksEvery, t, func(ctx context.Context, f *wire.Findings) error {
 		own, compared := trouble.CompareClocks(s.readClocks(ctx))[s.Self.Addr]
 		if !compared { // no other silo has told its time
 			return nil
 		}
+
 		f.Figure("martinelli_clock_ahead_seconds", "How far the silo's clock is ahead of the middle one of the silos around it.", own.Ahead.Seconds())
 		if own.Wrong() {
 			way := "ahead"
 			if own.Ahead < 0 {
 				way = "behind"
 			}
+
 			f.Trouble(wire.Trouble{
 				Area: wire.AreaSilo, Name: trouble.ClockName, What: "the clock is more than a second off the other silos' clocks",
 				Next:  "Set it, and keep it right with NTP: reminders tick by it, and of two values of a register the one with the later time counts",
 				Cause: fmt.Sprintf("the clock of %s is %.1f s %s", s.Self.Addr, math.Abs(own.Ahead.Seconds()), way),
 			})
 		}
+
 		return nil
 	})
 }
@@ -49,6 +53,7 @@ func (s *Reporter) readClocks(ctx context.Context) map[string]trouble.Clock {
 	var mu sync.Mutex
 	var asks sync.WaitGroup
 	all := map[string]trouble.Clock{s.Self.Addr: {}}
+
 	// The silos that follow this one in the order of ids.
 	others := neighbours(s.Self.Views.Current(), s.Self.ID)
 	for _, m := range others[:min(len(others), clocksAsked)] {
@@ -56,13 +61,16 @@ func (s *Reporter) readClocks(ctx context.Context) map[string]trouble.Clock {
 			asked := s.timeOfDay()
 			b, err := s.Self.Peers.With(link.ServiceReport).Request(ctx, m.ID, link.ReportRequest{Clock: true}.Append(nil))
 			answered := s.timeOfDay()
+
 			if err != nil {
 				return
 			}
+
 			r, err := link.DecodeReport(b)
 			if err != nil {
 				return
 			}
+
 			// ReadClock allows for the round trip. A silo of an earlier release tells no time.
 			if clock, told := trouble.ReadClock(r.Now, asked, answered); told {
 				mu.Lock()
@@ -71,6 +79,7 @@ func (s *Reporter) readClocks(ctx context.Context) map[string]trouble.Clock {
 			}
 		})
 	}
+
 	asks.Wait()
 	return all
 }

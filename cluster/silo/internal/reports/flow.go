@@ -7,6 +7,7 @@ import "github.com/martinelli-go/martinelli/cluster/link"
 func (s *Reporter) reportGraph(r *link.ReportFlow, isAdmin bool) {
 	survey := s.Hosts.Flows.Survey()
 	r.Declared = survey.Declared
+
 	for _, x := range survey.Stations {
 		one := link.ReportStation{
 			Site: link.ReportSite(x.Site), Kind: x.Kind, Code: x.Code,
@@ -15,8 +16,10 @@ func (s *Reporter) reportGraph(r *link.ReportFlow, isAdmin bool) {
 		if one.Failed && isAdmin {
 			one.Failure = x.Failure.Error()
 		}
+
 		r.Stations = append(r.Stations, one)
 	}
+
 	for _, l := range survey.Links {
 		r.Links = append(r.Links, link.ReportLink{
 			ID: l.ID, From: link.ReportSite(l.From), To: link.ReportSite(l.To), Silo: l.Silo,

@@ -47,6 +47,7 @@ func (s *Reporter) Unready() error {
 	case !s.Membership.Standing().Leased(s.Membership.Now()):
 		return errors.New("the silo has lost its lease, and serves no grains: it has not heard from a majority of the silos for too long")
 	}
+
 	return s.Hosts.Regions.Unready()
 }
 
@@ -77,13 +78,15 @@ func (s *Reporter) HeardOfStall(from actor.Peer, cause []byte) {
 // examineDisks tells of another silo's stalled disk until that silo runs again, or has been removed.
 func (s *Reporter) examineDisks(f *wire.Findings) {
 	for id, value := range s.stalled.Range {
-		id, notice := id.(view.SiloID), value.(*stallNotice)
+		id := id.(view.SiloID)
+		notice := value.(*stallNotice)
 		stores, _ := s.Ledgers.MembershipLog.Members()
 		now, _ := s.Self.Views.Current().Member(id)
 		if _, member := stores.Find(string(id)); !member || now.Incarnation > notice.from.Incarnation {
 			s.stalled.CompareAndDelete(id, notice)
 			continue
 		}
+
 		f.Trouble(wire.Trouble{
 			Area: wire.AreaSilo, Name: "disk", What: fmt.Sprintf("silo %s has ended because its disk stalled", notice.from.Addr),
 			// A trouble shows only when it has lasted for TroubleAfter. This one is dated back, so that it shows at once.

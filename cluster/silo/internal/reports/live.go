@@ -30,15 +30,18 @@ func (s *Reporter) reportLive(ctx context.Context, from actor.Peer, q link.Repor
 	if !from.Silo {
 		return nil, identity.ErrSilosOnly
 	}
+
 	q.Keys = q.Keys && s.Administrators.Include(from)
 	if of := q.Of; of != "" && of != s.Self.ID {
 		q.Of = "" // it is passed on once
 		return s.Self.Peers.With(link.ServiceReport).Request(ctx, of, q.Append(nil))
 	}
+
 	figures, err := s.LiveFigures(q.Keys).Encode(s.MaxMessage + link.Overhead/2)
 	if err != nil {
 		return nil, err
 	}
+
 	return (&link.Report{Silo: s.Self.ID, Live: figures}).Append(nil), nil
 }
 
@@ -51,7 +54,9 @@ const (
 // LiveFigures are those of the metrics that the live page shows. Asking for them has the silo probe the others. Unless keys
 // is set, the keys of grains are hidden, because they may be personal data.
 func (s *Reporter) LiveFigures(keys bool) *live.Figures {
-	load, blocks, now := s.Hosts.Grains.Stats(), s.Record.BlockCounts(), s.Membership.Now()
+	load := s.Hosts.Grains.Stats()
+	blocks := s.Record.BlockCounts()
+	now := s.Membership.Now()
 	members, ledger := s.Ledgers.MembershipLog.Stats().Leadership, s.Ledgers.LedgerLog.Stats().Leadership
 	f := &live.Figures{
 		Run: s.Self.Incarnation, Clock: now.Seconds(), Leased: s.Membership.Standing().Leased(now),
@@ -61,39 +66,50 @@ func (s *Reporter) LiveFigures(keys bool) *live.Figures {
 		Committed: blocks.Committed, Aborted: blocks.Aborted, Unknown: blocks.Unknown, Retries: blocks.Again,
 		Peers: s.LiveState.probes.round(s.Life.Context(), s.Self), Outputs: s.outputs(),
 	}
+
 	troubles, figures := s.Health.Examine()
 	f.Troubles = s.fitted(troubles)
 	if at := slices.IndexFunc(figures, func(f wire.Figure) bool { return f.Name == "martinelli_backup_age_seconds" }); at >= 0 {
 		f.BackupAge = &figures[at].Value
 	}
+
 	for _, r := range s.Self.Views.Current().CurrentRelocations() {
 		f.Relocations = append(f.Relocations, live.Relocation{Kind: r.Kind, WithLedger: r.WithLedger, Because: r.Motive.String()})
 	}
+
 	f.Region = s.Hosts.Regions.Report()
 	f.Variables, _ = s.Variables.Kept()
+
 	for id, lag := range s.Variables.Lags() {
 		if p, probed := f.Peers[string(id)]; probed || lag.Changes+lag.Variables > 0 {
-			p.Pending, p.Unacknowledged, p.Differing = lag.Changes, lag.Silent.Seconds(), lag.Variables
+			p.Pending = lag.Changes
+			p.Unacknowledged = lag.Silent.Seconds()
+			p.Differing = lag.Variables
 			f.Peers[string(id)] = p
 		}
 	}
+
 	hot := s.Hosts.Grains.Hot()
 	for _, g := range hot[:min(len(hot), hotTold)] {
 		f.Hot = append(f.Hot, live.HotGrain{Grain: live.Grain{Kind: g.ID.Kind(), Key: shortened(g.ID.Key())}, Calls: g.Calls})
 	}
+
 	if f.Grains <= surveyedUpTo {
 		for _, t := range s.Hosts.Grains.Survey(1).Turns {
 			f.Longest = &live.Turn{Grain: live.Grain{Kind: t.Kind, Key: shortened(t.Key)}, Method: t.Method, Seconds: t.For.Seconds()}
 		}
 	}
+
 	if s.Dir.Path != "" {
 		if u, err := s.Dir.FS.GetDiskUsage(s.Dir.Path); err == nil && u.UsedBytes > 0 {
 			f.DiskFull = float64(u.UsedBytes) / (float64(u.UsedBytes) + float64(u.AvailBytes))
 		}
 	}
+
 	if !keys {
 		f.HideKeys()
 	}
+
 	return f
 }
 
@@ -111,10 +127,12 @@ func (s *Reporter) outputs() []live.Output {
 	byName := map[string]live.Output{}
 	change := func(name string, do func(*live.Output)) {
 		o := byName[name]
-		o.Name, o.Elements = name, elements[name]
+		o.Name = name
+		o.Elements = elements[name]
 		do(&o)
 		byName[name] = o
 	}
+
 	for _, x := range survey.Stations {
 		change(x.Node, func(o *live.Output) {
 			// An output may have several stations. One of the kind "gather" names it only if there is no other.
@@ -126,16 +144,20 @@ func (s *Reporter) outputs() []live.Output {
 			}
 		})
 	}
+
 	for _, l := range survey.Links {
 		change(l.From.Node, func(o *live.Output) {
-			if o.Cut = o.Cut || l.Cut; l.Queued { // else the delay is that of a change long ago
+			o.Cut = o.Cut || l.Cut
+			if l.Queued { // else the delay is that of a change long ago
 				o.Delay = max(o.Delay, l.Delay.Seconds())
 			}
 		})
 	}
+
 	for name, lag := range s.Hosts.Flows.Lags() {
 		change(name, func(o *live.Output) { o.Lag = lag.Seconds() })
 	}
+
 	all := slices.Collect(maps.Values(byName))
 	live.SortOutputs(all)
 	return all
@@ -152,14 +174,18 @@ type received struct {
 func (r *received) survey(flows *dataflow.Host) (dataflow.Survey, map[string]uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if r.byOutput == nil {
 		r.byOutput = map[string]uint64{}
 	}
-	survey, before := flows.Survey(), r.byLink
+
+	survey := flows.Survey()
+	before := r.byLink
 	r.byLink = map[uint64]int64{}
 	for _, l := range survey.Links {
 		r.byLink[l.ID] = l.Elements
 		r.byOutput[l.From.Node] += uint64(max(l.Elements-before[l.ID], 0))
 	}
+
 	return survey, maps.Clone(r.byOutput)
 }

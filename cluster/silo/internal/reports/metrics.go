@@ -70,21 +70,27 @@ func (s *Reporter) measureFlows(out Sink) {
 		operators += n
 		out.Gauge("martinelli_operators_active", "Dataflow operators that run here, by kind: the declared name.", float64(n), "kind", kind)
 	}
+
 	out.Gauge("martinelli_operators", "Dataflow operators that run here.", float64(operators))
 	for node, lag := range s.Hosts.Flows.Lags() {
-		out.Gauge("martinelli_flow_lag_seconds", "How long ago the operators and views here were known to have all of this output. Up to half a second is normal.",
+		out.Gauge("martinelli_flow_lag_seconds",
+			"How long ago the operators and views here were known to have all of this output. Up to half a second is normal.",
 			lag.Seconds(), "output", node)
 	}
+
 	for _, o := range s.outputs() {
 		out.Counter("martinelli_flow_elements_total", "Elements of this output that the operators and views here have received.", o.Elements, "output", o.Name)
-		out.Gauge("martinelli_flow_delay_seconds", "How long changes of this output wait for the operators and views here. 0 if none waits.", o.Delay, "output", o.Name)
+		out.Gauge("martinelli_flow_delay_seconds",
+			"How long changes of this output wait for the operators and views here. 0 if none waits.", o.Delay, "output", o.Name)
 		out.Gauge("martinelli_flow_failed", "Whether the operator of this output has failed here: 1 or 0.", Truth(o.Failed), "output", o.Name)
 	}
 }
 
 func (s *Reporter) measureCalls(out Sink) {
-	load, survey := s.Hosts.Grains.Stats(), s.Hosts.Grains.Survey(1)
-	out.Counter("martinelli_calls_total", "Calls that have reached grains here, including those that were refused or timed out in the queue.", s.Hosts.Grains.Arrived())
+	load := s.Hosts.Grains.Stats()
+	survey := s.Hosts.Grains.Survey(1)
+	out.Counter("martinelli_calls_total",
+		"Calls that have reached grains here, including those that were refused or timed out in the queue.", s.Hosts.Grains.Arrived())
 	out.Gauge("martinelli_calls_active", "Calls that run or wait here.", float64(load.Calls))
 	out.Gauge("martinelli_calls_waiting", "Calls that wait here for their turn.", float64(load.Waiting))
 	out.Gauge("martinelli_queue_longest", "Length of the longest queue of calls at one grain here.", float64(survey.Queue))
@@ -92,31 +98,42 @@ func (s *Reporter) measureCalls(out Sink) {
 	if len(survey.Turns) > 0 {
 		longest = survey.Turns[0].For
 	}
-	out.Gauge("martinelli_turn_longest_seconds", "How long the longest call that runs here has been running. The command siloctl grains names it.", longest.Seconds())
+
+	out.Gauge("martinelli_turn_longest_seconds",
+		"How long the longest call that runs here has been running. The command siloctl grains names it.", longest.Seconds())
 	out.Gauge("martinelli_call_arguments_bytes", "Size of the arguments of calls from other nodes that run or wait here.", float64(load.Bytes))
-	const refused = "Calls that were not executed, by reason: the queue of the grain was full, too many calls or bytes were at the silo, too many requests came over one connection, or the deadline had passed."
+	const refused = "Calls that were not executed, by reason: the queue of the grain was full, too many calls or bytes were at the silo, " +
+		"too many requests came over one connection, or the deadline had passed."
 	for reason, n := range map[string]uint64{
-		"grain": load.Refused.Grain, "silo": load.Refused.Calls, "bytes": load.Refused.Bytes, "connection": s.Self.Node.Refused(), "expired": load.Refused.Expired,
+		"grain": load.Refused.Grain, "silo": load.Refused.Calls, "bytes": load.Refused.Bytes,
+		"connection": s.Self.Node.Refused(), "expired": load.Refused.Expired,
 	} {
 		out.Counter("martinelli_calls_refused_total", refused, n, "reason", reason)
 	}
+
 	for kind, n := range survey.Kinds {
 		out.Gauge("martinelli_activations", "Grains that are in memory here, by kind.", float64(n), "kind", kind)
 	}
+
 	hottest := map[string]float64{}
 	for _, g := range s.Hosts.Grains.Hot() {
 		hottest[g.ID.Kind()] = max(hottest[g.ID.Kind()], g.Calls)
 	}
+
 	for kind, calls := range hottest {
-		out.Gauge("martinelli_hottest_grain_calls_per_second", "Calls that the busiest grain of this kind here gets, estimated from a sample. The live page can name it.", calls, "kind", kind)
+		out.Gauge("martinelli_hottest_grain_calls_per_second",
+			"Calls that the busiest grain of this kind here gets, estimated from a sample. The live page can name it.", calls, "kind", kind)
 	}
+
 	for reason, n := range map[string]uint64{"idle": load.Collected.Idle, "memory": load.Collected.Memory, "requested": load.Collected.Requested} {
 		out.Counter("martinelli_deactivations_total", "Deactivations of grains that did not move to another silo, by reason.", n, "reason", reason)
 	}
+
 	one := s.Hosts.Grains.OneWay()
 	out.Gauge("martinelli_oneway_pending", "One-way calls that are on their way, or wait for their turn here.", float64(one.Pending))
 	s.measureOneWay(out, one)
-	out.Counter("martinelli_messages_dropped_total", "Messages from other nodes that were lost, because there was no room for them or no receiver. They are repaired or sent again.", s.Self.Node.Dropped())
+	out.Counter("martinelli_messages_dropped_total",
+		"Messages from other nodes that were lost, because there was no room for them or no receiver. They are repaired or sent again.", s.Self.Node.Dropped())
 }
 
 func (s *Reporter) measureOneWay(out Sink, one grains.OneWayCounts) {
@@ -135,13 +152,16 @@ func (s *Reporter) measureMembership(out Sink) {
 	out.Gauge("martinelli_slots_moving", "Slots that are moving from this silo to others.", float64(moving))
 	left := s.Membership.Standing().Left(s.Membership.Now())
 	out.Gauge("martinelli_lease_seconds", "Time left of the silo's lease, without which it serves no grains.", left.Seconds())
+
 	for name, log := range s.Ledgers.Logs() {
 		stats := log.Stats()
 		out.Gauge("martinelli_log_position", "Position up to which the silo has applied the log.", float64(stats.Applied), "log", name)
 		out.Gauge("martinelli_log_leads", "Whether this silo leads the log: 1 or 0.", Truth(stats.Leadership.Self), "log", name)
-		out.Gauge("martinelli_log_leader_known", "Whether the silo knows a leader of the log: 1 or 0. Without one nothing is decided.", Truth(stats.Leadership.Leader.ID != ""), "log", name)
+		out.Gauge("martinelli_log_leader_known", "Whether the silo knows a leader of the log: 1 or 0. Without one nothing is decided.",
+			Truth(stats.Leadership.Leader.ID != ""), "log", name)
 		out.Gauge("martinelli_log_waiting", "Entries that wait here to be appended to the log.", float64(stats.Waiting), "log", name)
-		out.Gauge("martinelli_log_snapshot_bytes", "Size of the newest snapshot of the log that the silo has taken or read since it started.", float64(log.SnapshotSize()), "log", name)
+		out.Gauge("martinelli_log_snapshot_bytes", "Size of the newest snapshot of the log that the silo has taken or read since it started.",
+			float64(log.SnapshotSize()), "log", name)
 	}
 }
 
@@ -174,18 +194,25 @@ func (s *Reporter) measureLedgers(out Sink) {
 	if s.Ledgers.Layout.Count == 0 {
 		return
 	}
+
 	out.Gauge("martinelli_ledgers", "Ledgers among which the cluster divides transactional state (Config.Ledgers).", float64(s.Ledgers.Layout.Count))
 	for _, l := range s.Ledgers.Report() {
-		log, current := ledgers.PartOf(l.Number), 0
-		out.Gauge("martinelli_ledger_prepares", "Transactions across several ledgers that are prepared in this one and not decided yet.", float64(l.Prepares), "log", log)
+		log := ledgers.PartOf(l.Number)
+		current := 0
+		out.Gauge("martinelli_ledger_prepares",
+			"Transactions across several ledgers that are prepared in this one and not decided yet.", float64(l.Prepares), "log", log)
+
 		for _, r := range l.Replicas {
-			out.Gauge("martinelli_ledger_replica_votes", "The replicas of a ledger, by store, and whether each votes: 1 or 0.", Truth(r.Voter), "log", log, "store", string(r.ID))
+			out.Gauge("martinelli_ledger_replica_votes", "The replicas of a ledger, by store, and whether each votes: 1 or 0.",
+				Truth(r.Voter), "log", log, "store", string(r.ID))
 			if r.Voter && r.Current {
 				current++
 			}
 		}
+
 		if l.Leads {
-			out.Gauge("martinelli_ledger_replicas_current", "Voting replicas of a ledger that answer and are up to date. Only its leader reports this.", float64(current), "log", log)
+			out.Gauge("martinelli_ledger_replicas_current",
+				"Voting replicas of a ledger that answer and are up to date. Only its leader reports this.", float64(current), "log", log)
 		}
 	}
 }
@@ -196,19 +223,24 @@ func (s *Reporter) measureLinks(out Sink) {
 		if !m.Alive() || told[m.Addr] {
 			continue
 		}
+
 		told[m.Addr] = true
 		t := s.Self.Node.Received(m.Addr)
-		out.Counter("martinelli_received_messages_total", "Messages that have arrived from another silo, apart from those of the Raft logs.", t.Messages, "from", m.Addr)
-		out.Counter("martinelli_received_bytes_total", "Size of the payloads that have arrived from another silo, apart from those of the Raft logs.", t.Bytes, "from", m.Addr)
+		out.Counter("martinelli_received_messages_total",
+			"Messages that have arrived from another silo, apart from those of the Raft logs.", t.Messages, "from", m.Addr)
+		out.Counter("martinelli_received_bytes_total",
+			"Size of the payloads that have arrived from another silo, apart from those of the Raft logs.", t.Bytes, "from", m.Addr)
 	}
 }
 
 func (s *Reporter) measureVariables(out Sink) {
 	kept, synced := s.Variables.Kept()
 	out.Gauge("martinelli_variables", "Variables that the silo keeps.", float64(kept))
+
 	for kind, n := range s.Variables.Active() {
 		out.Gauge("martinelli_variables_active", "Variables that are in memory here, by kind.", float64(n), "kind", kind)
 	}
+
 	out.Gauge("martinelli_variables_synced", "Whether the variables here are the same as on all silos that are up and keep them too: 1 or 0.", Truth(synced))
 	v := s.Self.Views.Current()
 	for id, lag := range s.Variables.Lags() {
@@ -216,10 +248,14 @@ func (s *Reporter) measureVariables(out Sink) {
 		if m, ok := v.Member(id); ok {
 			to = m.Addr
 		}
+
 		out.Gauge("martinelli_replication_pending_changes", "Changes of variables that another silo has not acknowledged yet.", float64(lag.Changes), "to", to)
-		out.Gauge("martinelli_replication_pending_bytes", "Size of the changes of variables that another silo has not acknowledged yet.", float64(lag.Bytes), "to", to)
-		out.Gauge("martinelli_replication_differing_variables", "Variables that are known to differ from those of another silo, or may, and are being compared.", float64(lag.Variables), "to", to)
-		out.Gauge("martinelli_replication_lag_seconds", "For how long another silo has not acknowledged any of the changes that wait for it.", lag.Silent.Seconds(), "to", to)
+		out.Gauge("martinelli_replication_pending_bytes",
+			"Size of the changes of variables that another silo has not acknowledged yet.", float64(lag.Bytes), "to", to)
+		out.Gauge("martinelli_replication_differing_variables",
+			"Variables that are known to differ from those of another silo, or may, and are being compared.", float64(lag.Variables), "to", to)
+		out.Gauge("martinelli_replication_lag_seconds",
+			"For how long another silo has not acknowledged any of the changes that wait for it.", lag.Silent.Seconds(), "to", to)
 	}
 }
 
@@ -239,30 +275,39 @@ func (s *Reporter) measureQuotas(out Sink) {
 	if host := s.Edges.Present(); host != nil {
 		quotas = host.Quotas
 	}
+
 	stats := quotas.Stats()
 	out.Gauge("martinelli_principals", "Principals that have a session with this silo, or had one lately.", float64(stats.Principals))
-	out.Counter("martinelli_quota_paced_seconds_total", "How long requests and sessions have waited here, because other principals competed.", uint64(stats.Paced/time.Second))
+	out.Counter("martinelli_quota_paced_seconds_total",
+		"How long requests and sessions have waited here, because other principals competed.", uint64(stats.Paced/time.Second))
+
 	for name, n := range stats.Refused {
-		out.Counter("martinelli_quota_refusals_total", "Sessions, requests and changes that were refused or postponed, by the field of Config.Quota.", n, "quota", name)
+		out.Counter("martinelli_quota_refusals_total",
+			"Sessions, requests and changes that were refused or postponed, by the field of Config.Quota.", n, "quota", name)
 	}
 }
 
 // measureHealth tells the troubles, and the figures of background work.
 func (s *Reporter) measureHealth(out Sink) {
 	all, figures := s.Health.Examine()
-	out.Gauge("martinelli_troubles", "Health warnings here: background work that has been failing for five seconds or longer. The command siloctl status describes them.", float64(len(all)))
+	out.Gauge("martinelli_troubles",
+		"Health warnings here: background work that has been failing for five seconds or longer. The command siloctl status describes them.", float64(len(all)))
+
 	told := map[[2]string]bool{}
 	for _, t := range all {
 		// Prometheus takes one value for each set of labels, so only the first trouble of an area and name is told.
 		if of := [2]string{t.Area, t.Name}; !told[of] {
 			told[of] = true
-			out.Gauge("martinelli_trouble_seconds", "How long the oldest health warning of this area and name has lasted here.", t.Seconds, "area", t.Area, "name", t.Name)
+			out.Gauge("martinelli_trouble_seconds", "How long the oldest health warning of this area and name has lasted here.",
+				t.Seconds, "area", t.Area, "name", t.Name)
 		}
 	}
+
 	order := func(a, b wire.Figure) int {
 		return cmp.Or(cmp.Compare(a.Name, b.Name), slices.Compare(a.Labels, b.Labels))
 	}
 	slices.SortFunc(figures, order)
+
 	// Several sources may tell a figure with the same name and labels. Those are added up, and told once.
 	for i, f := range figures {
 		switch {
@@ -273,6 +318,7 @@ func (s *Reporter) measureHealth(out Sink) {
 		default:
 			out.Gauge(f.Name, f.Help, f.Value, f.Labels...)
 		}
+
 		if i+1 < len(figures) && figures[i+1].Name == f.Name {
 			figures[i+1].Help = f.Help // Prometheus takes one help text for a name
 		}

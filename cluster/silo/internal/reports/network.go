@@ -90,7 +90,8 @@ func (s *Reporter) checkLinks() {
 		if follows && contact.Equal(p.logContact) {
 			p.logSilent++
 		} else {
-			p.logContact, p.logSilent = contact, 0
+			p.logContact = contact
+			p.logSilent = 0
 		}
 
 		p.rounds++
@@ -129,6 +130,7 @@ func (s *Reporter) logContacts() map[view.SiloID]time.Time {
 		if state, _ := group.Leadership(); !state.Self {
 			continue
 		}
+
 		members, _ := group.Members()
 		for _, m := range members.List {
 			id := view.SiloID(m.ID)
@@ -137,6 +139,7 @@ func (s *Reporter) logContacts() map[view.SiloID]time.Time {
 			}
 		}
 	}
+
 	return contacts
 }
 
@@ -145,14 +148,17 @@ func (s *Reporter) logContacts() map[view.SiloID]time.Time {
 func (s *Reporter) ping(to view.SiloID) error {
 	ctx, cancel := context.WithTimeout(s.Life.Context(), pingTimeout)
 	defer cancel()
+
 	for _, service := range []actor.Service{link.ServiceControlEcho, link.ServiceEcho} {
 		_, err := s.Self.Peers.With(service).Request(ctx, to, nil)
+
 		// A full queue of calls means overload, because the control channel has just answered.
 		overloaded := service == link.ServiceEcho && errors.As(err, new(*actor.LimitReached))
 		if err != nil && !strings.Contains(err.Error(), actor.Waits) && !overloaded {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -160,10 +166,12 @@ func (s *Reporter) ping(to view.SiloID) error {
 func (l *links) note(p *peerLink, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if err != nil {
 		p.err = err
 		return
 	}
+
 	p.unanswered = 0
 }
 
@@ -171,20 +179,25 @@ func (l *links) note(p *peerLink, err error) {
 func (s *Reporter) examineLinks(f *wire.Findings) {
 	s.links.mu.Lock()
 	defer s.links.mu.Unlock()
+
 	for _, p := range s.links.peers {
 		t := wire.Trouble{
 			Area: trouble.AreaNetwork, Name: trouble.LinkName(s.Self.Addr, p.addr),
-			Next:  "Check that the other silo runs. Check firewalls and routes in both directions, for both ports. If that takes long, and the other silos are a majority, stop one of the two",
+			Next: "Check that the other silo runs. Check firewalls and routes in both directions, for both ports. If that takes long, " +
+				"and the other silos are a majority, stop one of the two",
 			Since: time.Now().Add(-linkRound * time.Duration(max(p.unanswered, p.logSilent))),
 		}
+
 		switch {
 		case p.unanswered >= brokenAfter:
-			t.What, t.Cause = "requests get no answer, so calls between these silos fail", fmt.Sprint(p.err)
+			t.What = "requests get no answer, so calls between these silos fail"
+			t.Cause = fmt.Sprint(p.err)
 		case p.logSilent >= brokenAfter:
 			t.What = "Raft heartbeats get no answer at the port after the silo's own"
 		default:
 			continue
 		}
+
 		f.Trouble(t)
 	}
 }

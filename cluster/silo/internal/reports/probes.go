@@ -42,8 +42,11 @@ type probed struct {
 func (p *probes) round(ctx context.Context, s *identity.Self) map[string]live.Peer {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	now, before := time.Now(), p.peers
+
+	now := time.Now()
+	before := p.peers
 	due := now.Sub(p.last) >= probeEvery
+
 	// Findings are dropped if no page has asked for long, or if an earlier incarnation has made them.
 	if now.Sub(p.last) > live.Unwatched || p.own != s.Incarnation {
 		before = nil
@@ -51,34 +54,43 @@ func (p *probes) round(ctx context.Context, s *identity.Self) map[string]live.Pe
 	if due {
 		p.last = now
 	}
-	p.own, p.peers = s.Incarnation, map[view.Run]*probed{}
+
+	p.own = s.Incarnation
+	p.peers = map[view.Run]*probed{}
 	found := map[string]live.Peer{}
 	for _, m := range neighbours(s.Views.Current(), s.ID) {
 		x, traffic := before[m.Run], s.Node.Received(m.Addr)
 		if x == nil {
 			x = &probed{}
 		}
+
 		p.peers[m.Run] = x
 		one := live.Peer{Messages: traffic.Messages, Bytes: traffic.Bytes, RoundTrip: x.roundTrip.Seconds()}
 		if !x.unanswered.IsZero() {
 			one.Unanswered = now.Sub(x.unanswered).Seconds()
 		}
+
 		if due {
 			x.begin(now, traffic.Messages)
 			go p.probe(ctx, s, m.ID, x) // it ends with the incarnation, or after live.Patience
 		}
+
 		one.Quiet = x.quiet
 		found[string(m.ID)] = one
 	}
+
 	return found
 }
 
 // begin notes that a probe is sent. messages is how many have arrived from the peer so far.
 func (x *probed) begin(now time.Time, messages uint64) {
-	if x.quiet++; messages != x.messages && messages > 0 {
+	x.quiet++
+	if messages != x.messages && messages > 0 {
 		x.quiet = 0
 	}
-	if x.messages = messages; x.unanswered.IsZero() {
+
+	x.messages = messages
+	if x.unanswered.IsZero() {
 		x.unanswered = now
 	}
 }
@@ -87,12 +99,15 @@ func (x *probed) begin(now time.Time, messages uint64) {
 func (p *probes) probe(ctx context.Context, s *identity.Self, to view.SiloID, x *probed) {
 	ctx, cancel := context.WithTimeout(ctx, live.Patience)
 	defer cancel()
+
 	began := time.Now()
 	if _, err := s.Peers.With(link.ServiceView).Request(ctx, to, protowire.AppendVarint(nil, math.MaxUint64)); err != nil {
 		return // x stays unanswered
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	x.unanswered, x.roundTrip = time.Time{}, max(time.Since(began), time.Microsecond)
 }
 
@@ -105,5 +120,6 @@ func neighbours(t *view.Table, self view.SiloID) []view.Member {
 	if len(others) > 2*probedOnEachSide {
 		others = slices.Delete(others, probedOnEachSide, len(others)-probedOnEachSide)
 	}
+
 	return others
 }

@@ -23,6 +23,7 @@ func (s *Reporter) measureRegion(out Sink) {
 	if r == nil {
 		return
 	}
+
 	if told := s.regionAtLeader(); told != nil {
 		r = told
 	} else {
@@ -31,15 +32,20 @@ func (s *Reporter) measureRegion(out Sink) {
 
 	out.Gauge("martinelli_region_log_bytes", "Size of the global writes that are kept for other regions.", float64(r.LogBytes))
 	out.Gauge("martinelli_region_log_limit_bytes", "The bound of those writes (Region.LogBytes).", float64(r.LogLimit))
+
 	for _, l := range r.Links {
 		if l.State == trouble.LinkRemoved {
 			continue
 		}
+
 		gauge := func(name, help string, value float64) { out.Gauge(name, help, value, "region", l.Region) }
-		gauge("martinelli_region_link_up", "Whether the link from another region works: 1 or 0. The command siloctl status says why not.", Truth(l.State == trouble.LinkWorks))
+		gauge("martinelli_region_link_up", "Whether the link from another region works: 1 or 0. The command siloctl status says why not.",
+			Truth(l.State == trouble.LinkWorks))
+
 		if !l.ErasureUnknown {
 			gauge("martinelli_region_erasure_due", "Whether another region has yet to confirm an erasure: 1 or 0.", Truth(l.ErasureDue))
 		}
+
 		if l.State != trouble.LinkUnknown {
 			gauge("martinelli_region_lag_seconds", "How long ago this region was known to have all writes of another. 0 while it keeps up.", l.Lag)
 			gauge("martinelli_region_behind_writes", "Global writes that another region has and this one lacks, by its last message.", float64(l.Behind))
@@ -54,16 +60,20 @@ func (s *Reporter) regionAtLeader() *trouble.Region {
 	if now.Self || now.Leader.ID == "" {
 		return nil
 	}
+
 	ctx, cancel := context.WithTimeout(s.Life.Context(), leaderTime)
 	defer cancel()
+
 	b, err := s.Self.Peers.With(link.ServiceReport).Request(ctx, view.SiloID(now.Leader.ID), link.ReportRequest{}.Append(nil))
 	if err != nil {
 		return nil
 	}
+
 	var told trouble.Region
 	if r, err := link.DecodeReport(b); err != nil || json.Unmarshal(r.Region, &told) != nil {
 		return nil
 	}
+
 	return &told
 }
 

@@ -83,6 +83,7 @@ func (s *Reporter) Serve(ctx context.Context, from actor.Peer, payload []byte) (
 	if q.Clock {
 		return (&link.Report{Silo: s.Self.ID, ReportFigures: link.ReportFigures{Now: s.timeOfDay().UnixNano()}}).Append(nil), nil
 	}
+
 	f, _ := s.Self.Store.Founded() // a store that answers here belongs to a cluster
 	stats := s.Ledgers.MembershipLog.Stats()
 	decides, _ := s.Ledgers.LedgerLog.Leadership() // who leads the ledger
@@ -92,44 +93,56 @@ func (s *Reporter) Serve(ctx context.Context, from actor.Peer, payload []byte) (
 		Leader: view.SiloID(stats.Leadership.Leader.ID), Leads: stats.Leadership.Self, Term: stats.Leadership.Term, Applied: stats.Applied,
 		Ledger: view.SiloID(decides.Leader.ID), LeadsLedger: decides.Self, LedgerTerm: decides.Term,
 	}
+
 	r.Incarnation, r.CallRate = s.Self.Run().Incarnation, s.CallRate()
 	r.ReportLedgers = link.ReportLedgers{Ledgers: s.Ledgers.Layout, Replicas: s.Ledgers.Report()}
+
 	for _, x := range v.CurrentRelocations() {
 		r.Relocations = append(r.Relocations, link.ReportRelocation{Kind: x.Kind, WithLedger: x.WithLedger, Because: x.Motive.String(), Since: x.Since})
 	}
+
 	// A store that has left the membership log is a member of the cluster until ledger 0 has removed it too.
 	stores, ledger := s.Ledgers.Members()
 	r.LogVoters, r.LedgerVoters = voterIDs(stores), voterIDs(ledger)
+
 	for _, m := range v.Members {
 		log := max(ledgers.Standing(stores, m.ID), ledgers.Standing(ledger, m.ID))
 		if !m.Alive() && !m.Keeps() && log == link.NotInLog {
 			continue // it left, and is remembered only so that it cannot come back as it was
 		}
+
 		held, moving := v.Held(m.Run)
 		r.Members = append(r.Members, link.ReportMember{
-			ID: m.ID, Addr: m.Addr, Incarnation: m.Incarnation, State: m.State.String(), Slots: held, Moving: moving, Since: m.Since, Labels: m.Labels, Log: log, Zone: m.Zone(),
+			ID: m.ID, Addr: m.Addr, Incarnation: m.Incarnation, State: m.State.String(), Slots: held,
+			Moving: moving, Since: m.Since, Labels: m.Labels, Log: log, Zone: m.Zone(),
 			HandedOver: s.HandedOver(m), Stranded: s.Stranded(m.ID), Ineligible: !v.MayVote(m.ID),
 		})
 	}
+
 	// Add the stores that have a replica of a log, but are not in the view.
 	for _, store := range slices.Concat(stores.List, ledger.List) {
 		id := view.SiloID(store.ID)
 		if slices.ContainsFunc(r.Members, func(m link.ReportMember) bool { return m.ID == id }) {
 			continue
 		}
+
 		addr, _ := address.OfSilo(store.Addr) // checked when it was let in
 		r.Members = append(r.Members, link.ReportMember{ID: id, Addr: addr, Log: max(ledgers.Standing(stores, id), ledgers.Standing(ledger, id))})
 	}
+
 	for _, x := range s.Membership.Suspects() {
 		r.Suspects = append(r.Suspects, link.ReportSuspect{ID: x.Run.ID, Votes: x.Votes, Silent: x.Silent, Condemned: x.Condemned})
 	}
+
 	if q.Grains || q.Flow {
 		r.Flow = &link.ReportFlow{}
 	}
+
 	if q.Grains {
 		survey := s.Hosts.Grains.Survey(turnsTold)
 		r.Kinds = kindCounts(survey.Kinds)
 		r.Flow.Variables, r.Flow.Operators = kindCounts(s.Variables.Active()), kindCounts(s.Hosts.Flows.Operators())
+
 		isAdmin := s.Administrators.Include(from)
 		for _, t := range survey.Turns {
 			if !isAdmin { // keys may be personal data
@@ -138,31 +151,39 @@ func (s *Reporter) Serve(ctx context.Context, from actor.Peer, payload []byte) (
 			r.Turns = append(r.Turns, link.ReportTurn{Kind: t.Kind, Key: t.Key, KeyHidden: !isAdmin, Method: t.Method, For: t.For})
 		}
 	}
+
 	if s.Dir.Path != "" {
 		if u, err := s.Dir.FS.GetDiskUsage(s.Dir.Path); err == nil {
 			r.DiskFree, r.DiskUsed = u.AvailBytes, u.UsedBytes
 		}
 	}
+
 	if all := s.troublesToSend(); len(all) > 0 {
 		if !s.Administrators.Include(from) {
 			trouble.HideCauses(all)
 		}
-		if r.Troubles, err = json.Marshal(all); err != nil {
+
+		r.Troubles, err = json.Marshal(all)
+		if err != nil {
 			return nil, err
 		}
 	}
+
 	if region := s.Hosts.Regions.Report(); region != nil {
 		s.confirmErasures(ctx, region)
 		r.Region, _ = json.Marshal(region) // texts and finite numbers
 	}
+
 	if q.Schema {
 		r.Schema = s.reportSchema(ctx)
 	}
+
 	if q.Flow {
 		room := s.MaxMessage - len(r.Append(nil))
 		s.reportGraph(r.Flow, s.Administrators.Include(from))
 		r.Flow.Trim(room)
 	}
+
 	r.Now = s.timeOfDay().UnixNano() // last, so that it is the time of the answer
 	return r.Append(nil), nil
 }
@@ -173,6 +194,7 @@ func voterIDs(members consensus.Members) (ids []string) {
 			ids = append(ids, m.ID)
 		}
 	}
+
 	return ids
 }
 

@@ -51,14 +51,18 @@ func (s *Reporter) reportSchema(ctx context.Context) []byte {
 		if ran := k.Ran(name); len(ran) > 0 {
 			kind.Is = string(ran[len(ran)-1].Is)
 		}
+
 		is := wire.Sort(kind.Is)
 		if is == "" && s.Kinds[name].Grain() != nil {
 			is = wire.IsGrain
 		}
+
 		kind.Running = declaring(k, t, name, is)
 		r.Kinds = append(r.Kinds, kind)
 	}
+
 	counts, counting := s.undeclared(ctx, t)
+
 	// The counts are of the kinds that this build lacks. Those that another living silo may declare are left out.
 	for _, u := range counts {
 		is := wire.IsGrain
@@ -69,6 +73,7 @@ func (s *Reporter) reportSchema(ctx context.Context) []byte {
 			r.Undeclared = append(r.Undeclared, u)
 		}
 	}
+
 	r.Counting = counting
 	b, _ := json.Marshal(r) // numbers and texts
 	return b
@@ -85,6 +90,7 @@ func declaring(k builds.Known, t *view.Table, name string, is wire.Sort) map[str
 			all[""] = append(all[""], m.Addr)
 		}
 	}
+
 	return all
 }
 
@@ -94,7 +100,10 @@ func (s *Reporter) undeclared(ctx context.Context, t *view.Table) (counts []link
 	c.mu.Lock()
 	if c.done == nil || lifetime.IsClosed(c.done) && (c.view != t.Number || time.Since(c.began) > countLife) {
 		done := make(chan struct{})
-		c.view, c.began, c.done = t.Number, time.Now(), done
+		c.view = t.Number
+		c.began = time.Now()
+		c.done = done
+
 		go func() { // it ends by itself
 			defer close(done)
 			counts := s.countUndeclared(t)
@@ -103,16 +112,20 @@ func (s *Reporter) undeclared(ctx context.Context, t *view.Table) (counts []link
 			c.counts = counts
 		}()
 	}
+
 	done := c.done
 	c.mu.Unlock()
+
 	select {
 	case <-done:
 	case <-time.After(countWait):
 	case <-ctx.Done():
 	}
+
 	counting = !lifetime.IsClosed(done)
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	return c.counts, counting
 }
 
@@ -121,6 +134,7 @@ func (s *Reporter) countUndeclared(t *view.Table) (all []link.ReportUndeclared) 
 		_, declared := s.Kinds[kind]
 		return !declared && !ledgers.IsOwnKind(s.Kinds, kind)
 	}}
+
 	for _, r := range s.Ledgers.All() {
 		counts := map[string]link.ReportUndeclared{}
 		err := r.Ledger.Scan(undeclared, func(w commit.Write) bool {
@@ -133,22 +147,27 @@ func (s *Reporter) countUndeclared(t *view.Table) (all []link.ReportUndeclared) 
 			case len(w.Value) > 0:
 				u.States++
 			}
+
 			counts[kind] = u
 			return true
 		})
 		if err != nil { // the replica has ended, and others count
 			continue
 		}
+
 		if r.Number == 0 {
 			s.countVariables(t, counts)
 		}
+
 		for kind, u := range counts {
 			if u != (link.ReportUndeclared{}) {
-				u.Kind, u.Ledger = kind, r.Number
+				u.Kind = kind
+				u.Ledger = r.Number
 				all = append(all, u)
 			}
 		}
 	}
+
 	slices.SortFunc(all, func(a, b link.ReportUndeclared) int { return cmp.Or(cmp.Compare(a.Kind, b.Kind), a.Ledger-b.Ledger) })
 	return all
 }
@@ -161,11 +180,13 @@ func (s *Reporter) countVariables(t *view.Table, counts map[string]link.ReportUn
 		if id == last { // Undeclared yields each piece of a variable
 			return nil
 		}
+
 		last = id
 		u, replicas := counts[id.Kind()], t.Replicas(id, view.DefaultReplicas)
 		if first := slices.IndexFunc(replicas, func(m view.Member) bool { return m.Alive() }); first >= 0 && replicas[first].ID == s.Self.ID {
 			u.Firsts++
 		}
+
 		u.Variables++
 		counts[id.Kind()] = u
 		return s.Life.Err()

@@ -20,16 +20,19 @@ func (s *Reporter) examineZones(f *wire.Findings) {
 	for _, m := range t.Living() {
 		living[m.Zone()] = append(living[m.Zone()], m.ID)
 	}
+
 	if s.Zone != "" {
 		f.Figure("martinelli_zone_info", "The zone of the silo (Config.Zone), with the value 1.", 1, "zone", s.Zone)
 	}
 	if s.Ledgers.MembershipLog.IsLeader() {
 		examineZoneSettings(f, t, living)
 	}
+
 	for zone, silos := range living {
 		if zone == "" {
 			continue
 		}
+
 		stops := 0
 		report := func(what string, count int) {
 			stops += max(count, 1)
@@ -38,24 +41,29 @@ func (s *Reporter) examineZones(f *wire.Findings) {
 				Next: "Start the silos that are down. If all are up, add a third zone, or silos to the smaller zones",
 			})
 		}
+
 		if losesMajority(t, s.Ledgers.MembershipLog, silos) {
 			report("the membership, and with it all grains", 0)
 		}
 		if losesMajority(t, s.Ledgers.LedgerLog, silos) {
 			report("the ledger that all silos have", 0)
 		}
+
 		for _, r := range s.Ledgers.Replicas() {
 			if losesMajority(t, r.Group, silos) {
 				report("ledgers of transactional state", 1)
 			}
 		}
+
 		if s.Ledgers.MembershipLog.IsLeader() {
 			// Variables have no leader, so only this one silo counts them.
 			if n := s.kindsLosingMajority(t, silos); n > 0 {
 				report("reads and writes of variables with the level Majority", n)
 			}
 		}
-		f.Figure("martinelli_zone_loss_stops", "How many logs and declared variables the loss of a zone would stop. Each leader counts its own: add up the silos.", float64(stops), "zone", zone)
+
+		f.Figure("martinelli_zone_loss_stops",
+			"How many logs and declared variables the loss of a zone would stop. Each leader counts its own: add up the silos.", float64(stops), "zone", zone)
 	}
 }
 
@@ -65,6 +73,7 @@ func losesMajority(t *view.Table, group *consensus.Group, silos []view.SiloID) b
 	if !group.IsLeader() {
 		return false
 	}
+
 	members, _ := group.Members()
 	left := 0
 	for _, v := range members.List {
@@ -72,6 +81,7 @@ func losesMajority(t *view.Table, group *consensus.Group, silos []view.SiloID) b
 			left++
 		}
 	}
+
 	return 2*left <= members.Voters()
 }
 
@@ -86,12 +96,14 @@ func (s *Reporter) kindsLosingMajority(t *view.Table, silos []view.SiloID) (kind
 			lost = append(lost, m.ID)
 		}
 	}
+
 	// For each number of replicas, the most that any one variable can have on the lost silos.
 	most := map[int]int{}
 	for _, k := range s.Kinds {
 		if k.Variable() == nil || cmp.Or(k.Variable().Replicas, view.DefaultReplicas) < 3 {
 			continue
 		}
+
 		n := min(cmp.Or(k.Variable().Replicas, view.DefaultReplicas), len(keepers))
 		if _, known := most[n]; !known {
 			most[n] = t.MostReplicas(n, lost)
@@ -100,6 +112,7 @@ func (s *Reporter) kindsLosingMajority(t *view.Table, silos []view.SiloID) (kind
 			kinds++
 		}
 	}
+
 	return kinds
 }
 
@@ -119,6 +132,7 @@ func examineZoneSettings(f *wire.Findings, t *view.Table, living map[string][]vi
 	case len(leaders) == 1 && len(living[leaders[0]]) == 0:
 		report("Config.LeaderZone", "no silo is up in that zone, so the leaders are in others", "Start its silos, or name another zone", 0)
 	}
+
 	// near counts the silos without Config.DistantZones.
 	near := 0
 	for _, m := range t.Living() {
@@ -126,6 +140,7 @@ func examineZoneSettings(f *wire.Findings, t *view.Table, living map[string][]vi
 			near++
 		}
 	}
+
 	if near > 0 && near < len(t.Living()) {
 		report("Config.DistantZones", "some silos lack it, so they do not allow for the distance", "Set the same on all silos", near)
 	}

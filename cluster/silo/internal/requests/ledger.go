@@ -24,38 +24,47 @@ func (s *Server) serveLeader(ctx context.Context, from actor.Peer, payload []byt
 	if err != nil {
 		return nil, err
 	}
+
 	if !from.Silo {
 		// These operations read stored states, or steer the ledger. A client may only propose and validate.
 		if r.Op == link.OpLoad || r.Op == link.OpFollow || r.Op == link.OpForgo || r.Op == link.OpList || r.Op == link.OpRead || r.Op == link.OpTally {
 			return nil, identity.ErrSilosOnly
 		}
+
 		// The reply to a validation may have deltas of these variables, so the client must be allowed to read them.
 		for _, c := range r.Copies {
 			if err := s.Policy.Unreadable(ctx, from, wire.Reading{Variable: c.Variable}); err != nil {
 				return (&link.LeaderReply{Status: link.LeaderDenied, Detail: err.Error()}).Append(nil), nil
 			}
 		}
+
 		if r.Cut != (commit.ID{}) { // it replaces the snapshot read of that block, which must be the client's own
 			if err := s.Policy.MayUse(ctx, from.Principal, r.Cut.Client); err != nil {
 				return ledgers.NotAdmitted(err).Append(nil), nil
 			}
 		}
+
 		if r.Op == link.OpPropose {
-			if r.Entry, err = s.admitEntry(ctx, from, r.Entry); err != nil {
+			r.Entry, err = s.admitEntry(ctx, from, r.Entry)
+			if err != nil {
 				return ledgers.NotAdmitted(err).Append(nil), nil
 			}
 		}
-		if r.Ledger = 0; s.Ledgers.Layout.Count > 0 { // this silo finds the ledgers that it concerns
+
+		r.Ledger = 0
+		if s.Ledgers.Layout.Count > 0 { // this silo finds the ledgers that it concerns
 			reply := s.Hosts.Blocks.Serve(ctx, r)
 			reply.TakesAll = false // so the client sends no OpProposeAll
 			return reply.Append(nil), nil
 		}
+
 		// Each entry is admitted by itself. A request with a ticket appends nothing, and only asks for outcomes.
 		if r.Op == link.OpProposeAll && r.Ticket == 0 {
 			admit := func(entry []byte) ([]byte, error) { return s.admitEntry(ctx, from, entry) }
 			return s.Leaders.ProposeForClient(ctx, r.Proposals, admit).Append(nil), nil
 		}
 	}
+
 	// With Pass, the asker cannot reach the leader, and has this silo forward the request. The leader may not know OpProposeAll.
 	r.Pass = r.Pass && r.Op != link.OpProposeAll
 	return s.Self.Peers.With(link.ServicePropose).PassOn(ctx, r, s.Leaders.Lead(ctx, r)).Append(nil), nil
@@ -76,6 +85,7 @@ func (s *Server) admitEntry(ctx context.Context, from actor.Peer, entry []byte) 
 	if err := meter.For(s.MaxMessage).Weigh(entry, func(b []byte) { _, _ = commit.DecodeEntry(b) }); err != nil {
 		return nil, fmt.Errorf("the entry is refused, because %v. Split the block: %w: %w", err, wire.ErrTooLarge, wire.ErrNotExecuted)
 	}
+
 	commands, err := commit.DecodeEntry(entry)
 	if err != nil {
 		return nil, err
@@ -83,21 +93,26 @@ func (s *Server) admitEntry(ctx context.Context, from actor.Peer, entry []byte) 
 	if form := commit.Form(entry); form >= versions.FormatOfChecks && form > s.Membership.Format() {
 		return nil, fmt.Errorf("a silo with a copy of the ledger does not know entries of form %d. Upgrade or remove it: %w", form, wire.ErrNotExecuted)
 	}
+
 	registers := false
 	for i, c := range commands {
 		var client uint64
 		may := s.Policy.MayUse
 		switch c := c.(type) {
 		case commit.Register:
-			if c.Owner = (commit.Owner{}); s.Membership.Format() >= versions.FormatOfOwners {
+			c.Owner = (commit.Owner{})
+			if s.Membership.Format() >= versions.FormatOfOwners {
 				c.Owner = commit.OwnerOf(from.Principal)
 			}
-			commands[i], registers = c, true
+
+			commands[i] = c
+			registers = true
 		case commit.Decision:
 			client = c.Attempt.ID.Client
 			err = s.Policy.DecisionDenied(ctx, from, c)
 		case commit.Inquire:
-			client, may = c.ID.Client, s.Policy.MayAsk
+			client = c.ID.Client
+			may = s.Policy.MayAsk
 			err = s.Hosts.Blocks.MayInquire(ctx, c.ID)
 		case commit.Confirm:
 			client = c.Client
@@ -106,15 +121,19 @@ func (s *Server) admitEntry(ctx context.Context, from actor.Peer, entry []byte) 
 		default:
 			return nil, fmt.Errorf("only silos say what they have logged, and who has left: %w", wire.ErrDenied)
 		}
+
 		if err == nil && client != 0 {
 			err = may(ctx, from.Principal, client)
 		}
+
 		if err != nil {
 			return nil, err
 		}
 	}
+
 	if registers {
 		entry = commit.EncodeEntry(commands...)
 	}
+
 	return entry, nil
 }

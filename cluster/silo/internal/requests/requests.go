@@ -58,12 +58,14 @@ func (s *Server) Handle() {
 	s.Self.Node.Handle(link.ServiceStatus, s.serveStatus)
 	s.Self.Node.Handle(link.ServicePlans, s.servePlan)
 	s.Self.Node.Handle(link.ServiceVariables, s.serveVariables)
+
 	s.Self.Node.Handle(link.ServiceRepairs, func(ctx context.Context, from actor.Peer, b []byte) ([]byte, error) {
 		if !from.Silo {
 			return nil, identity.ErrSilosOnly
 		}
 		return s.Variables.ServeRequest(ctx, s.Self.SiloAt(from), b)
 	})
+
 	for _, service := range []actor.Service{link.ServiceReplicas, link.ServiceRepairs} {
 		s.Self.Node.HandleNotify(service, func(from actor.Peer, b []byte) {
 			if id := s.Self.SiloAt(from); id != "" {
@@ -71,6 +73,7 @@ func (s *Server) Handle() {
 			}
 		})
 	}
+
 	s.Self.Node.Handle(link.ServiceSnapshots, s.serveSnapshots)
 	s.Self.Node.HandleNotify(link.ServiceDataflow, func(from actor.Peer, b []byte) {
 		if from.Silo {
@@ -101,6 +104,7 @@ func (s *Server) serveVariables(ctx context.Context, from actor.Peer, b []byte) 
 	if !s.Membership.IsServing() && !variables.Written(b).IsZero() {
 		return nil, identity.ErrStarting
 	}
+
 	if s.Policy.Asked(from) {
 		if id := variables.Written(b); !id.IsZero() {
 			if err := s.Policy.Denied(ctx, from, wire.Access{Variable: id}, &wire.Asked{Op: variables.Operation(b)}); err != nil {
@@ -108,9 +112,11 @@ func (s *Server) serveVariables(ctx context.Context, from actor.Peer, b []byte) 
 			}
 		}
 	}
+
 	if err := s.Policy.VariableUnreadable(ctx, from, b); err != nil {
 		return variables.Refused(err), nil
 	}
+
 	return s.Variables.ServeRequest(ctx, s.Self.SiloAt(from), b)
 }
 
@@ -122,6 +128,7 @@ func (s *Server) serveSnapshots(ctx context.Context, from actor.Peer, b []byte) 
 			return dataflow.Denied(err), nil
 		}
 	}
+
 	return s.Hosts.Flows.ServeRequest(ctx, from.Addr, b)
 }
 
@@ -132,19 +139,23 @@ func (s *Server) notice(from actor.Peer, payload []byte) {
 		s.Self.Log.Warn("a notice about an atomic block", "error", err)
 		return
 	}
+
 	// The ids of attempts are no secrets. So a client may send notices only about attempts that it coordinates, and no wounds.
 	if !from.Silo && s.Policy.IsOthers(from.Principal, n.Attempt.ID.Client) {
 		s.Self.Log.Debug("refused: a notice about another principal's atomic block", "from", from.Addr)
 		return
 	}
+
 	if !from.Silo && (n.Kind == link.NoticeWound || !s.Hosts.Grains.Coordinates(from.Addr, n.Attempt)) {
 		if n.Kind == link.NoticeAborted { // its call may still be on its way here
 			s.Hosts.Grains.Over(from.Addr, n.Attempt)
 			return
 		}
+
 		s.Self.Log.Debug("refused: a notice about somebody else's atomic block", "from", from.Addr)
 		return
 	}
+
 	s.Hosts.Told(from.Addr, n)
 }
 
@@ -153,10 +164,12 @@ func (s *Server) serveStatus(_ context.Context, from actor.Peer, payload []byte)
 	if !from.Silo {
 		return nil, identity.ErrSilosOnly
 	}
+
 	n, err := link.DecodeNotice(payload)
 	if err != nil {
 		return nil, err
 	}
+
 	return s.Hosts.Blocks.Status(n.Attempt).Append(nil), nil
 }
 

@@ -94,10 +94,12 @@ func (s *Restore) Ledger() (*commit.Ledger, error) {
 	if _, err := backup.Verify(dir); err != nil {
 		return nil, err
 	}
+
 	f, err := os.Open(filepath.Join(dir, backup.Ledger))
 	if err != nil {
 		return nil, err
 	}
+
 	ledger, err := commit.SnapshotRecords(f)
 	return ledger, errors.Join(err, f.Close())
 }
@@ -107,11 +109,13 @@ func (s *Restore) Seeds(cluster string) (map[int]*consensus.Seed, error) {
 	if !s.Pending() {
 		return nil, nil
 	}
+
 	s.restoring.Store(true)
 	ledger, err := s.restoredLedger(cluster)
 	if err != nil {
 		return nil, fmt.Errorf("silo: founding a cluster from a backup: %w", err)
 	}
+
 	return s.split(ledger)
 }
 
@@ -127,23 +131,28 @@ func (s *Restore) restoredLedger(cluster string) (*commit.Ledger, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	s.Log.Info("founding a new cluster from a backup", "of", m.Cluster, "taken", m.Taken, "position", m.Position)
 	f, err := os.Open(filepath.Join(dir, backup.Ledger))
 	if err != nil {
 		return nil, err
 	}
+
 	ledger := s.Stores.Ledger(s.Lattices.LedgerConfig(nil))
 	if err := errors.Join(ledger.Restore(bufio.NewReader(f)), f.Close()); err != nil {
 		return nil, err
 	}
+
 	version, value, _ := ledger.Get(history.Key)
 	h, err := history.Decode(value)
 	if err != nil {
 		return nil, err
 	}
+
 	// The number must not be random or depend on the time: a start that was cut off may have seeded some ledgers with it.
 	ledger.SkipClients(SkippedClients + xxh3.HashString(cluster)%spreadClients)
-	pos, now := max(m.Position, ledger.Pos()), time.Now()
+	pos := max(m.Position, ledger.Pos())
+	now := time.Now()
 	partial := IsPartial(m, ledger, h)
 	h = h.Begin(pos, now, rand.Uint64())
 	h.Resumed = true // the ledger may have gone back in time
@@ -151,10 +160,12 @@ func (s *Restore) restoredLedger(cluster string) (*commit.Ledger, error) {
 		From: m.Cluster, Position: pos, At: now.UTC(), Cluster: cluster, View: s.Views.Current().Number, Partial: partial,
 	})
 	ledger.Apply(pos+1, h.Entry(version, ledger.NextClient()))
+
 	// The entry writes the history like a block. An unchanged version shows that the ledger has refused it.
 	if written, _, _ := ledger.Get(history.Key); written == version {
 		return nil, errors.New("its ledger does not take the record of the restore")
 	}
+
 	return ledger, s.Amend(ledger, cluster)
 }
 
@@ -178,10 +189,12 @@ func (s *Restore) SeedViews() *consensus.Seed {
 	if s.Dir.Path == "" || err != nil {
 		return nil // Seeds says what is wrong
 	}
+
 	now := time.Now()
 	if m.Taken.After(now) { // this machine's clock is late
 		now = m.Taken
 	}
+
 	return &consensus.Seed{State: func(w io.Writer) error {
 		_, err := w.Write(membership.WithHash(view.NewRegistryAfter(uint64(now.UnixMilli())).Snapshot()))
 		return err
@@ -193,26 +206,34 @@ func (s *Restore) LoadVariables(ctx context.Context, into *variables.Host) error
 	if !s.Active() {
 		return nil
 	}
+
 	dir := backup.Pending(s.Dir.Path)
 	f, err := os.Open(filepath.Join(dir, backup.Variables))
 	if err != nil {
 		return fmt.Errorf("silo: founding a cluster from a backup: %w", err)
 	}
+
 	for r := bufio.NewReaderSize(f, 1<<20); err == nil && ctx.Err() == nil; {
 		var one *backup.Record
-		if one, err = backup.ReadRecord(r); err == nil {
+		one, err = backup.ReadRecord(r)
+		if err == nil {
 			err = into.Load(one.ID, one.State)
 		}
 	}
+
 	if errors.Is(err, io.EOF) {
 		err = nil
 	}
-	if err = errors.Join(err, f.Close(), ctx.Err()); err == nil {
+
+	err = errors.Join(err, f.Close(), ctx.Err())
+	if err == nil {
 		err = into.Loaded(ctx)
 	}
+
 	if err != nil {
 		return fmt.Errorf("silo: founding a cluster from a backup: its variables: %w", err)
 	}
+
 	return nil
 }
 
@@ -225,13 +246,15 @@ func (s *Restore) Archive() func() (io.ReadCloser, error) {
 	if m, err := backup.Read(dir); err == nil && !m.HasStreams() {
 		return nil
 	}
+
 	return func() (io.ReadCloser, error) { return os.Open(filepath.Join(dir, backup.Streams)) }
 }
 
 // CheckArchive refuses to restore events that the silo's provider cannot take, before any grain misses them.
 func (s *Restore) CheckArchive(events wire.EventLog) error {
 	if _, takes := events.(restorer); s.Archive() != nil && !takes {
-		return s.Invalid("Streams", "is not what the backup was taken with: it has events and states of the silos' own NATS servers. Set it to natsserver.New(…)")
+		return s.Invalid("Streams",
+			"is not what the backup was taken with: it has events and states of the silos' own NATS servers. Set it to natsserver.New(…)")
 	}
 	return nil
 }
@@ -247,10 +270,12 @@ func (s *Restore) Finish(ctx context.Context, events wire.EventLog) error {
 	if !s.Active() {
 		return nil
 	}
+
 	if log, ok := events.(restorer); ok {
 		if err := log.Restored(ctx); err != nil {
 			return fmt.Errorf("silo: founding a cluster from a backup: its events: %w", err)
 		}
 	}
+
 	return backup.Discard(s.Dir.Path)
 }

@@ -21,18 +21,22 @@ func (s *Restore) split(ledger *commit.Ledger) (map[int]*consensus.Seed, error) 
 			return snapshot.Write(w)
 		}}
 	}
+
 	seeds := map[int]*consensus.Seed{}
 	if s.Layout.Count > 0 {
 		known, err := builds.Read(ledger.Get)
 		if err != nil {
 			return nil, fmt.Errorf("silo: founding a cluster from a backup: %w", err)
 		}
+
 		of := s.ledgerOfStates(known)
 		for number := 1; number <= s.Layout.Count; number++ {
 			seeds[number] = seed(ledger.Part(number, of))
 		}
+
 		ledger.Shed(of)
 	}
+
 	seeds[0] = seed(ledger)
 	return seeds, ledger.Halted()
 }
@@ -45,6 +49,7 @@ func (s *Restore) ledgerOfStates(known builds.Known) func(commit.StateKey) int {
 			groupings[name] = ran[0].Group
 		}
 	}
+
 	return commit.Router{Ledgers: s.Layout.Count, Whole: true, Of: func(grain wire.ID) int {
 		return s.Layout.OfSlot(view.SlotIn(grain, groupings[grain.Kind()]))
 	}}.LedgerOf

@@ -127,6 +127,7 @@ func (s *Rights) memberOf(a crdt.Actor) (view.Member, bool) {
 			return m, true
 		}
 	}
+
 	return view.Member{}, false
 }
 
@@ -138,18 +139,21 @@ func (s *Rights) held(of crdt.Actor) error {
 	if err != nil || e.Free {
 		return err
 	}
+
 	if m, member := s.memberOf(of); member {
 		if e.Rested == m.Incarnation {
 			return nil
 		}
 		return heldStore{Store: string(m.ID), Addr: m.Addr}
 	}
+
 	switch {
 	case e.Hold.Cluster == s.Self.Store.Cluster():
 		return e.Hold
 	case s.Eras.History().Founding().From != "": // it is of the backup
 		return nil
 	}
+
 	return heldStore{Store: strconv.FormatUint(uint64(of), 10)} // an earlier release has removed it
 }
 
@@ -161,12 +165,14 @@ func (s *Rights) gone(list []byte) (all []crdt.Actor, err error) {
 	if len(list) > 0 {
 		err = json.Unmarshal(list, &all)
 	}
+
 	stores := s.Ledger.Silos()
 	for _, m := range s.Self.Views.Current().Members {
 		if !slices.Contains(stores, string(m.ID)) {
 			all = append(all, ActorOf(m.ID))
 		}
 	}
+
 	return all, err
 }
 
@@ -176,19 +182,23 @@ func (s *Rights) listHeld(ctx context.Context, of crdt.Actor) error {
 	if err != nil {
 		return err
 	}
+
 	all, err := s.gone(value)
 	if err != nil {
 		return err
 	}
+
 	all = slices.DeleteFunc(append(all, of), func(a crdt.Actor) bool {
 		e, _ := s.record(a)
 		m, member := s.memberOf(a)
 		joins := member && m.Alive() && a != of // the ledger is yet to hear of it
 		return e.Free || joins
 	})
+
 	slices.Sort(all)
 	value, _ = json.Marshal(slices.Compact(all)) // numbers
 	_, err = s.Blocks.Write(ctx, []commit.Read{{Key: heldKey, Version: version}}, []commit.Write{{Key: heldKey, Value: value}})
+
 	return err
 }
 
@@ -200,6 +210,7 @@ func (s *Rights) anyHeld(of crdt.Actor) error {
 	if err != nil {
 		return err
 	}
+
 	for _, one := range append([]crdt.Actor{of}, slices.DeleteFunc(gone, s.keepsVariables)...) {
 		if err := s.held(one); err != nil {
 			s.mu.Lock()
@@ -208,6 +219,7 @@ func (s *Rights) anyHeld(of crdt.Actor) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -218,12 +230,15 @@ func (s *Rights) changeRecord(ctx context.Context, of crdt.Actor, change func(*r
 	if err != nil {
 		return record{}, err
 	}
+
 	e, err := decodeRecord(value)
 	if err != nil {
 		return record{}, err
 	}
+
 	change(&e)
 	value, _ = json.Marshal(e) // numbers and texts
+
 	// It is written even if nothing has changed: what was loaded may be old.
 	_, err = s.Blocks.Write(ctx, []commit.Read{{Key: key, Version: version}}, []commit.Write{{Key: key, Value: value}})
 	return e, err
@@ -238,6 +253,7 @@ func (s *Rights) hasBoundedCounter() bool {
 			}
 		}
 	}
+
 	return false
 }
 
@@ -252,10 +268,12 @@ func (s *Rights) SuccessorOf(ctx context.Context, of crdt.Actor) (crdt.Actor, er
 	if of&StoreActors == 0 || s.keepsVariables(of) {
 		return 0, nil
 	}
+
 	// The store may have joined a moment ago, or have run again since it rested.
 	if err := cmp.Or(s.Leaders.CatchUp(ctx), s.Leaders.CatchUpWithMembers(ctx)); err != nil {
 		return 0, fmt.Errorf("returning them requires a majority of the silos: %w", err)
 	}
+
 	// A store that the ledger does not list cannot become a successor.
 	if s.keepsVariables(of) || !s.keepsVariables(ActorOf(s.Self.ID)) {
 		return 0, nil
@@ -263,19 +281,24 @@ func (s *Rights) SuccessorOf(ctx context.Context, of crdt.Actor) (crdt.Actor, er
 	if err := s.anyHeld(of); err != nil {
 		return 0, err
 	}
+
 	e, err := s.record(of)
+
 	// The write commits only if the record is unchanged, and keeps an earlier Heir. So all silos get the same successor.
 	for err == nil && e.Heir == 0 {
 		e, err = s.changeRecord(ctx, of, func(e *record) { e.Free, e.Heir = true, cmp.Or(e.Heir, ActorOf(s.Self.ID)) })
 		if errors.Is(err, blocks.ErrStale) { // another write has asked at the same time, and may have named the successor
-			if err = s.Leaders.CatchUp(ctx); err == nil {
+			err = s.Leaders.CatchUp(ctx)
+			if err == nil {
 				e, err = s.record(of)
 			}
 		}
 	}
+
 	if err != nil {
 		return 0, fmt.Errorf("naming their successor: %w", err)
 	}
+
 	return e.Heir, nil
 }
 
@@ -319,6 +342,7 @@ func (s *Rights) noteOwn(ctx context.Context, noted *atomic.Bool, change func(*r
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -330,6 +354,7 @@ func HasHandedOver(ledger *commit.Ledger, m view.Member) bool {
 	if m.Alive() {
 		return false
 	}
+
 	_, value, _ := ledger.Get(recordKey(ActorOf(m.ID)))
 	e, err := decodeRecord(value)
 	return err == nil && e.Rested == m.Incarnation
@@ -339,12 +364,17 @@ func HasHandedOver(ledger *commit.Ledger, m view.Member) bool {
 // With bounded counters, a store is returned only after RecordDeparture, which Departed starts.
 func (s *Rights) Departed() (stores []string) {
 	members, _ := s.LedgerLog.Members()
-	gone := slices.DeleteFunc(s.Ledger.Silos(), func(store string) bool { _, member := members.Find(store); return member })
+	gone := slices.DeleteFunc(s.Ledger.Silos(), func(store string) bool {
+		_, member := members.Find(store)
+		return member
+	})
 	if len(gone) > 0 && s.Eras.Begun() && !s.hasBoundedCounter() {
 		return gone
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	maps.DeleteFunc(s.settled, func(store string, _ bool) bool { return !slices.Contains(gone, store) })
 	for _, store := range gone {
 		settled, known := s.settled[store]
@@ -355,6 +385,7 @@ func (s *Rights) Departed() (stores []string) {
 			s.Life.Go(func() { s.RecordDeparture(view.SiloID(store)) })
 		}
 	}
+
 	return stores
 }
 
@@ -367,22 +398,28 @@ const departureTime = 30 * time.Second
 func (s *Rights) RecordDeparture(store view.SiloID) {
 	ctx, cancel := context.WithTimeout(s.Life.Context(), departureTime)
 	defer cancel()
+
 	err := s.Eras.Begin(ctx, s.LedgerLog)
 	if err == nil && s.hasBoundedCounter() {
 		err = s.Leaders.CatchUpWithMembers(ctx)
 	}
+
 	if err == nil && s.hasBoundedCounter() {
 		last, known := s.Self.Views.Current().Member(store)
 		_, err = s.changeRecord(ctx, ActorOf(store), func(e *record) {
 			e.Free, e.Hold = e.Free || known && e.Rested == last.Incarnation, heldStore{s.Self.Store.Cluster(), string(store), last.Addr}
 		})
 	}
+
 	if err == nil && s.hasBoundedCounter() {
 		err = s.listHeld(ctx, ActorOf(store))
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.settled[string(store)] = true; err != nil {
+
+	s.settled[string(store)] = true
+	if err != nil {
 		delete(s.settled, string(store)) // the next look begins again
 	}
 }
@@ -395,9 +432,12 @@ func (s *Rights) Return(ctx context.Context, from actor.Peer, store view.SiloID)
 	if err := s.Leaders.CatchUp(ctx); err != nil {
 		return access.Refused(link.AdminLater, "%v", err)
 	}
+
 	of := ActorOf(store)
+
 	// The ledger may list a store that never became a member. It lets the store go only after RecordDeparture.
 	listed := s.keepsVariables(of)
+
 	// A store whose id nobody remembers is named by the number of its actor: see held.
 	if n, err := strconv.ParseUint(string(store), 10, 64); err == nil && crdt.Actor(n)&StoreActors != 0 {
 		of = crdt.Actor(n)
@@ -406,15 +446,18 @@ func (s *Rights) Return(ctx context.Context, from actor.Peer, store view.SiloID)
 			return access.Refused(link.AdminUnknown, "no rights of a store %s are held back: name it by the id that siloctl status shows", store)
 		}
 	}
+
 	if s.keepsVariables(of) {
 		if members, _ := s.LedgerLog.Members(); !slices.ContainsFunc(members.List, func(m consensus.Member) bool { return ActorOf(view.SiloID(m.ID)) == of }) {
 			return access.Refused(link.AdminLater, "store %s is being removed", store)
 		}
 		return access.Refused(link.AdminLiving, "store %s still belongs to the cluster: remove it first", store)
 	}
+
 	if _, err := s.changeRecord(ctx, of, func(e *record) { e.Free = true }); err != nil {
 		return access.Refused(link.AdminLater, "%v", err)
 	}
+
 	s.Self.Log.Info("an administrator has the rights of a store returned", "store", string(store), "from", from.Addr, "principal", from.Principal)
 	return &link.AdminReply{Status: link.AdminOK}
 }

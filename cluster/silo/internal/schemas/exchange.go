@@ -60,6 +60,7 @@ func (s *Exchange) Serve(_ context.Context, payload []byte) ([]byte, error) {
 	if err := json.Unmarshal(payload, &r); err != nil {
 		return nil, err
 	}
+
 	k, file := s.Judge.Kept()
 	a := copyAnswer{Serial: k.Serial, Sum: xxh3.Hash(file), Size: len(file)}
 	if s.Judge.entered.Load() && s.Serving() {
@@ -68,14 +69,17 @@ func (s *Exchange) Serve(_ context.Context, payload []byte) ([]byte, error) {
 	if a.Serial >= r.Serial && a.Sum != r.Sum && r.From >= 0 && r.From < len(file) {
 		a.Page = file[r.From:min(r.From+copyPage, len(file))]
 	}
+
 	return json.Marshal(a)
 }
 
 func (s *Exchange) askCopy(ctx context.Context, addr string, r copyRequest) (a copyAnswer, err error) {
 	b, _ := json.Marshal(r) // numbers
-	if b, err = s.Self.Node.RequestPeer(ctx, actor.Peer{Addr: addr, Silo: true}, link.ServiceSchemas, b); err != nil {
+	b, err = s.Self.Node.RequestPeer(ctx, actor.Peer{Addr: addr, Silo: true}, link.ServiceSchemas, b)
+	if err != nil {
 		return a, err
 	}
+
 	return a, json.Unmarshal(b, &a)
 }
 
@@ -84,15 +88,20 @@ func (s *Exchange) JudgeByOthers(ctx context.Context, addrs []string) error {
 	if len(s.Judge.Build.Schemas) == 0 {
 		return nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, identity.AskTimeout)
 	defer cancel()
+
 	k, file := s.Judge.Kept()
-	request, answers := copyRequest{Serial: k.Serial, Sum: xxh3.Hash(file)}, make([]copyAnswer, len(addrs))
+	request := copyRequest{Serial: k.Serial, Sum: xxh3.Hash(file)}
+	answers := make([]copyAnswer, len(addrs))
+
 	var (
 		asks    sync.WaitGroup
 		mu      sync.Mutex
 		current bool
 	)
+
 	for i, addr := range addrs {
 		asks.Go(func() {
 			a, err := s.askCopy(ctx, addr, request)
@@ -100,30 +109,38 @@ func (s *Exchange) JudgeByOthers(ctx context.Context, addrs []string) error {
 			if err == nil && len(a.Page) > 0 {
 				theirs, err = s.pullCopy(ctx, addr, request, a)
 			}
+
 			if err != nil { // it is down
 				return
 			}
+
 			mu.Lock()
 			defer mu.Unlock()
+
 			// Take the newest copy, and of equal ones that of a silo that serves. Only such a copy is current: it knows how
 			// far the backfills have come. An answer without a page has the same copy as this silo.
-			if answers[i] = a; a.Serial > k.Serial || a.Serial == k.Serial && a.Serves != "" {
-				if current = a.Serves != ""; len(a.Page) > 0 {
+			answers[i] = a
+			if a.Serial > k.Serial || a.Serial == k.Serial && a.Serves != "" {
+				current = a.Serves != ""
+				if len(a.Page) > 0 {
 					k = theirs
 				}
 			}
 		})
 	}
+
 	asks.Wait()
 	if err := s.Judge.judge(k, current); err != nil {
 		return err
 	}
+
 	var serving []view.SiloID
 	for _, a := range answers {
 		if a.Serves != "" && a.Serves != s.Self.ID {
 			serving = append(serving, a.Serves)
 		}
 	}
+
 	// This silo has no view yet, so the table is empty.
 	return s.Judge.judgeBeside(s.Self.Store, k, &view.Table{}, serving)
 }
@@ -140,7 +157,9 @@ func (s *Exchange) pullCopy(ctx context.Context, addr string, r copyRequest, fir
 		if a.Sum != first.Sum || len(a.Page) == 0 {
 			return builds.Known{}, errors.New("the copy has changed")
 		}
+
 		file = append(file, a.Page...)
 	}
+
 	return builds.Decode(file)
 }

@@ -44,16 +44,21 @@ func (e *Misfit) Error() string {
 	if len(told) > most {
 		told = append(told[:most:most], fmt.Sprintf("and %d more", len(told)-most))
 	}
+
 	return fmt.Sprintf("silo: this build does not fit the cluster's data: %s. The data is unchanged. %s", strings.Join(told, "; "), e.Advice)
 }
 
 const (
-	adviceGoBack      = "Go back to the previous build. If grain_gen.lock was lost or edited, restore it and run go generate. If nothing was ever stored of a kind, name it in Config.AcceptSchemas"
-	adviceUnconverted = "Go back to the previous build, or put the migration back. Remove it when siloctl says that the backfill has finished. If it says \"on use\", and no old value is left, name the kind in Config.AcceptSchemas"
-	adviceGoForward   = "Go back to the build that has written that version. If that build never served, name the kind in Config.AcceptSchemas"
-	adviceRegroup     = "Keep //grain:group as it was. To place the grains anew, declare another kind, and move their states with siloctl export and import"
-	adviceLinked      = "Go back to the previous build, and generate the code of all regions from one grain_gen.lock. If this build is to replace that of the other region, name the kind in Config.AcceptSchemas"
-	adviceBeside      = "Stop all silos before you start this build, or give each migration its way back (//grain:migrate back) and keep the numbers of replicas. Until then go back to the previous build"
+	adviceGoBack = "Go back to the previous build. If grain_gen.lock was lost or edited, restore it and run go generate. " +
+		"If nothing was ever stored of a kind, name it in Config.AcceptSchemas"
+	adviceUnconverted = "Go back to the previous build, or put the migration back. " +
+		"Remove it when siloctl says that the backfill has finished. If it says \"on use\", and no old value is left, name the kind in Config.AcceptSchemas"
+	adviceGoForward = "Go back to the build that has written that version. If that build never served, name the kind in Config.AcceptSchemas"
+	adviceRegroup   = "Keep //grain:group as it was. To place the grains anew, declare another kind, and move their states with siloctl export and import"
+	adviceLinked    = "Go back to the previous build, and generate the code of all regions from one grain_gen.lock. " +
+		"If this build is to replace that of the other region, name the kind in Config.AcceptSchemas"
+	adviceBeside = "Stop all silos before you start this build, " +
+		"or give each migration its way back (//grain:migrate back) and keep the numbers of replicas. Until then go back to the previous build"
 )
 
 func wrongBuild(all []schema.Difference, advice string) *Misfit {
@@ -61,6 +66,7 @@ func wrongBuild(all []schema.Difference, advice string) *Misfit {
 	for _, d := range all {
 		e.Kinds, e.Differences = append(e.Kinds, d.Kind), append(e.Differences, d.Text)
 	}
+
 	slices.Sort(e.Kinds)
 	e.Kinds = slices.Compact(e.Kinds)
 	return e
@@ -112,6 +118,7 @@ func (s *Judge) Ran(kind string) []schema.Kind {
 	if applied := s.applied.Load(); applied != nil {
 		all = append(all, applied.Ran(kind)...)
 	}
+
 	return all
 }
 
@@ -120,6 +127,7 @@ func (s *Judge) Ran(kind string) []schema.Kind {
 func (s *Judge) judge(k builds.Known, current bool) error {
 	s.judged.Store(max(s.judged.Load(), k.Serial))
 	refused := k.Judge(s.Build, s.AcceptSchemas).Refused
+
 	// others are the differences that no backfill can mend. They refuse the build even if k is not current.
 	others := slices.DeleteFunc(slices.Clone(refused), func(d schema.Difference) bool { return d.Class == schema.Unconverted })
 	switch {
@@ -132,6 +140,7 @@ func (s *Judge) judge(k builds.Known, current bool) error {
 	case len(refused) > 0 && current:
 		return wrongBuild(refused, adviceUnconverted)
 	}
+
 	return nil
 }
 
@@ -142,7 +151,9 @@ func (s *Judge) ByDirectory() error {
 		s.Log.Warn("this silo's copy of the cluster's schemas cannot be read, and is made again from the ledger", "error", err)
 		return nil
 	}
-	s.copy, s.file = k, file
+
+	s.copy = k
+	s.file = file
 	return s.judge(k, len(k.Stores) == 1) // alone, it has missed nothing
 }
 
@@ -164,17 +175,22 @@ const (
 
 // readCopy returns nothing if there is no copy.
 func (s *Judge) readCopy() (k builds.Known, file []byte, err error) {
-	if file = *s.Memory; s.Dir.Path != "" {
-		if file, err = disk.Read(s.Dir.FS, s.Dir.Below(copyFile), copyLimit); errors.Is(err, fs.ErrNotExist) {
+	file = *s.Memory
+	if s.Dir.Path != "" {
+		file, err = disk.Read(s.Dir.FS, s.Dir.Below(copyFile), copyLimit)
+		if errors.Is(err, fs.ErrNotExist) {
 			return k, nil, nil
 		}
+
 		if err == nil {
 			file, err = disk.WithoutSum(file, "\x00") // it always has a checksum
 		}
 	}
+
 	if err != nil || len(file) == 0 {
 		return k, nil, err
 	}
+
 	k, err = builds.Decode(file)
 	return k, file, err
 }
@@ -184,15 +200,19 @@ func (s *Judge) keepCopy(k builds.Known) error {
 	file := append(k.Encode(), '\n')
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if k.Serial < s.copy.Serial || bytes.Equal(file, s.file) {
 		return nil
 	}
+
 	if s.Dir.Path == "" {
 		*s.Memory = file
 	} else if err := disk.Replace(s.Dir.FS, s.Dir.Below(copyFile), disk.WithSum(slices.Clip(file))); err != nil {
 		return fmt.Errorf("writing the copy of the cluster's schemas: %w", consensus.DiskError(s.Dir.Path, err))
 	}
-	s.copy, s.file = k, file
+
+	s.copy = k
+	s.file = file
 	return nil
 }
 
@@ -209,6 +229,7 @@ func (s *Judge) NoteWrites(writes []commit.Write) {
 			lifetime.Signal(s.changed)
 		}
 	}
+
 	if writes == nil {
 		s.written.Store(true)
 		lifetime.Signal(s.changed)
@@ -221,16 +242,19 @@ func (s *Judge) ByLedger(ledger *commit.Ledger) error {
 	if !s.written.Swap(false) {
 		return nil
 	}
+
 	k, err := builds.Read(ledger.Get)
 	if err == nil {
 		s.applied.Store(&k)
 	}
+
 	if s.entered.Load() { // Record.Tend judges from then on, and reports the error.
 		return nil
 	}
 	if err != nil || k.Serial <= s.judged.Load() { // the log is replayed
 		return err
 	}
+
 	return s.judge(k, false)
 }
 
@@ -244,5 +268,6 @@ func (s *Judge) judgeBeside(own *consensus.Store, k builds.Known, t *view.Table,
 			return e
 		}
 	}
+
 	return nil
 }

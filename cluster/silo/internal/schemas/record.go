@@ -79,12 +79,14 @@ func (s *Record) Enter(ctx context.Context) error {
 		case refused && (wrong.Advice != adviceBeside || late), errors.As(err, new(*copyFailed)):
 			return err
 		case refused:
-			if beside = wrong; patience.IsZero() {
+			beside = wrong
+			if patience.IsZero() {
 				patience = time.Now().Add(4*s.Lease + s.Silence)
 			}
 		case errors.Is(err, blocks.ErrStale) && ctx.Err() == nil: // another silo was first
 			continue
 		}
+
 		select {
 		case <-time.After(enterPause):
 		case <-s.Self.Dismissed():
@@ -103,6 +105,7 @@ func (s *Record) BlockCounts() blocks.Counts {
 	if !s.Judge.entered.Load() {
 		return blocks.Counts{}
 	}
+
 	all, own := s.Blocks.Counts(), s.writes
 	return blocks.Counts{
 		Committed: all.Committed - own.Committed, Aborted: all.Aborted - own.Aborted, Unknown: all.Unknown - own.Unknown, Again: all.Again - own.Again,
@@ -123,30 +126,38 @@ const enterTime, enterPause = 5 * time.Second, 100 * time.Millisecond
 func (s *Record) tryToEnter(ctx context.Context, late bool) error {
 	ctx, cancel := context.WithTimeout(ctx, enterTime)
 	defer cancel()
+
 	if err := s.Leaders.CatchUp(ctx); err != nil {
 		return err
 	}
+
 	version, k, err := s.known()
 	// The view must be current only if the judgement may depend on which silos run.
 	if err == nil && (k.MayClash(s.Judge.Build) || s.Judge.Build.HasGroups()) {
 		err = s.Leaders.CatchUpWithMembers(ctx)
 	}
+
 	if err != nil {
 		return err
 	}
-	t, stores := s.Self.Views.Current(), s.Ledger.Silos()
+
+	t := s.Self.Views.Current()
+	stores := s.Ledger.Silos()
 	if all := s.Judge.Build.Regroups(t); len(all) > 0 {
 		return wrongBuild(all, adviceRegroup)
 	}
+
 	// Silos of earlier releases are noticed in a write of their own, which stays if this build is refused. ErrStale then makes
 	// Enter try again at once.
 	if next, noticed := k.Notice(t, stores); noticed {
 		return cmp.Or(s.writeKnown(ctx, version, next), blocks.ErrStale)
 	}
+
 	var running []view.SiloID
 	for _, id := range slices.Sorted(maps.Keys(k.Stores)) {
 		m, _ := t.Member(id)
 		entered := k.Stores[id].Incarnation
+
 		// entered is the store's incarnation in the record, and m its incarnation in the view. If the record is ahead, that
 		// silo is about to join. An incarnation that has joined and not entered does not count. It serves nothing yet, and
 		// this build is in the record by which it will be judged.
@@ -155,12 +166,14 @@ func (s *Record) tryToEnter(ctx context.Context, late bool) error {
 			running = append(running, id)
 		}
 	}
+
 	if err := cmp.Or(s.Judge.judge(k, true), s.Judge.judgeBeside(s.Self.Store, k, t, running)); err != nil {
 		return err
 	}
 	if all := s.Linked(k, s.Judge.Build); len(all) > 0 {
 		return wrongBuild(all, adviceLinked)
 	}
+
 	next := k.Enter(view.Run{ID: s.Self.ID, Incarnation: s.Self.Incarnation}, s.Judge.Build, stores)
 	if err := s.writeKnown(ctx, version, next); err != nil {
 		return err
@@ -168,6 +181,7 @@ func (s *Record) tryToEnter(ctx context.Context, late bool) error {
 	if err := s.Judge.keepCopy(withConverted(next, s.Ledger)); err != nil {
 		return &copyFailed{fmt.Errorf("silo: %w", err)}
 	}
+
 	s.Warned.Do(func() { s.warn(k) })
 	return nil
 }
@@ -188,6 +202,7 @@ func withConverted(k builds.Known, ledger *commit.Ledger) builds.Known {
 				if p.Version() == 1 || p.Number != 0 && !schema.IsState(p) { // stored calls have no backfill
 					continue
 				}
+
 				// Round is the number of setbacks for which that backfill ran.
 				if reached := backfill.Converted(ledger, kind, p); reached.Version > 0 && reached.Round == h.Setbacks {
 					if k.Converted[kind] == nil {
@@ -198,6 +213,7 @@ func withConverted(k builds.Known, ledger *commit.Ledger) builds.Known {
 			}
 		}
 	}
+
 	return k
 }
 
@@ -211,17 +227,22 @@ func (s *Record) writeKnown(ctx context.Context, version commit.Attempt, k build
 	size := 0
 	flush := func() error {
 		_, err := s.Blocks.Write(ctx, reads, writes)
-		reads, writes, size = nil, nil, 0
+		reads = nil
+		writes = nil
+		size = 0
 		return err
 	}
+
 	add := func(key commit.StateKey, version commit.Attempt, value []byte) (err error) {
 		if size > 0 && size+len(value) > schemasAtOnce {
 			err = flush()
 		}
+
 		reads, writes = append(reads, commit.Read{Key: key, Version: version}), append(writes, commit.Write{Key: key, Value: value})
 		size += len(value)
 		return err
 	}
+
 	for _, id := range slices.Sorted(maps.Keys(k.Schemas)) {
 		if _, _, there := s.Ledger.Get(builds.SchemaKey(id)); !there {
 			if err := add(builds.SchemaKey(id), commit.Attempt{}, k.Schemas[id].Encode()); err != nil {
@@ -229,9 +250,11 @@ func (s *Record) writeKnown(ctx context.Context, version commit.Attempt, k build
 			}
 		}
 	}
+
 	if err := add(builds.Key, version, k.Record.Encode()); err != nil {
 		return err
 	}
+
 	return flush()
 }
 
@@ -243,7 +266,9 @@ func (s *Record) Tend() {
 			lifetime.Signal(s.Judge.changed)
 		}
 	})()
-	failing := s.Health.Chore("schemas", "the silo cannot follow the cluster's record of its builds", "See whether the ledger has a leader, and whether this silo's disk works")
+
+	failing := s.Health.Chore("schemas", "the silo cannot follow the cluster's record of its builds",
+		"See whether the ledger has a leader, and whether this silo's disk works")
 	var again <-chan time.Time
 	for ended := false; !ended; {
 		select {
@@ -252,9 +277,12 @@ func (s *Record) Tend() {
 		case <-s.Life.Done():
 			ended = true // after a last look
 		}
+
 		again = nil
 		err := s.followRecord()
-		if failing.Note(err); err != nil {
+		failing.Note(err)
+
+		if err != nil {
 			again = time.After(time.Second)
 		}
 	}
@@ -270,6 +298,7 @@ func (s *Record) followRecord() error {
 	if err := s.Judge.keepCopy(k); err != nil || s.Life.Err() != nil {
 		return err
 	}
+
 	refused := k.Judge(s.Judge.Build, s.Judge.AcceptSchemas).Refused
 	tooNew := slices.DeleteFunc(refused, func(d schema.Difference) bool {
 		// An administrator who has accepted the kind has also struck this build's schema from the record.
@@ -278,12 +307,15 @@ func (s *Record) followRecord() error {
 	if len(tooNew) > 0 {
 		s.Life.Halt(wrongBuild(tooNew, adviceGoForward))
 	}
+
 	next, noticed := k.Notice(s.Self.Views.Current(), s.Ledger.Silos())
 	if !noticed {
 		return nil
 	}
+
 	ctx, cancel := context.WithTimeout(s.Life.Context(), enterTime)
 	defer cancel()
+
 	return s.writeKnown(ctx, version, next)
 }
 
@@ -292,18 +324,22 @@ func (s *Record) warn(k builds.Known) {
 	v := k.Judge(s.Judge.Build, s.Judge.AcceptSchemas)
 	stored, _ := s.Variables.UndeclaredKinds() // a store that cannot be read ends the silo by itself
 	lacks := slices.Compact(slices.Sorted(slices.Values(append(v.Lacks, stored...))))
+
 	var sentences []string
 	say := func(names []string, format string) {
 		if len(names) > 0 {
 			sentences = append(sentences, fmt.Sprintf(format, strings.Join(names, ", ")))
 		}
 	}
+
 	say(lacks, "this build does not declare %s: their data is kept, and siloctl schema lists it")
 	say(s.Judge.Build.Undescribed, "the generated code of %s has no schema, so changes of their types are not checked: run go generate")
 	say(s.Judge.AcceptSchemas, "Config.AcceptSchemas switches the check of %s off: remove it when all silos have this build")
+
 	for _, d := range append(v.Accepted, v.Warned...) {
 		sentences = append(sentences, d.Text)
 	}
+
 	if len(sentences) > 0 {
 		s.Self.Log.Warn("this silo starts with a build that may not read all data of the cluster", "why", strings.Join(sentences, "; "))
 	}

@@ -44,6 +44,7 @@ func (s *Handler) Handle(ctx context.Context, r slog.Record) error {
 	if ctx.Value(always{}) != nil {
 		return s.Handler.Handle(ctx, r)
 	}
+
 	text := r.Message
 	s.seen.mu.Lock()
 	if s.seen.lines[text] == 0 && len(s.seen.lines) >= sparseTexts {
@@ -52,12 +53,15 @@ func (s *Handler) Handle(ctx context.Context, r slog.Record) error {
 	s.seen.lines[text]++
 	n := s.seen.lines[text]
 	s.seen.mu.Unlock()
+
 	if n == 1 {
 		time.AfterFunc(sparseTime, func() { s.sum(text, r.Level) })
 	}
+
 	if n > Lines {
 		return nil
 	}
+
 	return s.Handler.Handle(ctx, r)
 }
 
@@ -67,6 +71,7 @@ func (s *Handler) sum(text string, level slog.Level) {
 	left := s.seen.lines[text] - Lines
 	delete(s.seen.lines, text)
 	s.seen.mu.Unlock()
+
 	if left > 0 {
 		r := slog.NewRecord(time.Now(), level, "lines of the log were left out", 0)
 		r.Add("like", text, "count", left)

@@ -43,23 +43,28 @@ func TestTheLogIsBounded(t *testing.T) {
 			logged += out.take()
 			return strings.Count(logged, text)
 		}
+
 		for range 3 {
 			logged = ""
 			for i := range 1000 {
 				log.With("from", i).Warn("refused")
 			}
+
 			log.Info("this silo serves")
 			require.Equal(t, Lines, count("refused"))
 			require.Equal(t, 1, count("this silo serves"))
+
 			time.Sleep(sparseTime + time.Second)
 			synctest.Wait()
 			require.Equal(t, 1, count("like=refused count=980"))
 			require.Equal(t, 1, count("left out"))
 		}
+
 		logged = ""
 		for i := range 100 * sparseTexts {
 			log.Warn(fmt.Sprint("refused ", i))
 		}
+
 		require.Less(t, count("refused"), sparseTexts+Lines+1)
 	})
 }

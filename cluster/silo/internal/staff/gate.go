@@ -58,6 +58,7 @@ func New(c Config) http.Handler {
 	for path, file := range live.StaffFiles() {
 		paths.Handle("GET "+path, file)
 	}
+
 	paths.Handle("/login/", c.Login)
 	paths.HandleFunc("/", gate{c}.serve)
 	return paths

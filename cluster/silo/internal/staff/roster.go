@@ -53,6 +53,7 @@ func checkEntries(entries []string) (reason string) {
 			return fmt.Sprintf("has %q. Write a role as role:support, an e-mail address as ada@shop.example, or a whole principal", entry)
 		}
 	}
+
 	return ""
 }
 
@@ -82,6 +83,7 @@ func (r Roster) accessOf(person Identity) access {
 	case slices.ContainsFunc(r.Readers, matches):
 		return readAccess
 	}
+
 	return noAccess
 }
 
@@ -92,6 +94,7 @@ func (r Roster) matches(entry string, person Identity) bool {
 	case isAddress(entry):
 		return lowerASCII(entry) == lowerASCII(person.Claims.Email)
 	}
+
 	return entry == person.Principal
 }
 
@@ -109,5 +112,6 @@ func lowerASCII(text string) string {
 			lower[i] = c - 'A' + 'a'
 		}
 	}
+
 	return string(lower)
 }

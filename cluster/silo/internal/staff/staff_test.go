@@ -16,6 +16,7 @@ const principal = "user:abcdefghijklmnopqrstuvwxyz"
 
 func TestWhoIsOnTheRoster(t *testing.T) {
 	t.Parallel()
+
 	roster := Roster{Readers: []string{"role:support", "Kim@other.example"}, Editors: []string{"role:admin", principal}, Domains: []string{"shop.example"}}
 	for _, c := range []struct {
 		email string
@@ -36,6 +37,7 @@ func TestWhoIsOnTheRoster(t *testing.T) {
 		person := Identity{Principal: "user:other", Claims: wire.Claims{Name: principal, Email: c.email, Roles: c.roles}}
 		require.Equal(t, c.want, roster.accessOf(person), c)
 	}
+
 	require.Equal(t, changeAccess, roster.accessOf(Identity{Principal: principal}))
 
 	roster.Domains = []string{"*"}

@@ -34,10 +34,12 @@ func restamp(lattice wire.Lattice, ops [][]byte, at int64) error {
 	if l, ok := lattice.(restamping); ok {
 		return l.Restamp(ops, at)
 	}
+
 	original := slices.Clone(ops)
 	if err := restampDrafts(lattice, ops, at); err != nil {
 		return err
 	}
+
 	return renameDrafts(lattice, original, ops)
 }
 
@@ -45,18 +47,22 @@ func restamp(lattice wire.Lattice, ops [][]byte, at int64) error {
 func restampDrafts(lattice wire.Lattice, drafts [][]byte, at int64) (err error) {
 	later := lattice.New()
 	for i, draft := range slices.Backward(drafts) {
-		if drafts[i], err = admit(later, draft, &crdt.Stamps{At: at}); err != nil || i == 0 {
+		drafts[i], err = admit(later, draft, &crdt.Stamps{At: at})
+		if err != nil || i == 0 {
 			return err
 		}
+
 		// Each trial has an actor of its own, which no replica has, so that the dots of two deltas differ.
 		delta, _, err := lattice.Effect(crdt.FirstOverlay+crdt.Actor(i), nil, draft)
 		if err == nil && len(delta) > 0 {
 			_, err = later.Join(delta)
 		}
+
 		if err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -64,14 +70,18 @@ func restampDrafts(lattice wire.Lattice, drafts [][]byte, at int64) (err error) 
 // hash of its bytes (wire.ChangeNames), and these have changed.
 func renameDrafts(lattice wire.Lattice, original, drafts [][]byte) (err error) {
 	var oldNames, newNames wire.ChangeNames
-	empty, renamed := lattice.New(), map[uint64]uint64{}
+	empty := lattice.New()
+	renamed := map[uint64]uint64{}
 	for i := range drafts {
 		if i > 0 {
-			if drafts[i], err = admit(empty, drafts[i], &crdt.Stamps{Renamed: renamed}); err != nil {
+			drafts[i], err = admit(empty, drafts[i], &crdt.Stamps{Renamed: renamed})
+			if err != nil {
 				return err
 			}
 		}
+
 		renamed[oldNames.Next(original[i])] = newNames.Next(drafts[i])
 	}
+
 	return nil
 }

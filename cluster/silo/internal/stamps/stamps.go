@@ -18,9 +18,11 @@ func Amend(kinds map[string]wire.Kind, ledger *commit.Ledger) func(entries [][]b
 			global[name] = v.Lattice
 		}
 	}
+
 	if len(global) == 0 {
 		return nil
 	}
+
 	isTransaction := func(entry []byte) bool { return commit.PreviewOf(entry, global).Late }
 	return func(entries [][]byte, first int) bool {
 		if !slices.ContainsFunc(entries[first:], isTransaction) {
@@ -51,6 +53,7 @@ func (b *batch) of(variable wire.ID) *unapplied {
 		u = &unapplied{}
 		b.unapplied[variable] = u
 	}
+
 	return u
 }
 
@@ -60,6 +63,7 @@ func (b *batch) amend(entries [][]byte, first int) (changed bool) {
 		if p := commit.PreviewOf(entry, b.global); !p.Imports && !p.Operates {
 			continue
 		}
+
 		commands, _ := commit.DecodeEntry(entry) // the ledger refuses an entry that cannot be decoded
 		rewritten := false
 		for _, c := range commands {
@@ -67,17 +71,21 @@ func (b *batch) amend(entries [][]byte, first int) (changed bool) {
 				b.noteImport(in)
 				continue
 			}
+
 			// An operation that cannot be read stays as it is. The ledger refuses it, and tells its sender why.
 			d := commit.ShareOf(c)
 			if done, err := b.stamp(d.Ops, i >= first && d.Late); done && err == nil {
 				rewritten = true
 			}
 		}
+
 		if rewritten {
-			entries[i], changed = commit.EncodeEntry(commands...), true
+			entries[i] = commit.EncodeEntry(commands...)
+			changed = true
 			entries[i][0] = entry[0] // the format, which commit.Exactly may have raised
 		}
 	}
+
 	return changed
 }
 
@@ -99,9 +107,11 @@ var errPanics = errors.New("an operation makes its type panic")
 func (b *batch) stamp(ops []commit.Operation, rewrite bool) (done bool, err error) {
 	defer func() {
 		if recover() != nil { // a type of the application must not end the leader
-			done, err = false, errPanics
+			done = false
+			err = errPanics
 		}
 	}()
+
 	var writes, newest int64
 	stamped := map[wire.ID]bool{}
 	for _, o := range ops {
@@ -109,22 +119,29 @@ func (b *batch) stamp(ops []commit.Operation, rewrite bool) (done bool, err erro
 		if err != nil {
 			return false, err
 		}
+
 		if found.Writes > 0 {
-			writes, newest, stamped[o.Variable] = writes+int64(found.Writes), max(newest, found.Newest), true
+			writes = writes + int64(found.Writes)
+			newest = max(newest, found.Newest)
+			stamped[o.Variable] = true
 		}
 	}
+
 	// The ledger raises a write to at most one above the write before it. So at is above all writes that a later one of this
 	// transaction replaces. Only an update of a record that the transaction has created is raised above at.
 	if newest >= math.MaxInt64-writes-2 {
 		return false, nil // no such timestamp is left
 	}
+
 	at := newest + writes
 	for variable := range stamped {
 		b.of(variable).newest = at + 1
 	}
+
 	if !rewrite || writes < 2 {
 		return false, nil
 	}
+
 	return true, b.restamp(ops, stamped, at)
 }
 
@@ -138,15 +155,18 @@ func (b *batch) visit(o commit.Operation) (found crdt.Stamps, err error) {
 	if _, err := admit(lattice.New(), o.Op, &found); err != nil || found.Writes == 0 {
 		return found, err
 	}
+
 	u := b.of(o.Variable)
 	held := crdt.Stamps{Newest: u.newest}
 	compare := func(state wire.Object) error {
 		_, err := admit(state, o.Op, &held)
 		return err
 	}
+
 	if u.joinImported(lattice) {
 		err = compare(u.state)
 	}
+
 	err = errors.Join(err, b.ledger.Recent(o.Variable, compare))
 	found.Newest = max(found.Newest, held.Newest)
 	return found, err
@@ -160,6 +180,7 @@ func (u *unapplied) joinImported(lattice wire.Lattice) bool {
 		}
 		_, _ = u.state.Join(delta) // the link has checked the delta
 	}
+
 	u.imported = nil
 	return u.state != nil
 }
@@ -172,15 +193,19 @@ func (b *batch) restamp(ops []commit.Operation, variables map[wire.ID]bool, at i
 			each[o.Variable] = append(each[o.Variable], o.Op)
 		}
 	}
+
 	for variable, its := range each {
 		if err := restamp(b.global[variable.Kind()], its, at); err != nil {
 			return err
 		}
 	}
+
 	for i, o := range ops {
 		if rest := each[o.Variable]; len(rest) > 0 {
-			ops[i].Op, each[o.Variable] = rest[0], rest[1:]
+			ops[i].Op = rest[0]
+			each[o.Variable] = rest[1:]
 		}
 	}
+
 	return nil
 }

@@ -34,16 +34,19 @@ func transaction(ops ...commit.Operation) []byte { return commit.EncodeEntry(dec
 func timestamps(t *testing.T, entry []byte) (all []int64) {
 	commands, err := commit.DecodeEntry(entry)
 	require.NoError(t, err)
+
 	for _, o := range commit.ShareOf(commands[0]).Ops {
 		op, err := crdt.DecodeRegisterOp(o.Op, text)
 		require.NoError(t, err)
 		all = append(all, op.Timestamp)
 	}
+
 	return all
 }
 
 func TestTheTimestampIsAboveEntriesThatAreNotApplied(t *testing.T) {
 	t.Parallel()
+
 	plain := decision(write("global", "a", 500))
 	plain.Late = false
 	delta := crdt.NewRegister(text).Set(500, 7, "other").Append(nil, text)
@@ -60,6 +63,7 @@ func TestTheTimestampIsAboveEntriesThatAreNotApplied(t *testing.T) {
 			require.True(t, Amend(kinds, commit.NewLedger(commit.Config{}))(entries, first), name)
 			require.Equal(t, ahead, entries[0], name)
 			require.Equal(t, commit.Form(own), commit.Form(entries[1]), name)
+
 			at := timestamps(t, entries[1])
 			require.Greater(t, at[0], int64(500), name)
 			require.Equal(t, []int64{at[0], 110, at[0]}, at, name)
@@ -69,8 +73,10 @@ func TestTheTimestampIsAboveEntriesThatAreNotApplied(t *testing.T) {
 
 func TestOtherEntriesStayAsTheyAre(t *testing.T) {
 	t.Parallel()
+
 	unreadable := write("global", "b", 2)
 	unreadable.Op = []byte{0xff}
+
 	entries := [][]byte{
 		transaction(write("global", "a", 1), write("global", "b", 2)), // it is in flight
 		transaction(write("global", "a", 1), write("local", "b", 2)),
@@ -79,6 +85,7 @@ func TestOtherEntriesStayAsTheyAre(t *testing.T) {
 		transaction(write("global", "a", 1), write("global", "b", 2))[:20],
 		nil,
 	}
+
 	amended := slices.Clone(entries)
 	require.False(t, Amend(kinds, commit.NewLedger(commit.Config{}))(amended, 1))
 	require.Equal(t, entries, amended)
@@ -86,7 +93,8 @@ func TestOtherEntriesStayAsTheyAre(t *testing.T) {
 
 func TestATransactionWithoutGlobalWritesAllocatesNothing(t *testing.T) {
 	require.Nil(t, Amend(map[string]wire.Kind{"local": kinds["local"]}, nil))
-	amend, entries := Amend(kinds, nil), [][]byte{transaction(write("local", "a", 1), write("local", "b", 2))}
+	amend := Amend(kinds, nil)
+	entries := [][]byte{transaction(write("local", "a", 1), write("local", "b", 2))}
 	require.Zero(t, testing.AllocsPerRun(10, func() { amend(entries, 0) }))
 }
 
@@ -94,16 +102,19 @@ func TestATransactionWithoutGlobalWritesAllocatesNothing(t *testing.T) {
 // were raised above that, the change would be lost.
 func TestALexPairKeepsAChangeThatFollowsTheWriteOfItsFirstPart(t *testing.T) {
 	t.Parallel()
+
 	type register = *crdt.Register[string]
 	type pair = *crdt.LexPair[register, register]
 	codec := crdt.LexPairCodec(crdt.RegisterCodec(text), crdt.RegisterCodec(text))
 	lattice := variable.OfKind(variable.Of[pair]("pair", variable.Global), codec).Variable().Lattice
 	draftActor := crdt.NewDraft().Actor
+
 	draft := func(first, second register) []byte {
 		p := crdt.NewLexPair(first, crdt.NewRegister(text))
 		p.ChangeSecond(func(r register) register { return r.Join(second) })
 		return codec.Append(nil, p)
 	}
+
 	drafts := [][]byte{
 		draft(crdt.NewRegister(text).Set(100, draftActor, "first"), nil),
 		draft(crdt.NewRegister(text).Set(100, crdt.BlockActor, "first"), crdt.NewRegister(text).Set(110, draftActor, "second")),
@@ -120,5 +131,6 @@ func TestALexPairKeepsAChangeThatFollowsTheWriteOfItsFirstPart(t *testing.T) {
 		state.Join(delta)
 		own = newOwn
 	}
+
 	require.EqualValues(t, 200, state.Second().Timestamp())
 }

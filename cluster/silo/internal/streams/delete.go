@@ -74,6 +74,7 @@ func (d *Deletions) Possible() error {
 	if !d.of.notes.Blocks.Deletes() {
 		return fmt.Errorf("a silo has a release that cannot delete events. Finish the upgrade: %w", wire.ErrUnsupported)
 	}
+
 	return nil
 }
 
@@ -82,17 +83,23 @@ func (d *Deletions) Delete(ctx context.Context, from, key string) (done stream.D
 	if err := d.Possible(); err != nil {
 		return done, err
 	}
+
 	order := records.DeleteEvents{Topic: records.Grain{Kind: from, Key: []byte(key)}}
 	if err := d.insist(ctx, order); err != nil {
 		return done, fmt.Errorf("waiting for the silos: %w", err)
 	}
-	if done, err = d.of.Events.(stream.Deleter).Delete(ctx, from, key); err != nil {
+
+	done, err = d.of.Events.(stream.Deleter).Delete(ctx, from, key)
+	if err != nil {
 		return done, err
 	}
-	order.Done, order.UpTo = true, done.UpTo
+
+	order.Done = true
+	order.UpTo = done.UpTo
 	if err := d.insist(ctx, order); err != nil {
 		return done, fmt.Errorf("telling the subscribers: %w", err)
 	}
+
 	return done, d.letters().DropEvents(ctx, wire.NewID(from, key), done.UpTo)
 }
 
@@ -103,13 +110,16 @@ func (d *Deletions) insist(ctx context.Context, order records.DeleteEvents) (cau
 		if err == nil {
 			return nil
 		}
+
 		if cause == nil || ctx.Err() == nil { // that the time is over says less than the error before
 			cause = err
 		}
+
 		if !backoff.Sleep(ctx, backoff.Doubled(50*time.Millisecond, try, time.Second)) {
 			return fmt.Errorf("%s. See siloctl status, and delete again: %w", wire.WithoutFate(cause.Error()), ctx.Err())
 		}
 	}
+
 	return errors.New("this incarnation of the silo has ended. Delete again")
 }
 
@@ -118,9 +128,11 @@ func (d *Deletions) insist(ctx context.Context, order records.DeleteEvents) (cau
 func (d *Deletions) askAll(ctx context.Context, order records.DeleteEvents) error {
 	ctx, cancel := context.WithTimeout(ctx, askWithin)
 	defer cancel()
+
 	if err := d.leaders.CatchUpWithMembers(ctx); err != nil {
 		return err
 	}
+
 	members := d.of.Membership.Standing().Table().Living()
 	awaited := make([][]int, len(members))
 	asking, ctx := errgroup.WithContext(ctx)
@@ -129,21 +141,27 @@ func (d *Deletions) askAll(ctx context.Context, order records.DeleteEvents) erro
 			if m.State == view.Joining { // it has no slots
 				return nil
 			}
-			if awaited[i], err = d.ask(ctx, m.ID, order); err != nil {
+
+			awaited[i], err = d.ask(ctx, m.ID, order)
+			if err != nil {
 				return fmt.Errorf("silo %s: %w", m.Addr, err)
 			}
+
 			return nil
 		})
 	}
+
 	if err := asking.Wait(); err != nil || order.Done {
 		return err
 	}
+
 	all := slices.Concat(awaited...)
 	for ledger := range 1 + d.ledgers.Layout.Count {
 		if !slices.Contains(all, ledger) {
 			return fmt.Errorf("ledger %d has no leader", ledger)
 		}
 	}
+
 	return nil
 }
 
@@ -151,6 +169,7 @@ func (d *Deletions) ask(ctx context.Context, silo view.SiloID, order records.Del
 	if silo == d.of.Self.ID {
 		return d.Answer(ctx, order)
 	}
+
 	request, _ := json.Marshal(records.Request{Events: &order}) // numbers and texts
 	var reply records.Reply
 	b, err := d.of.Self.Peers.With(link.ServiceRecords).Request(ctx, silo, request)
@@ -160,6 +179,7 @@ func (d *Deletions) ask(ctx context.Context, silo view.SiloID, order records.Del
 	if err == nil && reply.Status != link.AdminOK {
 		err = errors.New(reply.Detail + reply.Refusal)
 	}
+
 	return reply.Awaited, err
 }
 
@@ -169,6 +189,7 @@ func (d *Deletions) ask(ctx context.Context, silo view.SiloID, order records.Del
 func (d *Deletions) Answer(ctx context.Context, order records.DeleteEvents) (awaited []int, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, askWithin-time.Second) // so that the asker learns why
 	defer cancel()
+
 	topic := wire.NewID(order.Topic.Kind, string(order.Topic.Key))
 	server, inSilo := d.of.Events.(embedded)
 	if order.Done {
@@ -178,8 +199,10 @@ func (d *Deletions) Answer(ctx context.Context, order records.DeleteEvents) (awa
 				return nil, err
 			}
 		}
+
 		return nil, d.alone(ctx, func() error { return d.letters().Settle(ctx) }) // a letter may be on its way
 	}
+
 	for _, r := range d.ledgers.All() {
 		if !r.Group.IsLeader() {
 			continue
@@ -187,11 +210,14 @@ func (d *Deletions) Answer(ctx context.Context, order records.DeleteEvents) (awa
 		if err := d.awaitBlocks(ctx, r, topic); err != nil {
 			return nil, err
 		}
+
 		awaited = append(awaited, r.Number)
 	}
+
 	if inSilo {
 		return awaited, server.BeforeDelete()
 	}
+
 	return awaited, nil
 }
 
@@ -210,23 +236,28 @@ func (d *Deletions) awaitBlocks(ctx context.Context, r *ledgers.Replica, topic w
 		// The list of kinds below is in ledger 0.
 		err = d.leaders.CatchUp(ctx)
 	}
+
 	if err != nil {
 		return err
 	}
+
 	known, err := builds.Read(d.ledgers.Ledger.Get)
 	if err != nil {
 		return err
 	}
+
 	// A grain of any kind may have published the events.
 	kinds := map[string]bool{}
 	for kind := range known.Kinds { // their silos may be away
 		kinds[kind] = true
 	}
+
 	for _, m := range d.of.Self.Views.Current().Members {
 		for _, kind := range m.Kinds {
 			kinds[kind] = true
 		}
 	}
+
 	return reminder.AwaitCalls(ctx, r.Ledger, maps.Keys(kinds), topic)
 }
 
@@ -234,14 +265,18 @@ func (d *Deletions) awaitBlocks(ctx context.Context, r *ledgers.Replica, topic w
 func (d *Deletions) WatchDeletions(q wire.EventQuery, f watcher) (cancel func()) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	if d.watchers[q] == nil {
 		d.watchers[q] = map[*watcher]struct{}{}
 	}
+
 	d.watchers[q][&f] = struct{}{}
 	return func() {
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		if delete(d.watchers[q], &f); len(d.watchers[q]) == 0 {
+
+		delete(d.watchers[q], &f)
+		if len(d.watchers[q]) == 0 {
 			delete(d.watchers, q)
 		}
 	}
@@ -263,6 +298,7 @@ func (d *Deletions) tell(topic wire.ID, upTo uint64) {
 	d.lastOf(topic.Key()).Store(new(time.Now()))
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	for _, q := range []wire.EventQuery{{Stream: topic.Kind(), Key: topic.Key()}, {Stream: topic.Kind(), Part: stream.Part(topic.Key())}} {
 		for f := range d.watchers[q] {
 			(*f)(topic.Key(), upTo)

@@ -48,12 +48,14 @@ type answer struct {
 // shows only in publishes that time out. It is over when none has timed out for a while, and the stream grows.
 func (p *publishing) recovered(now answer) bool {
 	now.at, now.failed = time.Now(), p.noted.Load()
+
 	// If the stream has begun or ceased to answer, or another publish has failed, the comparison begins anew.
 	before := p.asked
 	if before == nil || before.given != now.given || before.failed != now.failed {
 		p.asked = &now
 		return before != nil && !before.given && now.given
 	}
+
 	hasGrown, timedOut := now.last > before.last, errors.Is(p.failing.Err(), context.DeadlineExceeded)
 	return hasGrown && timedOut && now.at.Sub(before.at) >= timedOutLately
 }
@@ -74,6 +76,7 @@ func (s *Streams) newEventService(d *Deletions) *eventService {
 			e.streams[name] = &publishing{}
 		}
 	}
+
 	return e
 }
 
@@ -92,11 +95,13 @@ func (s *eventService) WatchSilos(ctx context.Context) func(wire.ID) bool {
 // Check implements wire.EventChecker.
 func (s *eventService) Check(stream string, e wire.Event) error {
 	if most := s.MaxMessage(); len(e.Data) > most {
-		return fmt.Errorf("the event has %d bytes, and the limit is %d. Publish less at a time, or raise Config.MaxMessage: %w", len(e.Data), most, wire.ErrTooLarge)
+		return fmt.Errorf("the event has %d bytes, and the limit is %d. Publish less at a time, or raise Config.MaxMessage: %w",
+			len(e.Data), most, wire.ErrTooLarge)
 	}
 	if log, ok := s.EventLog.(wire.EventChecker); ok {
 		return log.Check(stream, e)
 	}
+
 	return nil
 }
 
@@ -108,42 +113,51 @@ func (s *eventService) Append(ctx context.Context, stream string, e wire.Event) 
 	e.Origin.Direct = e.Origin.Direct && wire.TurnOf(ctx).Kind() == stream
 	e.Values = wire.ValuesOf(ctx).ForEvent()
 
-	if err = s.Check(stream, e); err != nil {
+	err = s.Check(stream, e)
+	if err != nil {
 		err = fmt.Errorf("%w: %w", err, wire.ErrNotExecuted)
 	} else {
 		position, err = s.EventLog.Append(ctx, stream, e)
 	}
+
 	switch p := s.streams[stream]; {
 	case p == nil:
 	case err == nil:
 		p.stored.Add(1)
 		p.failing.Note(nil)
 	default:
-		if p.failed.Add(1); !errors.Is(err, wire.ErrTooLarge) && !errors.Is(err, context.Canceled) { // these are the caller's
+		p.failed.Add(1)
+		if !errors.Is(err, wire.ErrTooLarge) && !errors.Is(err, context.Canceled) { // these are the caller's
 			p.noted.Add(1)
 			p.failing.NoteFor(err, failedLately)
+
 			select {
 			case s.failure <- struct{}{}:
 			default:
 			}
 		}
 	}
+
 	return position, err
 }
 
 // watch ends the failure of a stream that has recovered, until ctx ends.
 func (s *eventService) watch(ctx context.Context) {
 	for failing := false; ; {
-		failure, again := s.failure, (<-chan time.Time)(nil)
+		failure := s.failure
+		var again <-chan time.Time
 		if failing {
-			failure, again = nil, time.After(askFailingEvery)
+			failure = nil
+			again = time.After(askFailingEvery)
 		}
+
 		select {
 		case <-failure:
 		case <-again:
 		case <-ctx.Done():
 			return
 		}
+
 		var asks sync.WaitGroup
 		failing = false
 		for name, p := range s.streams {
@@ -151,6 +165,7 @@ func (s *eventService) watch(ctx context.Context) {
 				p.asked = nil
 				continue
 			}
+
 			failing = true
 			asks.Go(func() {
 				if p.recovered(s.askLast(ctx, name)) {
@@ -158,6 +173,7 @@ func (s *eventService) watch(ctx context.Context) {
 				}
 			})
 		}
+
 		asks.Wait()
 	}
 }
@@ -166,12 +182,14 @@ func (s *eventService) watch(ctx context.Context) {
 func (s *eventService) askLast(ctx context.Context, stream string) answer {
 	ctx, cancel := context.WithTimeout(ctx, askFailingEvery)
 	defer cancel()
+
 	for e, err := range s.Read(ctx, wire.EventQuery{Stream: stream, After: wire.NoEvent, Marks: true}) {
 		if err != nil {
 			break
 		}
 		return answer{given: true, last: e.Position}
 	}
+
 	return answer{}
 }
 
@@ -181,8 +199,10 @@ func (s *eventService) Read(ctx context.Context, q wire.EventQuery) iter.Seq2[wi
 	if _, marks := s.EventLog.(wire.EventChecker); marks || !q.Marks || q.After != wire.NoEvent {
 		return s.EventLog.Read(ctx, q)
 	}
+
 	return func(yield func(wire.Event, error) bool) { // an application's own provider may not tell its last position
-		if q.Marks = false; yield(wire.Event{Position: wire.NoEvent, Mark: wire.MarkPassed}, nil) {
+		q.Marks = false
+		if yield(wire.Event{Position: wire.NoEvent, Mark: wire.MarkPassed}, nil) {
 			s.EventLog.Read(ctx, q)(yield)
 		}
 	}
@@ -207,6 +227,12 @@ func (s *eventService) examine(f *wire.Findings) {
 	for name, p := range s.streams {
 		f.Figure("martinelli_stream_published_total", "Events that this silo has stored.", float64(p.stored.Load()), "stream", name)
 		f.Figure("martinelli_stream_publish_failures_total", "Events that this silo has refused, or failed to store.", float64(p.failed.Load()), "stream", name)
-		p.failing.Report(f, wire.Trouble{Area: wire.AreaStream, Name: name, What: "events cannot be published", Next: "Check Config.Streams, and the servers that it names"})
+
+		p.failing.Report(f, wire.Trouble{
+			Area: wire.AreaStream,
+			Name: name,
+			What: "events cannot be published",
+			Next: "Check Config.Streams, and the servers that it names",
+		})
 	}
 }

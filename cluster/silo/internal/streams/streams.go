@@ -72,14 +72,17 @@ func (s *Streams) openEvents() (err error) {
 	if s.Provider == nil {
 		return nil
 	}
+
 	s.Events, err = s.Provider.Open(wire.EventSite{
-		Store: string(s.Self.ID), Addr: s.Self.Addr, Listen: s.Listen, Dir: s.Dir.Below("streams"), Members: s.addresses, Notes: s.notes, Upgraded: s.upgraded, Logger: s.Self.Log,
+		Store: string(s.Self.ID), Addr: s.Self.Addr, Listen: s.Listen, Dir: s.Dir.Below("streams"),
+		Members: s.addresses, Notes: s.notes, Upgraded: s.upgraded, Logger: s.Self.Log,
 		Zones: s.zonesOfStores, Cluster: s.Self.Store.Cluster(), Restoring: s.Restore.Active(), Archive: s.Restore.Archive(),
 		Secret: s.Secret, Cert: s.TLS.Cert, Key: s.TLS.Key, CA: s.TLS.CA, SiloName: cmp.Or(s.TLS.SiloName, actor.DefaultSiloName),
 	})
 	if err != nil {
 		return s.Invalid("Streams", err.Error())
 	}
+
 	s.Life.Opened(s.Events.Close)
 	s.followSilos()
 	return nil
@@ -90,9 +93,11 @@ func (s *Streams) Serve(d *Deletions) wire.EventLog {
 	if s.Events == nil {
 		return nil
 	}
+
 	service := s.newEventService(d)
 	s.Health.Watch(service.examine)
 	s.Life.Go(func() { service.watch(s.Life.Context()) })
+
 	return service
 }
 
@@ -101,6 +106,7 @@ func (s *Streams) Deliver(log wire.EventLog, by wire.Engine) {
 	if s.Events == nil {
 		return
 	}
+
 	host := wire.EventHost{
 		Log: log, Examine: s.Health.Watch, Caller: wire.NewCaller(by), Notes: s.notes, Logger: s.Self.Log, Idle: s.Self.Views.Lull.Await,
 		// Whether this silo holds the slot of an id and may begin deliveries there, and with which fencing token.
@@ -111,6 +117,7 @@ func (s *Streams) Deliver(log wire.EventLog, by wire.Engine) {
 		},
 		Watch: func(f func()) func() { return s.Self.Views.Subscribe(func(*view.Table) { f() }) },
 	}
+
 	for _, k := range s.Kinds {
 		if g := k.Grain(); g != nil && g.Delivery != nil {
 			stop := g.Delivery.Start(host)
@@ -133,12 +140,14 @@ func (s *Streams) addresses() map[string]string {
 	default:
 		return all
 	}
+
 	members, _ := s.LedgerLog.Members()
 	for _, m := range members.List {
 		if addr, err := address.OfSilo(m.Addr); err == nil {
 			all[m.ID] = addr
 		}
 	}
+
 	if t := s.Self.Views.Current(); t != nil {
 		for _, m := range t.Members {
 			if m.Alive() { // a dead one may have been removed, or have moved
@@ -146,6 +155,7 @@ func (s *Streams) addresses() map[string]string {
 			}
 		}
 	}
+
 	return all
 }
 
@@ -158,6 +168,7 @@ func (s *Streams) zonesOfStores() (of map[string]string, leaders string) {
 		}
 		leaders = t.LeaderZone()
 	}
+
 	of[string(s.Self.ID)] = s.Zone // the view may lack this incarnation
 	maps.DeleteFunc(of, func(_, zone string) bool { return zone == "" })
 	return of, leaders
@@ -174,6 +185,7 @@ func (n Notes) Open(ctx context.Context, id wire.ID) ([]byte, func(context.Conte
 	if err != nil {
 		return nil, nil, err
 	}
+
 	return value, func(ctx context.Context, value []byte) error {
 		next, err := n.Blocks.Write(ctx, []commit.Read{{Key: key, Version: version}}, []commit.Write{{Key: key, Value: value}})
 		if err == nil {

@@ -75,8 +75,10 @@ func (s *Offers) Spread() {
 			Next: "Keep this silo's directory until they have, and see whether the silos reach each other",
 		})
 	})
+
 	moved := make(chan struct{}, 1) // one: the newest view counts
 	defer s.Self.Views.Subscribe(func(*view.Table) { lifetime.Signal(moved) })()
+
 	for {
 		s.OfferUntilDone(s.Life.Context())
 		select {
@@ -91,7 +93,8 @@ func (s *Offers) Spread() {
 func (s *Offers) OfferUntilDone(ctx context.Context) {
 	for pause := firstOfferPause; ; pause = backoff.Next(pause, lastOfferPause) {
 		err := s.offerAll(ctx)
-		if s.failing.Note(err); err == nil || ctx.Err() != nil {
+		s.failing.Note(err)
+		if err == nil || ctx.Err() != nil {
 			return
 		}
 		if !backoff.Sleep(ctx, pause) {
@@ -104,21 +107,27 @@ func (s *Offers) OfferUntilDone(ctx context.Context) {
 func (s *Offers) offerAll(ctx context.Context) (err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	t := s.Self.Views.Current()
 	// With other keepers a variable may have other replicas, so each silo is offered everything again.
 	if s.keepers == nil || !t.SameKeepers(s.keepers) {
-		s.keepers, s.done = t, map[view.Run]bool{}
+		s.keepers = t
+		s.done = map[view.Run]bool{}
 	}
+
 	for _, m := range t.Keepers() {
 		if m.ID == s.Self.ID || m.State != view.Active || s.done[m.Run] {
 			continue
 		}
+
 		if failed := s.offerTo(ctx, t, m.ID); failed != nil {
 			err = errors.Join(err, fmt.Errorf("silo %s: %w", m.Addr, failed))
 			continue
 		}
+
 		s.done[m.Run] = true
 	}
+
 	return err
 }
 
@@ -131,30 +140,39 @@ func (s *Offers) offerTo(ctx context.Context, t *view.Table, to view.SiloID) err
 		if !t.IsReplica(id, view.DefaultReplicas, to) {
 			return ctx.Err()
 		}
+
 		batch = append(batch, backup.Record{ID: id, State: bytes.Clone(piece)})
-		if size += len(id.Kind()) + len(id.Key()) + len(piece); size >= offerBytes {
+		size += len(id.Kind()) + len(id.Key()) + len(piece)
+		if size >= offerBytes {
 			if err := s.offer(ctx, to, batch); failed == nil {
 				failed = err
 			} else if err != nil { // the silo is out of reach
 				return err
 			}
-			batch, size = batch[:0], 0
+
+			batch = batch[:0]
+			size = 0
 		}
+
 		return nil
 	})
 	if err == nil && len(batch) > 0 {
 		err = s.offer(ctx, to, batch)
 	}
+
 	return errors.Join(failed, err)
 }
 
 func (s *Offers) offer(ctx context.Context, to view.SiloID, batch []backup.Record) error {
 	ctx, cancel := context.WithTimeout(ctx, offerTime)
 	defer cancel()
-	peers, request := s.Self.Peers.With(link.ServiceUndeclared), []byte{offerPieces}
+
+	peers := s.Self.Peers.With(link.ServiceUndeclared)
+	request := []byte{offerPieces}
 	for _, r := range batch {
 		request = backup.AppendRecord(request, r.ID, binary.BigEndian.AppendUint64(nil, variables.PieceHash(r.State)))
 	}
+
 	wanted, err := peers.Request(ctx, to, request)
 	if err != nil {
 		return err
@@ -162,15 +180,18 @@ func (s *Offers) offer(ctx context.Context, to view.SiloID, batch []backup.Recor
 	if len(wanted) != len(batch) {
 		return fmt.Errorf("its answer is about %d pieces of %d", len(wanted), len(batch))
 	}
+
 	request = []byte{keepPieces}
 	for i, r := range batch {
 		if wanted[i] == 1 {
 			request = backup.AppendRecord(request, r.ID, r.State)
 		}
 	}
+
 	if len(request) > 1 {
 		_, err = peers.Request(ctx, to, request)
 	}
+
 	return err
 }
 
@@ -180,6 +201,7 @@ func (s *Offers) Serve(ctx context.Context, request []byte) (wanted []byte, err 
 	if len(request) == 0 || request[0] != offerPieces && request[0] != keepPieces {
 		return nil, errors.New("this silo does not know that request about undeclared variables")
 	}
+
 	var last wire.ID
 	var has map[uint64]bool
 	for records := bufio.NewReader(bytes.NewReader(request[1:])); ; {
@@ -199,10 +221,13 @@ func (s *Offers) Serve(ctx context.Context, request []byte) (wanted []byte, err 
 				last = r.ID
 				has, err = s.Variables.Pieces(r.ID)
 			}
-			if wanted = append(wanted, 1); has[binary.BigEndian.Uint64(r.State)] {
+
+			wanted = append(wanted, 1)
+			if has[binary.BigEndian.Uint64(r.State)] {
 				wanted[len(wanted)-1] = 0
 			}
 		}
+
 		if err != nil {
 			return nil, err
 		}

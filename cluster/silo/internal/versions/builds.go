@@ -40,14 +40,17 @@ func OfVariables(kinds map[string]wire.Kind) []view.Pair {
 			hashes = append(hashes, view.ShortHash(name))
 		}
 	}
+
 	slices.Sort(hashes)
 	var pairs []view.Pair
 	for part := range slices.Chunk(hashes, hashesInPair) {
 		pairs = append(pairs, view.Pair{Name: fmt.Sprintf("%s%02d", settingVariables, len(pairs)), Value: strings.Join(part, "")})
 	}
+
 	if len(pairs) > maxVariablePairs {
 		return nil
 	}
+
 	return pairs
 }
 
@@ -84,9 +87,12 @@ func New(c Config) *Builds {
 func (s *Builds) check(t *view.Table, kind string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.lacking == nil || s.number != t.Number {
-		s.number, s.lacking = t.Number, map[string][]string{}
+		s.number = t.Number
+		s.lacking = map[string][]string{}
 	}
+
 	silos, ok := s.lacking[kind]
 	if !ok {
 		for i := range t.Members {
@@ -94,22 +100,27 @@ func (s *Builds) check(t *view.Table, kind string) error {
 				silos = append(silos, m.Addr)
 			}
 		}
+
 		s.lacking[kind] = silos
 	}
+
 	if len(silos) == 0 {
 		return nil
 	}
+
 	return &wire.NotEverywhere{Variable: kind, Silos: silos}
 }
 
 // has says whether the build of a member surely has a variable. The member's list of hashes decides. A member without a list
 // is judged by guess, and failing that by whether blocks have changed the variable before.
 func (s *Builds) has(m *view.Member, kind string) bool {
-	hash, listed := view.ShortHash(kind), false
+	hash := view.ShortHash(kind)
+	listed := false
 	for _, p := range m.Versions {
 		if !strings.HasPrefix(p.Name, settingVariables) {
 			continue
 		}
+
 		listed = true
 		for i := 0; i+view.HashText <= len(p.Value); i += view.HashText {
 			if p.Value[i:i+view.HashText] == hash {
@@ -117,12 +128,14 @@ func (s *Builds) has(m *view.Member, kind string) bool {
 			}
 		}
 	}
+
 	if listed {
 		return false
 	}
 	if has, known := s.guess(m, kind); known {
 		return has
 	}
+
 	return s.Ledger.Changed(kind) // by blocks that this member has decided too
 }
 
@@ -136,6 +149,7 @@ func (s *Builds) guess(m *view.Member, kind string) (has, known bool) {
 		k, ok := s.Kinds[name]
 		return ok && (k.Grain() != nil || k.Process() != nil)
 	})
+
 	slices.Sort(others)
 	matches := func(without ...string) bool {
 		all := slices.Clone(names)
@@ -144,11 +158,13 @@ func (s *Builds) guess(m *view.Member, kind string) (has, known bool) {
 				all = append(all, name)
 			}
 		}
+
 		return KindsHash(all) == want
 	}
 	if matches() {
 		return true, true
 	}
+
 	for i, one := range others {
 		if matches(one) {
 			return one != kind, true
@@ -156,12 +172,14 @@ func (s *Builds) guess(m *view.Member, kind string) (has, known bool) {
 		if len(others) > guessPairs {
 			continue
 		}
+
 		for _, two := range others[:i] {
 			if matches(one, two) {
 				return one != kind && two != kind, true
 			}
 		}
 	}
+
 	return false, false
 }
 
@@ -176,11 +194,13 @@ func KindNames(kinds map[string]wire.Kind) (names []string) {
 		if builtin.Is(name) {
 			continue
 		}
+
 		names = append(names, name)
 		if k.Grain() != nil && strings.HasPrefix(name, txn.SagaPrefix) {
 			names = append(names, name+".states", name+".listed", name+".runs")
 		}
 	}
+
 	return names
 }
 
@@ -209,6 +229,7 @@ func (s *Builds) MayChange(kind string) error {
 	if k := s.Kinds[kind].Variable(); err != nil || k == nil || !k.Global {
 		return err
 	}
+
 	switch r := s.Ledger.Region(); {
 	case r.IsDropped(kind):
 		return Dropped(kind)
@@ -216,6 +237,7 @@ func (s *Builds) MayChange(kind string) error {
 		return fmt.Errorf("variable %s is global, and the cluster takes its writes only when the builds of all silos have it. Finish the upgrade: %w",
 			kind, wire.ErrUnsupported)
 	}
+
 	return nil
 }
 

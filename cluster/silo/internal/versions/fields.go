@@ -34,12 +34,16 @@ func OfFields(kinds map[string]wire.Kind) (pairs []view.Pair) {
 			}
 		}
 	}
-	if slices.Sort(hashes); len(hashes) > maxFieldPairs*hashesInPair {
+
+	slices.Sort(hashes)
+	if len(hashes) > maxFieldPairs*hashesInPair {
 		return []view.Pair{{Name: settingAllFields, Value: KindsHash(hashes)}}
 	}
+
 	for part := range slices.Chunk(hashes, hashesInPair) {
 		pairs = append(pairs, view.Pair{Name: fmt.Sprint(settingFields, len(pairs)), Value: strings.Join(part, "")})
 	}
+
 	return pairs
 }
 
@@ -63,6 +67,7 @@ func fieldsOf(m *view.Member) (l fieldList) {
 			l.hashes += p.Value
 		}
 	}
+
 	return l
 }
 
@@ -72,6 +77,7 @@ func (l fieldList) has(hash string) bool {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -88,6 +94,7 @@ func fieldsDiffer(t *view.Table) bool {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -103,6 +110,7 @@ func withField(t *view.Table, kind, path string) (had bool, lacking []string) {
 			lacking = append(lacking, m.Addr)
 		}
 	}
+
 	return had, lacking
 }
 
@@ -112,6 +120,7 @@ func sharedFields(t *view.Table, k wire.Kind) []string {
 	if !ok {
 		return nil
 	}
+
 	return slices.DeleteFunc(slices.Clone(l.Fields()), func(path string) bool {
 		return slices.ContainsFunc(t.Members, func(m view.Member) bool {
 			listed := fieldsOf(&m)
@@ -127,10 +136,12 @@ func (s *Builds) MayApply(variable wire.ID, op []byte) error {
 	if !ok {
 		return nil
 	}
+
 	changed := l.Changes(op)
 	if err := s.checkMembers(variable, l, changed); err != nil || !k.Variable().Global {
 		return err
 	}
+
 	return s.checkRegions(variable, changed)
 }
 
@@ -151,10 +162,12 @@ func (s *Builds) checkMembers(variable wire.ID, l wire.BuildLattice, changed []s
 			return &wire.NotEverywhere{Variable: fieldName(variable, path), Silos: []string{s.Self.Addr}}
 		}
 	}
+
 	t := s.Self.Views.Current()
 	if t == nil || !fieldsDiffer(t) {
 		return nil
 	}
+
 	// folded: a member has too many fields to list them, and shows only one hash of all.
 	folded := slices.ContainsFunc(t.Members, func(m view.Member) bool { return fieldsOf(&m).all != "" })
 	for _, path := range changed {
@@ -163,6 +176,7 @@ func (s *Builds) checkMembers(variable wire.ID, l wire.BuildLattice, changed []s
 			return &wire.NotEverywhere{Variable: fieldName(variable, path), Silos: lacking}
 		}
 	}
+
 	return nil
 }
 
@@ -178,6 +192,7 @@ func hasField(k schema.Kind, path string) bool {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -189,13 +204,16 @@ func lackedField(t *view.Table, ran func(kind string) []schema.Kind, variable wi
 		if slices.Contains(own, path) {
 			continue
 		}
+
 		had := slices.ContainsFunc(ran(variable.Kind()), func(k schema.Kind) bool { return hasField(k, path) })
 		if !had && t != nil {
 			had, _ = withField(t, variable.Kind(), path)
 		}
+
 		if had {
 			return &commit.Unknown{Variable: fieldName(variable, path)}
 		}
 	}
+
 	return nil
 }

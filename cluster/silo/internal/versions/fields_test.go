@@ -13,11 +13,15 @@ import (
 
 func TestALedgerStopsAtAFieldThatOnlyOthersHave(t *testing.T) {
 	t.Parallel()
+
 	other := view.Member{
 		Run: view.Run{ID: "other", Incarnation: 1}, State: view.Active, Voter: true, Addr: "other:7000",
 		Versions: []view.Pair{{Name: settingFields + "0", Value: fieldHash("cards", "/2") + fieldHash("cards", "/3")}},
 	}
-	table, cards, own := view.Frozen(1, nil, other), wire.NewID("cards", "ada"), []string{"/2"}
+
+	table := view.Frozen(1, nil, other)
+	cards := wire.NewID("cards", "ada")
+	own := []string{"/2"}
 	none := func(string) []schema.Kind { return nil }
 	require.NoError(t, lackedField(table, none, cards, own, []string{"/2"}))
 	require.Equal(t, &commit.Unknown{Variable: "cards (field 3)"}, lackedField(table, none, cards, own, []string{"/2", "/3"}))

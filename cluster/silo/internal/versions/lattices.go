@@ -58,9 +58,11 @@ func (s *Lattices) lattice(variable wire.ID) (wire.Lattice, error) {
 	if k == nil || k.Lattice == nil {
 		return nil, &commit.Unknown{Variable: variable.Kind()}
 	}
+
 	if !s.changedVariables.Load() {
 		s.changedVariables.Store(true)
 	}
+
 	return k.Lattice, nil
 }
 
@@ -71,6 +73,7 @@ func (s *Lattices) latticeFor(variable wire.ID, op []byte) (wire.Lattice, error)
 			return nil, err
 		}
 	}
+
 	return s.lattice(variable)
 }
 
@@ -93,6 +96,7 @@ func (s *Lattices) LedgerConfig(founders []consensus.Server) commit.Config {
 			if l, ok := l.(wire.LateLattice); ok {
 				return l.EffectAfter(ledgerActor, own, op, past)
 			}
+
 			return l.Effect(ledgerActor, own, op)
 		},
 		EffectAs: func(variable wire.ID, own, op []byte, n *crdt.Naming) (delta, newOwn []byte, err error) {
@@ -103,6 +107,7 @@ func (s *Lattices) LedgerConfig(founders []consensus.Server) commit.Config {
 			if l, ok := l.(wire.NamingLattice); ok {
 				return l.EffectAs(ledgerActor, own, op, n)
 			}
+
 			return nil, nil, errors.New("its type takes no changes of devices")
 		},
 		Exact: func(variable wire.ID, op []byte) (wire.ExactLattice, error) {
@@ -118,8 +123,10 @@ func (s *Lattices) LedgerConfig(founders []consensus.Server) commit.Config {
 		},
 		Object: func(variable wire.ID) wire.Object { return s.Kinds[variable.Kind()].Variable().Lattice.New() },
 	}
+
 	for _, f := range founders {
 		config.Silos = append(config.Silos, f.ID)
 	}
+
 	return config
 }

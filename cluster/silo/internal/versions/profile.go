@@ -84,6 +84,7 @@ func (p Profile) conflicts(now schema.Kind) (all []schema.Difference) {
 			}
 		}
 	}
+
 	return all
 }
 

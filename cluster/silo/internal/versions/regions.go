@@ -43,14 +43,17 @@ func (s *Builds) noteWrites(writes []commit.Write) {
 
 // linkedTo returns what is derived from the present records and view.
 func (s *Builds) linkedTo(r *commit.Region) *linked {
-	writes, t := s.schemaWrites.Load(), s.Self.Views.Current()
+	writes := s.schemaWrites.Load()
+	t := s.Self.Views.Current()
 	if l := s.linked.Load(); l != nil && l.writes == writes && l.view == t && l.id == r.ID {
 		return l
 	}
+
 	l := &linked{writes: writes, view: t, id: r.ID, others: s.readProfiles()}
 	l.own = sync.OnceValues(func() ([]byte, error) { return s.describe(l) })
 	l.conflicts = sync.OnceValues(func() (map[string][]schema.Difference, error) { return s.compare(l) })
 	s.linked.Store(l)
+
 	return l
 }
 
@@ -63,6 +66,7 @@ func (s *Builds) readProfiles() map[string]storedProfile {
 			all[other.ID.Name] = storedProfile{p, encoded}
 		}
 	}
+
 	return all
 }
 
@@ -72,17 +76,20 @@ func (s *Builds) describe(l *linked) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	p := Profile{ID: l.id, Serial: known.Serial + l.view.Number, Declared: map[string][]string{}, Schemas: map[string][]schema.Kind{}}
 	for name, k := range s.Kinds {
 		if v := k.Variable(); v != nil && v.Global && s.check(l.view, name) == nil {
 			p.Declared[name] = sharedFields(l.view, k)
 		}
 	}
+
 	for name := range known.Kinds {
 		if ran := slices.DeleteFunc(known.Ran(name), func(k schema.Kind) bool { return !k.Global }); len(ran) > 0 {
 			p.Schemas[name] = ran
 		}
 	}
+
 	return p.Encode(), nil
 }
 
@@ -92,12 +99,14 @@ func (s *Builds) compare(l *linked) (map[string][]schema.Difference, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var running []string // the IDs of schemas
 	for _, m := range l.view.Members {
 		if m.Alive() || m.Voter {
 			running = slices.AppendSeq(running, maps.Values(known.Builds[known.Stores[m.ID].Build]))
 		}
 	}
+
 	slices.Sort(running)
 	found := map[string][]schema.Difference{}
 	for _, id := range slices.Compact(running) {
@@ -107,6 +116,7 @@ func (s *Builds) compare(l *linked) (map[string][]schema.Difference, error) {
 			}
 		}
 	}
+
 	return found, nil
 }
 
@@ -121,6 +131,7 @@ func (s *Builds) Profiles(r *commit.Region) ([][]byte, error) {
 			all = append(all, p.encoded)
 		}
 	}
+
 	return all, err
 }
 
@@ -136,6 +147,7 @@ func (s *Builds) Conflicts() (all []schema.Difference, _ error) {
 			}
 		}
 	}
+
 	return all, err
 }
 
@@ -152,22 +164,26 @@ func (s *Builds) Misreads(kind string) error {
 // NewConflicts returns the conflicts that a build would add by its start. It would misread what the links have already brought.
 // A conflict that the last build of some silo has too is left out, so that silos can restart while that one is being resolved.
 func (s *Builds) NewConflicts(known builds.Known, b builds.Build) (added []schema.Difference) {
-	r, profiles := s.Ledger.Region(), s.readProfiles()
+	r := s.Ledger.Region()
+	profiles := s.readProfiles()
 	for _, other := range r.Others {
 		p := profiles[other.ID.Name]
 		for _, kind := range slices.Sorted(maps.Keys(b.Schemas)) {
 			if other.Removed || r.IsDropped(kind) || slices.Contains(s.AcceptSchemas, kind) {
 				continue
 			}
+
 			found := p.conflicts(b.Schemas[kind])
 			for _, last := range known.Builds {
 				for _, d := range p.conflicts(known.Schemas[last[kind]]) {
 					found = slices.DeleteFunc(found, sameText(d))
 				}
 			}
+
 			added = append(added, found...)
 		}
 	}
+
 	return added
 }
 
@@ -189,6 +205,7 @@ func (s *Builds) RegionsLacking(kind string) (names []string) {
 			names = append(names, other.ID.Name)
 		}
 	}
+
 	slices.Sort(names)
 	return names
 }
@@ -205,9 +222,11 @@ func (s *Builds) checkRegions(variable wire.ID, changed []string) error {
 				lacking = append(lacking, "in region "+other.ID.Name)
 			}
 		}
+
 		if len(lacking) > 0 {
 			return &wire.NotEverywhere{Variable: fieldName(variable, path), Silos: lacking}
 		}
 	}
+
 	return nil
 }

@@ -12,7 +12,8 @@ import (
 
 func TestARegionLacksAVariableUntilItsClusterHasDeclaredIt(t *testing.T) {
 	t.Parallel()
-	self, ledger := &identity.Self{}, commit.NewLedger(commit.Config{})
+	self := &identity.Self{}
+	ledger := commit.NewLedger(commit.Config{})
 	self.Views = new(view.Holder)
 	builds := New(Config{Self: self, Ledger: ledger})
 	apply := func(c commit.Command) {

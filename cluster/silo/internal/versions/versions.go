@@ -25,6 +25,7 @@ func Setting(m view.Member, name string) string {
 			return p.Value
 		}
 	}
+
 	return ""
 }
 
@@ -64,6 +65,7 @@ var Module = sync.OnceValue(func() string {
 	if !ok {
 		return "unknown"
 	}
+
 	of := func(m *debug.Module) bool {
 		return m.Path != "" && strings.HasPrefix(reflect.TypeFor[Builds]().PkgPath(), m.Path+"/")
 	}
@@ -73,5 +75,6 @@ var Module = sync.OnceValue(func() string {
 	if of(&info.Main) {
 		return cmp.Or(info.Main.Version, "(devel)")
 	}
+
 	return "unknown"
 })

@@ -28,6 +28,7 @@ func NewGroup() (*Group, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	return &Group{leader: leader, pipe: pipe}, leader.Start()
 }
 

@@ -22,12 +22,14 @@ func NewGroup() (*Group, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var limits windows.JOBOBJECT_EXTENDED_LIMIT_INFORMATION
 	limits.BasicLimitInformation.LimitFlags = windows.JOB_OBJECT_LIMIT_KILL_ON_JOB_CLOSE
 	_, err = windows.SetInformationJobObject(job, windows.JobObjectExtendedLimitInformation, uintptr(unsafe.Pointer(&limits)), uint32(unsafe.Sizeof(limits)))
 	if err != nil {
 		return nil, err
 	}
+
 	return &Group{}, windows.AssignProcessToJobObject(job, windows.CurrentProcess())
 }
 

@@ -21,11 +21,13 @@ func (g *Group) Start(cmd *exec.Cmd) (*Process, error) {
 	if err := cmd.Start(); err != nil {
 		return nil, err
 	}
+
 	p := &Process{cmd: cmd, ended: make(chan struct{})}
 	go func() {
 		defer close(p.ended)
 		_ = cmd.Wait() // State tells how it has ended
 	}()
+
 	return p, nil
 }
 
@@ -57,6 +59,7 @@ func WhenGoEnds(f func()) {
 	if dir := filepath.Base(filepath.Dir(self)); dir != "exe" && !strings.HasSuffix(dir, "-d") {
 		return
 	}
+
 	parent := os.Getppid()
 	go func() {
 		for os.Getppid() == parent {

@@ -39,6 +39,7 @@ func (j *janitor) Sweep(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	for id, item := range items {
 		if item.Done {
 			if err := Photos.At(j, id).Delete(ctx); err != nil {
@@ -47,8 +48,10 @@ func (j *janitor) Sweep(ctx context.Context) (string, error) {
 			if err := Items.On(j).Remove(ctx, id); err != nil {
 				return "", err
 			}
+
 			j.swept.Value++
 		}
 	}
+
 	return fmt.Sprintf("Swept so far: %d", j.swept.Value), j.swept.Save(ctx)
 }

@@ -45,6 +45,7 @@ func (h *Host) Open(ctx context.Context, id wire.ID) (io.ReadSeekCloser, seam.In
 
 func (h *Host) open(ctx context.Context, id wire.ID) (*reader, seam.Info, error) {
 	done := func() {}
+
 	// The block may run several times, and only the name of its last try stays in use.
 	record, err := h.find(ctx, id, func(r seam.Record) {
 		done()
@@ -54,9 +55,11 @@ func (h *Host) open(ctx context.Context, id wire.ID) (*reader, seam.Info, error)
 		done()
 		return nil, seam.Info{}, err
 	}
+
 	r := &reader{Host: h, done: done, id: id, record: record}
 	r.ctx, r.cancel = h.whileSiloLives(ctx)
 	context.AfterFunc(r.ctx, done)
+
 	return r, infoOf(record), nil
 }
 
@@ -66,12 +69,15 @@ func (r *reader) recheck(pace func(bytes int)) error {
 	if _, found := r.corrupt.Load(r.record.Name); !found {
 		return nil
 	}
+
 	for buffer := make([]byte, sentAtOnce); r.offset < int64(r.record.Size); {
 		n, err := r.Read(buffer)
-		if pace(n); err != nil {
+		pace(n)
+		if err != nil {
 			return err
 		}
 	}
+
 	r.corrupt.Delete(r.record.Name)
 	_, err := r.Seek(0, io.SeekStart)
 	return err
@@ -79,15 +85,18 @@ func (r *reader) recheck(pace func(bytes int)) error {
 
 func (r *reader) Read(p []byte) (int, error) {
 	left := int64(r.record.Size) - r.offset
-	if r.err = cmp.Or(r.err, context.Cause(r.ctx)); r.err != nil {
+	r.err = cmp.Or(r.err, context.Cause(r.ctx))
+	if r.err != nil {
 		return 0, r.err
 	} else if left <= 0 {
 		return 0, io.EOF
 	}
+
 	n, err := r.read(p[:min(int64(len(p)), left)])
 	if r.hash != nil {
 		_, _ = r.hash.Write(p[:n]) // It cannot fail.
 	}
+
 	switch isLast := int64(n) == left; {
 	// The bytes are damaged: their hash is wrong, they end early, or the provider has none.
 	case isLast && r.hash != nil && sumOf(r.hash) != r.record.Sum, !isLast && err == io.EOF, errors.Is(err, fs.ErrNotExist):
@@ -103,6 +112,7 @@ func (r *reader) Read(p []byte) (int, error) {
 		r.downloaded.Add(int64(n))
 		return n, nil
 	}
+
 	return 0, r.err
 }
 
@@ -112,13 +122,17 @@ func (r *reader) read(p []byte) (int, error) {
 	if r.body != nil {
 		return r.body.Read(p)
 	}
+
 	body, err := r.silo.Provider.Get(r.ctx, r.record.Name, r.offset)
 	if err != nil {
 		return 0, err
 	}
-	if r.body = body; r.offset == 0 {
+
+	r.body = body
+	if r.offset == 0 {
 		r.hash = xxh3.New()
 	}
+
 	return r.body.Read(p)
 }
 
@@ -129,13 +143,17 @@ func (r *reader) Seek(offset int64, whence int) (int64, error) {
 	case io.SeekEnd:
 		offset += int64(r.record.Size)
 	}
+
 	if offset < 0 {
 		return 0, fmt.Errorf("%s: the offset %d is before its start", fileLabel(r.id), offset)
 	}
+
 	if offset != r.offset {
 		r.closeBody()
-		r.offset, r.hash = offset, nil
+		r.offset = offset
+		r.hash = nil
 	}
+
 	return offset, nil
 }
 

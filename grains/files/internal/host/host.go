@@ -58,11 +58,18 @@ func (h *Host) storeOf(ctx context.Context, id wire.ID) (*seam.Store, error) {
 	case wire.BlockOf(ctx) != nil:
 		return nil, fmt.Errorf("a file is no part of an atomic block. Use it before or after the block, or in a durable method: %w", wire.ErrUnsupported)
 	case id.Key() == "" || len(id.Key()) > maxKey:
-		return nil, &wire.Invalid{What: "the key of a file", Value: fmt.Sprintf("%d bytes long", len(id.Key())), Reason: "it has 1 to 1,024 bytes", Example: "portrait"}
+		return nil, &wire.Invalid{
+			What:    "the key of a file",
+			Value:   fmt.Sprintf("%d bytes long", len(id.Key())),
+			Reason:  "it has 1 to 1,024 bytes",
+			Example: "portrait",
+		}
 	}
+
 	if err := store.CheckKey(id.Key()); err != nil {
 		return nil, &wire.Invalid{What: "the key of a file", Value: "wrong", Reason: err.Error(), Example: "a key of the store's type"}
 	}
+
 	return store, nil
 }
 
@@ -70,11 +77,14 @@ func (h *Host) storeOf(ctx context.Context, id wire.ID) (*seam.Store, error) {
 func (h *Host) use(name string) (done func()) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	h.uses[name]++
 	return sync.OnceFunc(func() {
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		if h.uses[name]--; h.uses[name] == 0 {
+
+		h.uses[name]--
+		if h.uses[name] == 0 {
 			delete(h.uses, name)
 		}
 	})
@@ -84,11 +94,13 @@ func (h *Host) use(name string) (done func()) {
 func (h *Host) InUse(names []string) (used []string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	for _, name := range names {
 		if h.uses[name] > 0 {
 			used = append(used, name)
 		}
 	}
+
 	return used
 }
 
@@ -126,13 +138,17 @@ func (h *Host) find(ctx context.Context, id wire.ID, seen func(seam.Record)) (r 
 	if _, err := h.storeOf(ctx, id); err != nil {
 		return r, err
 	}
+
 	err = h.change(ctx, func(v *values) error {
-		if r = v.record(id); r.Name == "" {
+		r = v.record(id)
+		if r.Name == "" {
 			return fmt.Errorf("%s: %w", fileLabel(id), seam.ErrNotFound)
 		}
+
 		seen(r)
 		return nil
 	})
+
 	return r, err
 }
 
@@ -145,22 +161,27 @@ func (h *Host) deleteIf(ctx context.Context, id wire.ID, allows condition) error
 	if _, err := h.storeOf(ctx, id); err != nil {
 		return err
 	}
+
 	old, err := h.delete(ctx, id, allows)
 	if err == nil {
 		h.tidy(ctx, old)
 	}
+
 	return err
 }
 
 // delete returns the record that the file had, if any.
 func (h *Host) delete(ctx context.Context, id wire.ID, allows condition) (old seam.Record, err error) {
 	err = h.change(ctx, func(v *values) (err error) {
-		if old, err = v.replaceable(id, allows); err == nil && old.Name != "" {
+		old, err = v.replaceable(id, allows)
+		if err == nil && old.Name != "" {
 			v.release(id, old)
 			v.Set(id, nil)
 		}
+
 		return err
 	})
+
 	return old, err
 }
 
@@ -179,12 +200,14 @@ func (h *Host) Examine(f *wire.Findings) {
 		Area: wire.AreaProvider, Name: "files", What: "uploads or downloads have failed at the storage of files",
 		Next: "See whether its disk has room, and whether this silo may read and write there",
 	})
+
 	if d := h.damaged.Load(); d != nil && time.Since(d.found) < troubleTime {
 		f.Trouble(wire.Trouble{
 			Area: wire.AreaProvider, Name: "files", What: "the bytes of a file are missing or damaged", Cause: fileLabel(d.id),
 			Next: "Upload the file again, delete it, or copy its bytes from a backup",
 		})
 	}
+
 	const name, help = "martinelli_file_bytes_total", "Bytes of files that this silo has received and sent."
 	f.Figure(name, help, float64(h.uploaded.Load()), "direction", "up")
 	f.Figure(name, help, float64(h.downloaded.Load()), "direction", "down")

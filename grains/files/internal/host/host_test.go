@@ -40,7 +40,8 @@ type ledger map[wire.ID][]byte
 func (l ledger) Get(id wire.ID) ([]byte, error) { return l[id], nil }
 
 func (l ledger) Set(id wire.ID, value []byte) {
-	if l[id] = value; len(value) == 0 {
+	l[id] = value
+	if len(value) == 0 {
 		delete(l, id)
 	}
 }
@@ -77,10 +78,12 @@ func newWorld(t *testing.T) (*world, seam.Host) {
 		Change: func(_ context.Context, f func(seam.Values) error) error {
 			w.deleting.Lock()
 			defer w.deleting.Unlock()
+
 			draft := maps.Clone(w.values)
 			if err := f(draft); err != nil {
 				return err
 			}
+
 			w.values = draft
 			return w.committed()
 		},
@@ -90,6 +93,7 @@ func newWorld(t *testing.T) (*world, seam.Host) {
 					each(id.Key(), value)
 				}
 			}
+
 			return nil
 		},
 		InUse: func(context.Context, []string) ([]string, error) { return nil, nil },
@@ -110,6 +114,7 @@ func TestNoRecordNamesBytesThatASweepHasTaken(t *testing.T) {
 				time.Sleep(pause)
 				require.NoError(t, h.Sweep(t.Context()))
 			}
+
 			require.ErrorIs(t, put(t, h), wire.ErrNotExecuted)
 			require.Empty(t, w.values)
 			require.Empty(t, w.bytes)
@@ -126,6 +131,7 @@ func TestAnUploadInDoubtKeepsItsBytesIfItHasCommitted(t *testing.T) {
 				return &wire.InDoubt{}
 			}
 		}
+
 		require.ErrorIs(t, put(t, h), wire.ErrUnknown)
 		require.NoError(t, h.Sweep(t.Context()))
 		r, _, err := h.Open(t.Context(), photo)
@@ -147,6 +153,7 @@ func TestAReservationInDoubtIsGivenBack(t *testing.T) {
 	err := put(t, h)
 	require.ErrorIs(t, err, wire.ErrNotExecuted)
 	require.NotErrorIs(t, err, wire.ErrUnknown)
+
 	w.committed = func() error { return nil }
 	require.NoError(t, h.Sweep(t.Context()))
 	used, err := h.Used(t.Context(), photo.Kind(), "ada")
@@ -162,6 +169,7 @@ func TestBytesThatComeAfterACancellationGo(t *testing.T) {
 		late = maps.Clone(w.bytes)
 		cancel()
 	}
+
 	_, err := h.Put(ctx, photo, strings.NewReader("bytes"), seam.Upload{Size: 5})
 	require.ErrorIs(t, err, context.Canceled)
 	w.bytes = late
@@ -175,10 +183,12 @@ func TestAnErasureWaitsForNotesThatNoScanShowsYet(t *testing.T) {
 		require.NoError(t, put(t, h))
 		require.NoError(t, put(t, h))
 		w.unfinished = time.Now().Add(time.Hour)
+
 		for range 2 { // The second finds no record.
 			_, err := h.Erase(t.Context(), photo)
 			require.ErrorContains(t, err, "do not yet show")
 		}
+
 		w.unfinished = time.Now().Add(time.Second)
 		_, err := h.Erase(t.Context(), photo)
 		require.NoError(t, err)
@@ -194,34 +204,44 @@ func TestEmptyFilesFillTheQuota(t *testing.T) {
 		_, err := h.Put(t.Context(), wire.NewID(photo.Kind(), fmt.Sprint(key)), strings.NewReader(""), seam.Upload{Owner: "ada", Counted: true})
 		return err
 	}
+
 	for key := range 1 << 20 / chargeOf(0) {
 		require.NoError(t, putEmpty(key))
 	}
+
 	require.ErrorIs(t, putEmpty(-1), seam.ErrQuota)
 }
 
 // readerFunc calls a function between two parts of some content.
 type readerFunc func()
 
-func (f readerFunc) Read([]byte) (int, error) { f(); return 0, io.EOF }
+func (f readerFunc) Read([]byte) (int, error) {
+	f()
+	return 0, io.EOF
+}
 
 func TestAnUploadOfUnknownSizeReservesAsItsBytesArrive(t *testing.T) {
 	w, h := newWorld(t)
-	w.store.Size, w.store.Quota = 100<<20, 5<<20
+	w.store.Size = 100 << 20
+	w.store.Quota = 5 << 20
+
 	used := func() int64 {
 		n, err := h.Used(t.Context(), photo.Kind(), "ada")
 		require.NoError(t, err)
 		return n
 	}
+
 	upload := func(key string, parts ...io.Reader) error {
 		_, err := h.Put(t.Context(), wire.NewID(photo.Kind(), key), io.MultiReader(parts...), seam.Upload{Size: -1, Owner: "ada", Counted: true})
 		return err
 	}
+
 	zeros := func(n int) io.Reader { return bytes.NewReader(make([]byte, n)) }
 	require.NoError(t, upload("a", zeros(1<<20), readerFunc(func() {
 		require.EqualValues(t, 1<<20, used())
 		require.NoError(t, upload("b", zeros(1<<20)))
 	}), zeros(1), readerFunc(func() { require.EqualValues(t, 3<<20+2, used()) }), zeros(2<<20-1)))
+
 	require.EqualValues(t, 4<<20, used())
 
 	require.ErrorIs(t, upload("c", zeros(1<<20+1)), seam.ErrQuota)
@@ -240,8 +260,10 @@ func TestAnUploadKeepsItsDeadlineWhileTheLedgerIsSlow(t *testing.T) {
 				return nil
 			}
 		}
+
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
+
 		began := time.Now()
 		_, err := h.Put(ctx, photo, strings.NewReader("bytes"), seam.Upload{Size: -1})
 		require.ErrorIs(t, err, wire.ErrUnknown)

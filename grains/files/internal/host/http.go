@@ -37,6 +37,7 @@ func (h *Host) ServeFile(w http.ResponseWriter, r *http.Request, q seam.Request)
 		}
 		return err
 	}
+
 	return h.serveGet(w, r, q)
 }
 
@@ -50,8 +51,10 @@ func conditionOf(header http.Header) condition {
 				return true
 			}
 		}
+
 		return false
 	}
+
 	since, noDate := http.ParseTime(header.Get("If-Unmodified-Since"))
 	return func(r seam.Record) bool {
 		tag := r.Name
@@ -59,6 +62,7 @@ func conditionOf(header http.Header) condition {
 		if header["If-Match"] != nil {
 			matches = tag != "" && lists("If-Match", "*", etagOf(tag))
 		}
+
 		return matches && (tag == "" || !lists("If-None-Match", "*", etagOf(tag), "W/"+etagOf(tag)))
 	}
 }
@@ -73,15 +77,18 @@ func (h *Host) serveCheck(w http.ResponseWriter, r *http.Request, q seam.Request
 	if err != nil || size < 0 {
 		return &wire.Invalid{What: "the header " + checkHeader, Value: "wrong", Reason: "it is no number of bytes", Example: "1048576"}
 	}
+
 	described := seam.Upload{Size: size, Type: r.Header.Get("Content-Type"), Owner: q.Principal, Counted: true}
 	u, err := h.newUpload(r.Context(), q.ID, described, onTag(nil))
 	if err != nil {
 		return err
 	}
+
 	u.isCheck = true
 	if _, err := u.reserve(r.Context(), 0); err != nil {
 		return err
 	}
+
 	w.WriteHeader(http.StatusNoContent)
 	return nil
 }
@@ -92,6 +99,7 @@ func (h *Host) servePut(w http.ResponseWriter, r *http.Request, q seam.Request) 
 			return &wire.Invalid{What: "the header " + field, Value: "set", Reason: "an upload is the whole file as it is", Example: "a request without it"}
 		}
 	}
+
 	body := &requestBody{Request: q, from: r.Body, control: http.NewResponseController(w)}
 	ctx, stop := body.watch(r.Context())
 	info, replaced, err := h.put(ctx, q.ID, body, seam.Upload{
@@ -99,20 +107,24 @@ func (h *Host) servePut(w http.ResponseWriter, r *http.Request, q seam.Request) 
 	}, conditionOf(r.Header))
 	stop()
 	_ = body.control.SetWriteDeadline(time.Now().Add(stallTime)) // The server's WriteTimeout may have passed.
+
 	if err != nil {
 		return err
 	}
+
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("ETag", etagOf(info.Tag))
 	if !replaced {
 		w.WriteHeader(http.StatusCreated)
 	}
+
 	_ = json.NewEncoder(w).Encode(struct { // Nobody is left to tell.
 		Size int64     `json:"size"`
 		Type string    `json:"type"`
 		Time time.Time `json:"time"`
 		Tag  string    `json:"tag"`
 	}{info.Size, info.Type, info.Time, info.Tag})
+
 	return nil
 }
 
@@ -128,6 +140,7 @@ type requestBody struct {
 // watch returns the context of the upload. Its end interrupts a read. Call stop before the handler returns.
 func (b *requestBody) watch(request context.Context) (_ context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(request)
+
 	// A timer limits the silence. A read deadline would not do, because silo.Serve replaces it by a later one.
 	b.ctx, b.stalled = ctx, time.AfterFunc(stallTime, func() { cancel(brokenOff(errors.New("nothing has come for a minute"))) })
 	b.stalled.Stop()
@@ -136,6 +149,7 @@ func (b *requestBody) watch(request context.Context) (_ context.Context, stop fu
 		defer close(interrupted)
 		_ = b.control.SetReadDeadline(time.Now())
 	})
+
 	return ctx, func() {
 		// If the interruption has begun, wait for it: the connection must not be used after the handler has returned.
 		if !unlink() {
@@ -154,10 +168,12 @@ func (b *requestBody) Read(p []byte) (int, error) {
 	if b.ctx.Err() != nil {
 		return 0, context.Cause(b.ctx)
 	}
+
 	b.stalled.Reset(stallTime)
 	n, err := b.from.Read(p)
 	b.stalled.Stop()
 	b.Pace(n) // may wait, if other principals need the silo
+
 	switch {
 	case err == io.EOF:
 		if refusal := b.Allowed(); refusal != nil { // A right may have ended during the upload.
@@ -168,5 +184,6 @@ func (b *requestBody) Read(p []byte) (int, error) {
 	case err != nil:
 		err = brokenOff(err)
 	}
+
 	return n, err
 }

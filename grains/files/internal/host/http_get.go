@@ -36,24 +36,30 @@ func (h *Host) serveGet(w http.ResponseWriter, r *http.Request, q seam.Request) 
 		return err
 	}
 	defer content.Close()
+
 	if r.Method == http.MethodGet {
 		if err := content.recheck(q.Pace); err != nil {
 			return err
 		}
 	}
+
 	if strings.Contains(r.Header.Get("Range"), ",") { // Each range would cost a request to the provider.
 		r = r.Clone(r.Context())
 		r.Header.Del("Range")
 	}
+
 	// The buffer has one byte more than a small file, because io.CopyBuffer refuses an empty one.
 	to := &response{Request: q, to: w, header: headerOf(filenameOf(r, q.ID.Key()), info), buffer: make([]byte, min(info.Size+1, sentAtOnce))}
 	http.ServeContent(to, r, "", info.Time, content)
 	if to.failure != nil && !to.begun {
 		return to.failure
 	}
-	if to.begin(); to.failure != nil {
+
+	to.begin()
+	if to.failure != nil {
 		abort(w, r)
 	}
+
 	return nil
 }
 
@@ -62,6 +68,7 @@ func (h *Host) serveGet(w http.ResponseWriter, r *http.Request, q seam.Request) 
 func abort(w http.ResponseWriter, r *http.Request) {
 	control := http.NewResponseController(w)
 	_ = control.Flush() // Without the status, a proxy would repeat the request.
+
 	// A deadline in the past resets the stream, or breaks the connection. It is preferred because middleware may recover a panic.
 	if control.SetWriteDeadline(time.Unix(1, 0)) != nil && r.Context().Value(http.ServerContextKey) != nil {
 		panic(http.ErrAbortHandler)
@@ -76,6 +83,7 @@ func headerOf(name string, info seam.Info) http.Header {
 		maps.DeleteFunc(parameters, func(_, value string) bool { return strings.Contains(value, ",") })
 		sent = mime.FormatMediaType(base, parameters)
 	}
+
 	filename := map[string]string{"filename": name}
 	return http.Header{
 		"Content-Type":            {sent},

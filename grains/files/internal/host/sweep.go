@@ -46,8 +46,10 @@ func (h *Host) tidy(ctx context.Context, r seam.Record) {
 	if r.Name == "" {
 		return
 	}
+
 	ctx, tried := context.WithTimeout(ctx, refundTime)
 	defer tried()
+
 	select {
 	case h.released <- removal{r.Name, tried}:
 		if r.Counted {
@@ -62,13 +64,17 @@ func (h *Host) Tidy() {
 	for {
 		select {
 		case first := <-h.released:
-			all, notes := []removal{first}, map[string]seam.Note{}
+			all := []removal{first}
+			notes := map[string]seam.Note{}
+
 			for range len(h.released) {
 				all = append(all, <-h.released)
 			}
+
 			for _, r := range all {
 				notes[r.name] = seam.Note{Released: true}
 			}
+
 			_, _ = h.remove(h.silo.Life, notes) // The sweep tries again, and reports.
 			for _, r := range all {
 				r.tried()
@@ -95,15 +101,18 @@ func (h *Host) Erase(ctx context.Context, id wire.ID) (existed bool, _ error) {
 	if err != nil {
 		return false, err
 	}
+
 	existed = old.Name != ""
 	notes, err := h.notesOf(ctx, fileOf(id))
 	if err != nil {
 		return existed, err
 	}
+
 	kept, err := h.remove(ctx, notes)
 	if err == nil && kept {
 		err = errors.New("a backup, a download or an upload still uses its bytes. Wait for that, or end it with Revoke")
 	}
+
 	return existed, err
 }
 
@@ -113,13 +122,18 @@ func (h *Host) Erase(ctx context.Context, id wire.ID) (existed bool, _ error) {
 func (h *Host) notesOf(ctx context.Context, file string) (map[string]seam.Note, error) {
 	for pause := firstPause; ; pause *= 2 {
 		var missing int64
-		if err := h.change(ctx, func(v *values) error { missing = v.used(file); return nil }); err != nil {
+		if err := h.change(ctx, func(v *values) error {
+			missing = v.used(file)
+			return nil
+		}); err != nil {
 			return nil, err
 		}
+
 		notes, err := h.notes(ctx, func(n seam.Note) bool { return n.File == file })
 		for name := range notes {
 			missing -= checksumTerm(name)
 		}
+
 		if err != nil || missing == 0 {
 			return notes, err
 		}
@@ -135,10 +149,12 @@ func (h *Host) notes(ctx context.Context, wanted func(seam.Note) bool) (map[stri
 	var unreadable error
 	err := h.silo.Scan(ctx, seam.NotesKind, func(name string, value []byte) {
 		n, err := seam.DecodeNote(value)
-		if unreadable = cmp.Or(unreadable, err); n.File != "" && wanted(n) {
+		unreadable = cmp.Or(unreadable, err)
+		if n.File != "" && wanted(n) {
 			notes[name] = n
 		}
 	})
+
 	return notes, cmp.Or(err, unreadable)
 }
 
@@ -151,21 +167,27 @@ func (h *Host) remove(ctx context.Context, notes map[string]seam.Note) (kept boo
 		if err != nil {
 			return kept, err
 		}
+
 		kept = kept || len(used) > 0
 		var all errgroup.Group
 		all.SetLimit(removedAtOnce)
+
 		for _, name := range slices.DeleteFunc(names, func(name string) bool { return slices.Contains(used, name) }) {
 			all.Go(func() error {
 				ctx, cancel := context.WithTimeout(ctx, removeTime)
 				defer cancel()
+
 				if notes[name].Released {
 					return h.removeBytes(ctx, name, true)
 				}
+
 				return h.removeUpload(ctx, name, false)
 			})
 		}
+
 		failure = cmp.Or(failure, all.Wait())
 	}
+
 	return kept, failure
 }
 
@@ -175,15 +197,18 @@ func (h *Host) remove(ctx context.Context, notes map[string]seam.Note) (kept boo
 func (h *Host) removeUpload(ctx context.Context, name string, settled bool) error {
 	var n seam.Note
 	err := h.change(ctx, func(v *values) error {
-		if n = v.note(name); n.File != "" && !n.Released && n.Abandoned.IsZero() {
+		n = v.note(name)
+		if n.File != "" && !n.Released && n.Abandoned.IsZero() {
 			n.Abandoned = time.Now()
 			v.setNote(name, n)
 		}
+
 		return nil
 	})
 	if err != nil || n.Abandoned.IsZero() {
 		return err
 	}
+
 	return h.removeBytes(ctx, name, settled || time.Since(n.Abandoned).Abs() > lateTime)
 }
 
@@ -193,11 +218,16 @@ func (h *Host) removeBytes(ctx context.Context, name string, andNote bool) error
 	if err := h.silo.Provider.Delete(ctx, name); err != nil {
 		return fmt.Errorf("%w: %w", seam.ErrStorage, err)
 	}
+
 	return h.change(ctx, func(v *values) error {
 		n := v.note(name)
-		if n.Account, n.Reserved = "", 0; andNote {
+		n.Account = ""
+		n.Reserved = 0
+
+		if andNote {
 			n = seam.Note{}
 		}
+
 		v.setNote(name, n)
 		return nil
 	})

@@ -60,19 +60,23 @@ func (h *Host) put(ctx context.Context, id wire.ID, content io.Reader, described
 	if err != nil {
 		return seam.Info{}, false, err
 	}
+
 	ctx, cancel := h.whileSiloLives(ctx)
 	defer cancel()
+
 	release := h.use(u.name)
 	room, err := u.reserve(ctx, 0)
 	if err != nil {
 		release()
 		return seam.Info{}, false, err
 	}
+
 	r, err := u.write(ctx, content, room)
 	old, err := u.finish(ctx, r, err, release)
 	if err != nil {
 		return seam.Info{}, false, err
 	}
+
 	h.tidy(ctx, old)
 	return infoOf(r), old.Name != "", nil
 }
@@ -85,12 +89,14 @@ func (u *upload) finish(ctx context.Context, r seam.Record, failure error, done 
 		old seam.Record
 		err error
 	}
+
 	finished := make(chan result, 1) // The caller may have left.
 	go func() {
 		res := result{err: failure}
 		if failure == nil {
 			res.old, res.err = u.commit(context.WithoutCancel(ctx), r)
 		}
+
 		if res.err != nil {
 			undoing, cancel := context.WithTimeout(u.silo.Life, undoTime)
 			defer cancel()
@@ -98,13 +104,16 @@ func (u *upload) finish(ctx context.Context, r seam.Record, failure error, done 
 			settled := ctx.Err() == nil && !errors.Is(res.err, seam.ErrStorage)
 			_ = u.removeUpload(undoing, u.name, settled) // the sweep tries again, and reports
 		}
+
 		done()
 		finished <- res
 	}()
+
 	var late <-chan time.Time
 	if deadline, ok := ctx.Deadline(); ok {
 		late = time.After(time.Until(deadline.Add(graceTime)))
 	}
+
 	select {
 	case res := <-finished:
 		return res.old, res.err
@@ -118,15 +127,18 @@ func (h *Host) newUpload(ctx context.Context, id wire.ID, described seam.Upload,
 	var random [16]byte
 	_, _ = rand.Read(random[:]) // It cannot fail.
 	u := &upload{Host: h, Upload: described, id: id, allows: allows, name: seam.NewName(random)}
-	if u.store, err = h.storeOf(ctx, id); err != nil {
+	u.store, err = h.storeOf(ctx, id)
+	if err != nil {
 		return nil, err
 	}
 	if u.Size > u.store.Size {
 		return nil, u.tooLarge()
 	}
+
 	if u.Counted {
 		u.account = accountOf(id.Kind(), u.Owner)
 	}
+
 	u.Type, err = normalType(cmp.Or(u.Type, plainBytes))
 	return u, err
 }
@@ -145,6 +157,7 @@ func repairParameter(found string) string {
 	case strings.HasSuffix(value, `"`):
 		return found
 	}
+
 	return ";" + name + `="` + value + `"`
 }
 
@@ -154,10 +167,17 @@ func normalType(given string) (string, error) {
 	if errors.Is(err, mime.ErrInvalidMediaParameter) {
 		base, parameters, err = mime.ParseMediaType(parameter.ReplaceAllStringFunc(given, repairParameter))
 	}
+
 	if normal := mime.FormatMediaType(base, parameters); err == nil && strings.Contains(base, "/") && normal != "" && len(normal) <= maxType {
 		return normal, nil
 	}
-	return "", &wire.Invalid{What: "the type of a file", Value: fmt.Sprintf("%.60q", given), Reason: "it is no media type of up to 255 bytes", Example: "image/png"}
+
+	return "", &wire.Invalid{
+		What:    "the type of a file",
+		Value:   fmt.Sprintf("%.60q", given),
+		Reason:  "it is no media type of up to 255 bytes",
+		Example: "image/png",
+	}
 }
 
 func (u *upload) tooLarge() error {
@@ -184,33 +204,42 @@ func (u *upload) reserve(ctx context.Context, received int64) (room int64, err e
 		if received > 0 && !isRunning(n) {
 			return u.takenForDead()
 		}
+
 		old, err := v.replaceable(u.id, u.allows)
 		if err != nil {
 			return err
 		}
-		if room = u.Size; room < 0 {
+
+		room = u.Size
+		if room < 0 {
 			room = u.store.Size
 		}
+
 		if u.Counted && u.store.Quota >= 0 {
 			left := u.store.Quota - v.used(u.account) + int64(n.Reserved)
 			if old.Counted && old.Owner == u.Owner {
 				left += chargeOf(int64(old.Size))
 			}
+
 			if chargeOf(max(u.Size, received)) > left {
 				return u.overQuota()
 			}
+
 			if u.Size < 0 {
 				room = min(room, left, max(firstRoom, 2*received))
 			}
 		}
+
 		if !u.isCheck {
 			v.setNote(u.name, seam.Note{File: fileOf(u.id), Account: u.account, Reserved: uint64(chargeOf(room))})
 		}
+
 		return nil
 	})
 	if errors.Is(err, wire.ErrUnknown) { // at most a note was stored
 		err = fmt.Errorf("%s: the upload could not reserve its room: %s: %w", fileLabel(u.id), wire.WithoutFate(err.Error()), wire.ErrNotExecuted)
 	}
+
 	return room, err
 }
 
@@ -226,12 +255,14 @@ func (u *upload) write(ctx context.Context, content io.Reader, room int64) (seam
 			failure = errors.New("the provider has not read the whole file")
 		}
 	}
+
 	if err := m.close(); err != nil {
 		return seam.Record{}, err
 	}
 	if failure != nil {
 		return seam.Record{}, u.failed(ctx, failure)
 	}
+
 	return seam.Record{
 		Name: u.name, Size: uint64(m.size), Sum: sumOf(m.hash), Type: u.Type, Owner: u.Owner, Time: time.Now().UTC(), Counted: u.Counted,
 	}, nil
@@ -245,18 +276,24 @@ func (u *upload) commit(ctx context.Context, r seam.Record) (replaced seam.Recor
 		if !isRunning(v.note(u.name)) {
 			return u.takenForDead()
 		}
+
 		old, err := v.replaceable(u.id, u.allows)
 		if err != nil {
 			return err
 		}
+
 		v.setNote(u.name, seam.Note{})
 		v.charge(u.account, chargeOf(int64(r.Size)))
-		if replaced = old; old.Name != "" {
+		replaced = old
+
+		if old.Name != "" {
 			v.release(u.id, old)
 		}
+
 		v.Set(u.id, r.Append(nil))
 		return nil
 	})
+
 	return replaced, err
 }
 
@@ -277,12 +314,16 @@ type uploadReader struct {
 func (m *uploadReader) Read(p []byte) (int, error) {
 	m.lock.Lock()
 	defer m.lock.Unlock()
-	if m.err = cmp.Or(m.err, context.Cause(m.ctx)); m.err != nil {
+
+	m.err = cmp.Or(m.err, context.Cause(m.ctx))
+	if m.err != nil {
 		return 0, m.err
 	}
+
 	n, err := m.content.Read(p)
 	m.size += int64(n)
 	m.uploaded.Add(int64(n))
+
 	switch {
 	case m.Size >= 0 && (m.size > m.Size || err == io.EOF && m.size < m.Size):
 		m.err = &wire.Invalid{What: "the size of a file", Value: fmt.Sprint(m.Size), Reason: "its content has another", Example: "the exact size or none"}
@@ -293,9 +334,11 @@ func (m *uploadReader) Read(p []byte) (int, error) {
 	case m.size > m.room:
 		m.room, m.err = m.reserve(m.ctx, m.size)
 	}
+
 	if m.err != nil {
 		return 0, m.err
 	}
+
 	_, _ = m.hash.Write(p[:n]) // It cannot fail.
 	m.err = err
 	return n, err
@@ -305,9 +348,12 @@ func (m *uploadReader) Read(p []byte) (int, error) {
 func (m *uploadReader) close() error {
 	m.lock.Lock()
 	defer m.lock.Unlock()
+
 	err := m.err
-	if m.err = io.ErrClosedPipe; err == io.EOF {
+	m.err = io.ErrClosedPipe
+	if err == io.EOF {
 		return nil
 	}
+
 	return err
 }

@@ -108,10 +108,12 @@ func (v *values) charge(account string, bytes int64) {
 	if account == "" || bytes == 0 {
 		return
 	}
+
 	var value []byte
 	if used := v.used(account) + bytes; used > 0 {
 		value = binary.AppendVarint(nil, used)
 	}
+
 	v.Set(wire.NewID(seam.AccountsKind, account), value)
 }
 
@@ -119,8 +121,10 @@ func (v *values) charge(account string, bytes int64) {
 func (v *values) release(id wire.ID, r seam.Record) {
 	n := seam.Note{File: fileOf(id), Released: true}
 	if r.Counted {
-		n.Account, n.Reserved = accountOf(id.Kind(), r.Owner), uint64(chargeOf(int64(r.Size)))
+		n.Account = accountOf(id.Kind(), r.Owner)
+		n.Reserved = uint64(chargeOf(int64(r.Size)))
 	}
+
 	// This takes off the record's charge, and setNote adds the same for the note.
 	v.charge(n.Account, -int64(n.Reserved))
 	v.setNote(r.Name, n)

@@ -37,6 +37,7 @@ func (o *options) flags() *flag.FlagSet {
 	f.BoolVar(&o.json, "json", false, "print JSON instead of tables")
 	f.IntVar(&o.mesh, "mesh", 0, "make one run without silos, with so many phones as processes; only --impressions applies")
 	f.StringVar(&o.node, "node", "", "be one of those phones, and join this address")
+
 	return f
 }
 
@@ -51,6 +52,7 @@ func parse(args []string) (o options, err error) {
 	if o.mesh < 0 || o.mesh > 256 {
 		return o, errors.New("--mesh must be from 1 to 256")
 	}
+
 	return o, o.Validate()
 }
 
@@ -83,5 +85,6 @@ func (l *numbers) Set(list string) error {
 		}
 		*l = append(*l, n)
 	}
+
 	return nil
 }

@@ -36,6 +36,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) (code int
 		fmt.Fprintf(stderr, "adcounter: %v\nadcounter --help lists the flags.\n", err)
 		return 2
 	}
+
 	if err := measure(ctx, o, stdout, stderr); err != nil {
 		if ctx.Err() != nil {
 			err = errors.New("interrupted")
@@ -43,6 +44,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) (code int
 		fmt.Fprintln(stderr, "adcounter:", err)
 		return 1
 	}
+
 	return 0
 }
 
@@ -56,17 +58,21 @@ func measure(ctx context.Context, o options, stdout, stderr io.Writer) error {
 	if o.mesh > 0 {
 		return measureMesh(ctx, o, stdout)
 	}
+
 	sweep := experiment.Around(o.Setting)
 	advance, end := progress(stderr, len(sweep.Results()))
 	err := sweep.Measure(ctx, advance)
 	end()
+
 	if err != nil {
 		return err
 	}
+
 	var broken error
 	for _, r := range sweep.Results() {
 		broken = errors.Join(broken, r.Check())
 	}
+
 	plots, err := writePlots(o.out, sweep)
 	r := report{broken == nil, o.Setting, sweep, plots}
 	return errors.Join(broken, err, r.print(stdout, o.json))

@@ -14,19 +14,23 @@ import (
 
 func TestASweepIsReportedAndPlotted(t *testing.T) {
 	t.Parallel()
+
 	args := append(strings.Fields("--impressions 21 --phones 1 --period 1 --offline 0 --json --out"), filepath.Join(t.TempDir(), "new"))
 	var stdout, stderr, tables strings.Builder
 	synctest.Test(t, func(t *testing.T) { require.Zero(t, run(t.Context(), args, &stdout, &stderr), &stderr) })
 	require.Contains(t, stderr.String(), "14 of 14 runs")
+
 	var r report
 	require.NoError(t, json.Unmarshal([]byte(stdout.String()), &r))
 	require.True(t, r.OK)
 	require.Len(t, r.Plots, 6)
+
 	for _, file := range r.Plots {
 		plot, err := os.ReadFile(file)
 		require.NoError(t, err)
 		require.Regexp(t, `^.PNG|>plain counters: over-delivery<`, string(plot))
 	}
+
 	require.NoError(t, r.print(&tables, false))
 	require.Regexp(t, ` 4 │ +24 │ +24 │ +14.3 % │ +19.0 % │ +21 │ +21 │ +0.0 %`, tables.String(), "four phones need six pages each")
 }
@@ -55,10 +59,12 @@ func TestRefusals(t *testing.T) {
 
 func TestTheCommandsOfTheReadmeAreValid(t *testing.T) {
 	t.Parallel()
+
 	readme, err := os.ReadFile("../../README.md")
 	require.NoError(t, err)
 	commands := regexp.MustCompile(`(?m)^go run \./samples/adcounter/cmd/adcounter(.*)$`).FindAllStringSubmatch(string(readme), -1)
 	require.NotEmpty(t, commands)
+
 	for _, c := range commands {
 		_, err := parse(strings.Fields(c[1]))
 		require.NoError(t, err, c[0])

@@ -21,6 +21,7 @@ func measureMesh(ctx context.Context, o options, stdout io.Writer) error {
 	if err != nil {
 		return err
 	}
+
 	files, err := writeMeshPlots(o, samples)
 	if err != nil {
 		return err
@@ -28,12 +29,15 @@ func measureMesh(ctx context.Context, o options, stdout io.Writer) error {
 	if o.json {
 		return json.NewEncoder(stdout).Encode(map[string]any{"samples": samples, "plots": files})
 	}
+
 	last, table := samples[len(samples)-1], tabwriter.NewWriter(stdout, 0, 0, 2, ' ', 0)
 	fmt.Fprintf(table, "%d phones have withdrawn all advertisements, in %.1f s and with %.1f MB sent.\n\n", o.mesh, last.Seconds, float64(last.Sent)/1e6)
 	fmt.Fprintln(table, "advertisement\tordered\tshown\tcounted by each phone\tover-delivery")
+
 	for _, ad := range last.Ads {
 		fmt.Fprintf(table, "%s\t%d\t%d\t%d\t%.1f %%\n", ad.ID, ad.Ordered, ad.Shown, ad.Counted, percent(ad.Shown, ad)-100)
 	}
+
 	fmt.Fprintf(table, "\nPlots: %s\n", strings.Join(files, ", "))
 	return table.Flush()
 }
@@ -62,19 +66,25 @@ func writeMeshPlots(o options, samples []crowd.Sample) (files []string, err erro
 			for _, s := range samples {
 				xys = append(xys, plotter.XY{X: s.Seconds, Y: m.value(s.Ads[i])})
 			}
+
 			line, err := plotter.NewLine(xys)
 			if err != nil {
 				return files, fmt.Errorf("plotting %s: %w", m.name, err)
 			}
+
 			line.Color, line.Width = adColors[i%len(adColors)], 1.5
 			p.Add(line)
 			p.Legend.Add(fmt.Sprintf("%s, %d ordered", ad.ID, ad.Ordered), line)
 		}
-		p.X.Min, p.X.Tick.Marker = 0, plot.TickerFunc(roundTicks)
+
+		p.X.Min = 0
+		p.X.Tick.Marker = plot.TickerFunc(roundTicks)
 		p.Y.Min, p.Y.Max = 0, 1.25*max(1, p.Y.Max) // the legend needs room
-		if files, err = saveBoth(files, p, filepath.Join(o.out, m.name)); err != nil {
+		files, err = saveBoth(files, p, filepath.Join(o.out, m.name))
+		if err != nil {
 			return files, err
 		}
 	}
+
 	return files, nil
 }

@@ -18,6 +18,7 @@ func TestMain(m *testing.M) {
 
 func TestPhonesAsProcessesOnAMesh(t *testing.T) {
 	t.Parallel()
+
 	var stdout, stderr bytes.Buffer
 	dir := t.TempDir()
 	require.Zero(t, run(t.Context(), []string{"--mesh", "4", "--impressions", "20,40", "--out", dir}, &stdout, &stderr), &stderr)

@@ -44,10 +44,13 @@ func writePlots(dir string, sweep experiment.Sweep) (files []string, err error) 
 		if err != nil {
 			return files, fmt.Errorf("plotting %s: %w", s.Name, err)
 		}
-		if files, err = saveBoth(files, p, filepath.Join(dir, s.Name)); err != nil {
+
+		files, err = saveBoth(files, p, filepath.Join(dir, s.Name))
+		if err != nil {
 			return files, err
 		}
 	}
+
 	return files, nil
 }
 
@@ -59,6 +62,7 @@ func saveBoth(files []string, p *plot.Plot, name string) ([]string, error) {
 		}
 		files = append(files, name+"."+format)
 	}
+
 	return files, nil
 }
 
@@ -69,6 +73,7 @@ func save(p *plot.Plot, format, file string) error {
 	if err != nil {
 		return err
 	}
+
 	canvas := draw.New(image)
 	canvas.SetColor(color.White)
 	canvas.Fill(canvas.Path())
@@ -77,17 +82,26 @@ func save(p *plot.Plot, format, file string) error {
 	if _, err := image.WriteTo(&b); err != nil {
 		return err
 	}
+
 	return os.WriteFile(file, b.Bytes(), 0o644)
 }
 
 func newPlot(title, x, y string) *plot.Plot {
 	p := plot.New()
-	p.Title.Text, p.X.Label.Text, p.Y.Label.Text = title, x, y
-	p.Legend.Top, p.Legend.Left, p.Legend.XOffs, p.Legend.Padding = true, true, 8, 4
-	p.Title.Padding, p.Y.Tick.Marker = 8, plot.TickerFunc(roundTicks)
+	p.Title.Text = title
+	p.X.Label.Text = x
+	p.Y.Label.Text = y
+	p.Legend.Top = true
+	p.Legend.Left = true
+	p.Legend.XOffs = 8
+	p.Legend.Padding = 4
+	p.Title.Padding = 8
+	p.Y.Tick.Marker = plot.TickerFunc(roundTicks)
 	grid := plotter.NewGrid()
-	grid.Horizontal.Color, grid.Vertical.Color = color.Gray{0xe4}, nil
+	grid.Horizontal.Color = color.Gray{0xe4}
+	grid.Vertical.Color = nil
 	p.Add(grid)
+
 	return p
 }
 
@@ -98,22 +112,29 @@ func plotOf(s experiment.Series) (*plot.Plot, error) {
 		for _, point := range s.Points {
 			xys = append(xys, plotter.XY{X: float64(point.Value), Y: c.percent(point)})
 		}
+
 		line, marks, err := plotter.NewLinePoints(xys)
 		if err != nil {
 			return nil, err
 		}
+
 		line.Color, line.Dashes, line.Width = c.color, c.dashes, 1.5
 		marks.Color, marks.Shape, marks.Radius = c.color, c.shape, 3
 		p.Add(line, marks)
 		p.Legend.Add(c.name, line, marks)
 	}
+
 	var ticks plot.ConstantTicks
 	for _, point := range s.Points {
 		ticks = append(ticks, plot.Tick{Value: float64(point.Value), Label: strconv.Itoa(point.Value)})
 	}
-	p.X.Tick.Marker, p.X.Min, p.X.Max = ticks, 0, 1.03*p.X.Max
+
+	p.X.Tick.Marker = ticks
+	p.X.Min = 0
+	p.X.Max = 1.03 * p.X.Max
 	height := p.Y.Max - p.Y.Min
 	p.Y.Min, p.Y.Max = p.Y.Min-height/10, p.Y.Max+height/4 // the legend needs room
+
 	return p, nil
 }
 
@@ -126,9 +147,11 @@ func roundTicks(low, high float64) (ticks []plot.Tick) {
 	case steps < 4:
 		step /= 2
 	}
+
 	for i := int(math.Ceil(low / step)); float64(i)*step <= high; i++ {
 		at := float64(i) * step
 		ticks = append(ticks, plot.Tick{Value: at, Label: fmt.Sprintf("%.6g", at)})
 	}
+
 	return ticks
 }

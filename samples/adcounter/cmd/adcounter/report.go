@@ -25,12 +25,16 @@ func (r report) print(out io.Writer, asJSON bool) error {
 		e.SetIndent("", "  ")
 		return e.Encode(r)
 	}
+
 	var b strings.Builder
 	s := r.Base
-	fmt.Fprintf(&b, "Impressions %v; %d phones, period %d, online %d, offline %d, allowance %d.\n", (*numbers)(&s.Impressions), s.Phones, s.Period, s.Online, s.Offline, s.Allowance)
+	fmt.Fprintf(&b, "Impressions %v; %d phones, period %d, online %d, offline %d, allowance %d.\n",
+		(*numbers)(&s.Impressions), s.Phones, s.Period, s.Online, s.Offline, s.Allowance)
+
 	for _, series := range r.Sweep {
 		fmt.Fprintf(&b, "\n%s\n%s\n", series.Label, tableOf(series))
 	}
+
 	b.WriteString("Over: shown beyond the order. Under: missing when plain counters had filled the order.\n\n")
 	if r.OK {
 		replies := 0
@@ -39,9 +43,11 @@ func (r report) print(out io.Writer, asJSON bool) error {
 		}
 		fmt.Fprintf(&b, "%d replies were lost. Every impression was counted once, and every run kept its bound.\n", replies)
 	}
+
 	for _, file := range r.Plots {
 		fmt.Fprintln(&b, "wrote", file)
 	}
+
 	_, err := io.WriteString(out, b.String())
 	return err
 }
@@ -54,6 +60,7 @@ func tableOf(s experiment.Series) string {
 	t.Style().Format.RowAlign = text.AlignRight
 	t.AppendHeader(table.Row{"", plain, plain, plain, plain, bounded, bounded, bounded, bounded}, table.RowConfig{AutoMerge: true})
 	t.AppendHeader(table.Row{s.Name, "shown", "counted", "over", "bound", "shown", "counted", "over", "under"})
+
 	for _, p := range s.Points {
 		t.AppendRow(table.Row{
 			p.Value,
@@ -61,5 +68,6 @@ func tableOf(s experiment.Series) string {
 			p.Bounded.Shown, p.Bounded.Counted, percent(p.Bounded.OverPercent), percent(p.Bounded.UnderPercent),
 		})
 	}
+
 	return t.Render()
 }

@@ -55,16 +55,19 @@ func Run(ctx context.Context, size int, orders []int) (samples []Sample, err err
 		if err != nil && ctx.Err() != nil {
 			err = context.Cause(ctx)
 		}
+
 		cancel()
 		for _, p := range processes {
 			_ = p.Wait() // it was killed
 		}
 	}()
+
 	advertiser, err := open(ctx, "")
 	if err != nil {
 		return nil, err
 	}
 	defer advertiser.Close()
+
 	phones := make([]phone, size)
 	for i := range phones {
 		process, err := phones[i].start(ctx, advertiser.Addr())
@@ -73,21 +76,25 @@ func Run(ctx context.Context, size int, orders []int) (samples []Sample, err err
 		}
 		processes = append(processes, process)
 	}
+
 	s, err := tap(phones, nil) // they answer when they have joined
 	if err != nil {
 		return nil, err
 	}
+
 	for i, order := range orders {
 		ad := Ad{ID: adcounter.AdID(fmt.Sprint("ad-", i+1)), Ordered: uint64(order)}
 		s.Ads = append(s.Ads, ad)
 		err = errors.Join(err, adcounter.Publish(ctx, advertiser, adcounter.Offer{Contract: adcounter.Contract{Ad: ad.ID}}, ad.Ordered))
 	}
+
 	err = errors.Join(err, advertiser.Sync(ctx), advertiser.Close())
 	for began := time.Now(); err == nil && !s.over(); backoff.Sleep(ctx, tick) {
 		s, err = tap(phones, s.Ads)
 		s.Seconds = time.Since(began).Seconds()
 		samples = append(samples, s)
 	}
+
 	return samples, err
 }
 
@@ -96,15 +103,19 @@ func (p *phone) start(ctx context.Context, join string) (*exec.Cmd, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	process := exec.CommandContext(ctx, program, "--node", join)
 	process.Stderr = os.Stderr
-	if p.taps, err = process.StdinPipe(); err != nil {
+	p.taps, err = process.StdinPipe()
+	if err != nil {
 		return nil, err
 	}
+
 	answers, err := process.StdoutPipe()
 	if err != nil {
 		return nil, err
 	}
+
 	p.answers = json.NewDecoder(answers)
 	return process, process.Start()
 }
@@ -112,25 +123,31 @@ func (p *phone) start(ctx context.Context, join string) (*exec.Cmd, error) {
 // tap has each phone show a page.
 func tap(phones []phone, before []Ad) (s Sample, err error) {
 	for _, ad := range before {
-		ad.Counted, ad.Showing = math.MaxUint64, 0
+		ad.Counted = math.MaxUint64
+		ad.Showing = 0
 		s.Ads = append(s.Ads, ad)
 	}
+
 	for _, p := range phones {
 		fmt.Fprintln(p.taps) // one that has ended gives no answer
 	}
+
 	for number, p := range phones {
 		var a answer
 		if err := p.answers.Decode(&a); err != nil {
 			return s, fmt.Errorf("phone %d has ended: %w", number+1, err)
 		}
+
 		s.Sent += a.Sent
 		for i := range s.Ads {
 			ad := &s.Ads[i]
 			ad.Counted = min(ad.Counted, a.Counted[ad.ID])
 			if slices.ContainsFunc(a.Page, func(o adcounter.Offer) bool { return o.Contract.Ad == ad.ID }) {
-				ad.Shown, ad.Showing = ad.Shown+1, ad.Showing+1
+				ad.Shown = ad.Shown + 1
+				ad.Showing = ad.Showing + 1
 			}
 		}
 	}
+
 	return s, nil
 }

@@ -32,25 +32,32 @@ func Serve(ctx context.Context, join string, taps io.Reader, answers io.Writer) 
 		return err
 	}
 	defer node.Close() // the counts end with the demo
+
 	if err := node.Sync(ctx); err != nil {
 		return err
 	}
+
 	for lines := bufio.NewScanner(taps); lines.Scan(); {
 		a := answer{Counted: map[adcounter.AdID]uint64{}, Sent: node.Status().Overlay.Bytes}
-		if a.Page, err = adcounter.Show(ctx, node); err != nil {
+		a.Page, err = adcounter.Show(ctx, node)
+		if err != nil {
 			return err
 		}
+
 		for ad, err := range adcounter.Counted.Keys(ctx, node) {
 			if err == nil {
 				a.Counted[ad], err = adcounter.Counted.At(node, ad).Value(ctx)
 			}
+
 			if err != nil {
 				return err
 			}
 		}
+
 		if err := json.NewEncoder(answers).Encode(a); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }

@@ -53,6 +53,7 @@ func openBranches(ctx context.Context, n int, shops ...string) (*branches, error
 	for i := range min(n, 5) {
 		founders = append(founders, nameOf(i))
 	}
+
 	for i := range n {
 		b.configs = append(b.configs, silo.Config{
 			Grains: slices.Concat(bank.Grains(), Grains()), Advertise: nameOf(i), Join: strings.Join(founders, ","),
@@ -60,15 +61,18 @@ func openBranches(ctx context.Context, n int, shops ...string) (*branches, error
 			Live: silo.Live{Loopback: true, Keys: true, Values: true},
 		})
 	}
+
 	open, leave := context.WithCancel(ctx)
 	b.leave = leave
 	if err := b.mend(ctx); err != nil {
 		b.close()
 		return nil, err
 	}
+
 	for i := range n {
 		b.inside.Go(func() { b.serve(open, i) })
 	}
+
 	return b, nil
 }
 
@@ -87,10 +91,13 @@ func (b *branches) serve(ctx context.Context, i int) {
 func (b *branches) visit(ctx context.Context, s *silo.Silo) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	name, shop := fmt.Sprint("customer-", rand.IntN(500)), b.shops[0]
+
+	name := fmt.Sprint("customer-", rand.IntN(500))
+	shop := b.shops[0]
 	if rand.IntN(4) == 0 {
 		shop = b.shops[1+rand.IntN(len(b.shops)-1)]
 	}
+
 	switch rand.IntN(4) {
 	case 0:
 		_ = bank.GetAccount(s, name).Deposit(ctx, 20_00)
@@ -131,6 +138,7 @@ func (b *branches) mend(ctx context.Context) error {
 			b.network.Heal(nameOf(i), nameOf(other))
 			b.network.Messages.Drop(nameOf(i), nameOf(other), false)
 		}
+
 		if b.silo(i) == nil {
 			starts.Go(func() error {
 				s, err := silo.Start(ctx, b.configs[i])
@@ -139,6 +147,7 @@ func (b *branches) mend(ctx context.Context) error {
 			})
 		}
 	}
+
 	return starts.Wait()
 }
 
@@ -149,5 +158,6 @@ func (b *branches) close() {
 	for i := range b.silos {
 		kills.Go(func() { b.kill(i) })
 	}
+
 	kills.Wait()
 }

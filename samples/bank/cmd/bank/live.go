@@ -20,7 +20,10 @@ const faultTime, calmTime = 20 * time.Second, 15 * time.Second
 func showLive(ctx context.Context, args []string, out io.Writer) error {
 	flags := flag.NewFlagSet("live", flag.ContinueOnError)
 	flags.SetOutput(io.Discard)
-	silos, addr, calm := flags.Int("silos", 5, ""), flags.String("page", defaultPage, ""), flags.Bool("calm", false, "")
+	silos := flags.Int("silos", 5, "")
+	addr := flags.String("page", defaultPage, "")
+	calm := flags.Bool("calm", false, "")
+
 	if flags.Parse(args) != nil || flags.NArg() > 0 {
 		return errUsage
 	}
@@ -30,19 +33,23 @@ func showLive(ctx context.Context, args []string, out io.Writer) error {
 	if !actor.Loopback(*addr) {
 		return fmt.Errorf("--page is %q: give a loopback address, such as %s", *addr, defaultPage)
 	}
+
 	l, err := net.Listen("tcp", *addr)
 	if err != nil {
 		return fmt.Errorf("%w\nChoose another port with --page", err)
 	}
 	defer l.Close()
+
 	fmt.Fprintf(out, "starting %d silos in this process\n", *silos)
 	b, err := openBranches(ctx, *silos)
 	if err != nil {
 		return err
 	}
 	defer b.close()
+
 	server := &http.Server{Handler: b.silo(0).Handler(), ReadHeaderTimeout: 10 * time.Second}
 	defer server.Close()
+
 	go func() { _ = server.Serve(l) }() // it ends with Close
 	fmt.Fprintf(out, "open http://%s/live/ (Ctrl-C ends this)\n", l.Addr())
 	if *calm {
@@ -50,6 +57,7 @@ func showLive(ctx context.Context, args []string, out io.Writer) error {
 	} else if err := tour(ctx, b, out); !errors.Is(err, context.Canceled) {
 		return err
 	}
+
 	return nil
 }
 
@@ -64,17 +72,22 @@ func tour(ctx context.Context, b *branches, out io.Writer) error {
 		{nameOf(last) + " is killed", func() { b.kill(last) }},
 		{nameOf(0) + ", which serves the page, is cut off", func() { b.cutOff(0) }},
 	}
+
 	for i := 0; sleep(ctx, calmTime); i++ {
 		step := steps[i%len(steps)]
 		fmt.Fprintln(out, time.Now().Format(time.TimeOnly), step.says)
-		if step.do(); !sleep(ctx, faultTime) {
+		step.do()
+
+		if !sleep(ctx, faultTime) {
 			break
 		}
 		if err := b.mend(ctx); err != nil {
 			return err
 		}
+
 		fmt.Fprintln(out, time.Now().Format(time.TimeOnly), "that is fixed")
 	}
+
 	return ctx.Err()
 }
 

@@ -23,17 +23,21 @@ import (
 // shows looks at the page of the first silo once a second, until it shows something. That may take ten seconds.
 func shows(t *testing.T, b *branches, what string, is func(*live.Snapshot) bool) (s *live.Snapshot) {
 	t.Helper()
+
 	for range 10 {
 		time.Sleep(time.Second)
-		w, r := httptest.NewRecorder(), httptest.NewRequest("GET", "http://localhost/live/state.json", nil)
+		w := httptest.NewRecorder()
+		r := httptest.NewRequest("GET", "http://localhost/live/state.json", nil)
 		r.RemoteAddr = "127.0.0.1:50000"
 		b.silo(0).Handler().ServeHTTP(w, r)
 		s = new(live.Snapshot)
 		require.NoError(t, json.Unmarshal(w.Body.Bytes(), s), w.Body.String())
+
 		if is(s) {
 			return s
 		}
 	}
+
 	require.FailNow(t, "the page does not show: "+what, "%+v\n%+v", s.Problems, s.Flows)
 	return nil
 }
@@ -47,8 +51,10 @@ func metric(t *testing.T, b *branches, name string) (sum float64) {
 		var value float64
 		_, err := fmt.Sscan(rest, &value)
 		require.NoError(t, err, name)
+
 		sum += value
 	}
+
 	return sum
 }
 
@@ -67,7 +73,9 @@ func TestThePageNamesEachFault(t *testing.T) {
 		well := func(s *live.Snapshot) bool { return s.Settled && len(s.Problems) == 0 }
 		shows(t, b, "that all is well", well)
 		const commits, aborts = `martinelli_blocks_total{outcome="committed"}`, `martinelli_blocks_total{outcome="aborted"}`
-		committed, aborted, began := metric(t, b, commits), metric(t, b, aborts), time.Now()
+		committed := metric(t, b, commits)
+		aborted := metric(t, b, aborts)
+		began := time.Now()
 		s := shows(t, b, "the next five seconds", func(*live.Snapshot) bool { return time.Since(began) >= 5*time.Second })
 		require.InEpsilon(t, (metric(t, b, commits)-committed)/5, s.Total.Committed, 0.2)
 		require.InEpsilon(t, (metric(t, b, aborts)-aborted)/5, s.Total.Aborted, 0.2)
@@ -99,7 +107,12 @@ func TestThePageNamesEachFault(t *testing.T) {
 
 func TestLiveRefusesBadFlags(t *testing.T) {
 	t.Parallel()
-	for args, want := range map[string]string{"--silos 2": "from 3 to 64", "--page example": "give a loopback address", "--what": errUsage.Error(), "more": errUsage.Error()} {
+	for args, want := range map[string]string{
+		"--silos 2":      "from 3 to 64",
+		"--page example": "give a loopback address",
+		"--what":         errUsage.Error(),
+		"more":           errUsage.Error(),
+	} {
 		require.ErrorContains(t, run(t.Context(), "", strings.Fields("live "+args), io.Discard), want)
 	}
 }
@@ -108,27 +121,40 @@ func TestLiveRefusesBadFlags(t *testing.T) {
 func TestLivePageInChromium(t *testing.T) {
 	ctx, cancel := context.WithTimeout(browser.Need(t), time.Minute)
 	defer cancel()
+
 	const shop = `<img src=x onerror="window.ran=1">`
 	b, err := openBranches(ctx, 5, shop)
 	require.NoError(t, err)
 	defer b.close()
+
 	server := httptest.NewServer(b.silo(0).Handler())
 	defer server.Close()
+
 	p, err := browser.New(t).Open(ctx, server.URL+"/live")
 	require.NoError(t, err)
-	require.NoError(t, p.Call(ctx, "Emulation.setDeviceMetricsOverride", map[string]any{"width": 1400, "height": 1080, "deviceScaleFactor": 1, "mobile": false}, nil))
+
+	require.NoError(t, p.Call(ctx, "Emulation.setDeviceMetricsOverride", map[string]any{
+		"width":             1400,
+		"height":            1080,
+		"deviceScaleFactor": 1,
+		"mobile":            false,
+	}, nil))
+
 	has := func(selector, text string) {
 		t.Helper()
 		require.NoError(t, p.Wait(ctx, fmt.Sprintf("document.querySelector(%q).textContent.includes(%q)", selector, text)))
 	}
+
 	picture := func(name, scheme string) {
 		if dir := os.Getenv("SCREENSHOTS"); dir != "" {
-			require.NoError(t, p.Call(ctx, "Emulation.setEmulatedMedia", map[string]any{"features": []map[string]string{{"name": "prefers-color-scheme", "value": scheme}}}, nil))
+			require.NoError(t, p.Call(ctx, "Emulation.setEmulatedMedia",
+				map[string]any{"features": []map[string]string{{"name": "prefers-color-scheme", "value": scheme}}}, nil))
 			png, err := p.Screenshot(ctx)
 			require.NoError(t, err)
 			require.NoError(t, os.WriteFile(filepath.Join(dir, name+".png"), png, 0o600))
 		}
 	}
+
 	has("#verdict", "All is well")
 	has("#hot", shop)
 	has("#flows", "crowded")
@@ -144,13 +170,16 @@ func TestLivePageInChromium(t *testing.T) {
 	has("#graph", "lost this way")
 	picture("faults", "light")
 	require.NoError(t, p.Click(ctx, "#silos tr:nth-child(3)"))
+
 	has("#links", "one-way")
 	picture("faults-dark", "dark")
 
 	var safe bool
-	require.NoError(t, p.Eval(ctx, `!window.ran && !document.querySelector("img") && performance.getEntriesByType("resource").every(r => r.name.startsWith(location.origin))`, &safe))
+	require.NoError(t, p.Eval(ctx,
+		`!window.ran && !document.querySelector("img") && performance.getEntriesByType("resource").every(r => r.name.startsWith(location.origin))`, &safe))
 	require.True(t, safe, "a key has become an element, or the page has asked another host")
 	require.Empty(t, p.Errors())
+
 	server.Close()
 	has("#problems", "The silo that serves this page does not answer.")
 }

@@ -54,8 +54,10 @@ func main() {
 	if addr == "" {
 		addr = defaultAddr
 	}
+
 	err := run(ctx, addr, os.Args[1:], os.Stdout)
 	stop()
+
 	switch {
 	case errors.Is(err, errUsage):
 		fmt.Fprint(os.Stderr, usage)
@@ -75,22 +77,28 @@ func run(ctx context.Context, addr string, args []string, out io.Writer) error {
 		case len(rest) != 0:
 			return errUsage
 		}
+
 		return serve(ctx, addr, dir, out)
 	}
+
 	if len(args) > 0 && args[0] == "live" {
 		return showLive(ctx, args[1:], out)
 	}
+
 	counts := map[string]int{"deposit": 3, "pay": 4, "order": 6, "statement": 2}
 	if len(args) == 0 || counts[args[0]] != len(args) {
 		return errUsage
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
+
 	c, err := cluster.Connect(ctx, cluster.Config{Silos: addr, Grains: bank.Shared()})
 	if err != nil {
 		return fmt.Errorf("%w\nStart the server with: bank serve", err)
 	}
 	defer c.Close()
+
 	return ask(ctx, c, args, out)
 }
 
@@ -99,14 +107,17 @@ func serve(ctx context.Context, addr, dir string, out io.Writer) error {
 	if c.Secret != "" { // without one, every program on this machine can claim to be a silo
 		c.Rules = bank.Rules()
 	}
+
 	s, err := silo.Start(ctx, c)
 	if err != nil {
 		return err
 	}
+
 	fmt.Fprintln(out, "the bank serves at", addr)
 	<-ctx.Done()
 	within, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
 	defer cancel()
+
 	return s.Stop(within)
 }
 
@@ -128,37 +139,46 @@ func ask(ctx context.Context, c grains.Caller, args []string, out io.Writer) err
 	case "order":
 		return order(ctx, c, args[1], bank.Order{From: args[2], To: args[3]}, args[4], args[5])
 	}
+
 	s, err := bank.GetAccount(c, args[1]).Statement(ctx)
 	if err != nil {
 		return err
 	}
+
 	t := table.NewWriter()
 	t.SetOutputMirror(out)
 	t.SetStyle(table.StyleLight)
 	t.AppendHeader(table.Row{"time", "with", "amount"})
+
 	for _, e := range s.Last {
 		t.AppendRow(table.Row{e.At.Local().Format(time.DateTime), e.With, text(e.Amount)})
 	}
+
 	t.AppendFooter(table.Row{"", "balance", text(s.Balance)})
 	t.Render()
 	return nil
 }
 
 func order(ctx context.Context, c grains.Caller, name string, o bank.Order, amount, when string) (err error) {
-	if o.Amount, err = cents(amount); err != nil {
+	o.Amount, err = cents(amount)
+	if err != nil {
 		return err
 	}
+
 	to := bank.GetStandingOrder(c, name)
 	if when == "never" {
 		return bank.ClearStandingOrderPay(ctx, to)
 	}
+
 	schedule := grains.Cron(when)
 	if period, err := time.ParseDuration(when); err == nil {
 		schedule = grains.Each(period)
 	}
+
 	if err := to.Set(ctx, o); err != nil {
 		return err
 	}
+
 	return bank.SetStandingOrderPay(ctx, to, schedule)
 }
 
@@ -170,13 +190,16 @@ func cents(s string) (bank.Cents, error) {
 			return bank.Cents(n), nil
 		}
 	}
+
 	return 0, fmt.Errorf("%q is no amount: write 12 or 12.50", s)
 }
 
 func text(c bank.Cents) string {
 	sign := ""
 	if c < 0 {
-		sign, c = "-", -c
+		sign = "-"
+		c = -c
 	}
+
 	return fmt.Sprintf("%s%d.%02d", sign, c/100, c%100)
 }

@@ -23,13 +23,16 @@ func main() {
 	data := flag.String("data", "bin/board-data", "the `directory` that keeps the boards")
 	page := flag.String("page", "samples/board/web/dist", "the `directory` of the built page")
 	flag.Parse()
+
 	if flag.NArg() > 0 {
 		flag.Usage()
 		os.Exit(2)
 	}
+
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	err := serve(ctx, *at, *data, *page)
 	stop()
+
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "board:", err)
 		os.Exit(1)
@@ -40,11 +43,13 @@ func serve(ctx context.Context, at, data, page string) error {
 	if _, err := os.Stat(filepath.Join(page, "index.html")); err != nil {
 		return fmt.Errorf("%w. Run make board-page", err)
 	}
+
 	l, err := net.Listen("tcp", at)
 	if err != nil {
 		return fmt.Errorf("%w. Choose another address with --http", err)
 	}
 	defer l.Close()
+
 	s, err := silo.Start(ctx, silo.Config{
 		Grains: board.Grains(playMoney{}), Rules: board.Rules(), Friends: &silo.Friends{Grant: grant}, DataDir: data,
 	})
@@ -56,11 +61,14 @@ func serve(ctx context.Context, at, data, page string) error {
 	ended := make(chan error, 1) // one: the only one that is sent
 	go func() { ended <- server.Serve(l) }()
 	fmt.Printf("open http://%s\n", l.Addr())
+
 	select {
 	case err = <-ended:
 	case <-ctx.Done():
 	}
+
 	within, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
 	defer cancel()
+
 	return errors.Join(err, server.Close(), s.Stop(within))
 }

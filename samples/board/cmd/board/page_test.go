@@ -25,8 +25,10 @@ func TestBoardInChromium(t *testing.T) {
 	browser.Need(t)
 	const built = "../../web/dist"
 	require.DirExists(t, built, "run make board-page")
+
 	c := graintest.StartWith(t, graintest.Config{Silos: 3, Grains: board.Grains(playMoney{}), Rules: board.Rules(), Friends: &silo.Friends{Grant: grant}})
-	ada, bob := &person{name: "ada", silo: c.Silo(0), hasMouse: true}, &person{name: "bob", silo: c.Silo(1)}
+	ada := &person{name: "ada", silo: c.Silo(0), hasMouse: true}
+	bob := &person{name: "bob", silo: c.Silo(1)}
 	ada.signsIn(t, built)
 	bob.signsIn(t, built)
 	ada.shoots("board-empty")
@@ -39,11 +41,13 @@ func TestBoardInChromium(t *testing.T) {
 				p.presses(plain, "Escape") // the part before may have left a dialog open
 				p.sees("dialog")
 			}
+
 			found(ada, bob, title)
 			play(ada, bob)
 			require.Empty(t, append(ada.surprises(), bob.surprises()...))
 		})
 	}
+
 	part("offline", "Cellar", editOffline)
 	part("friends", "Picnic", meetWithoutSilos)
 	part("online", "Wine fair", editOnline)
@@ -135,11 +139,13 @@ func editOnline(ada, bob *person) {
 	bothSee(ada, bob, ".cm-line", "Barolo")
 	ada.writes("Home", "")
 	bob.writes("End", "")
+
 	const hers, his = "Six cases of ", " and Riesling"
 	for i := range len(hers) {
 		ada.types(hers[i : i+1])
 		bob.types(his[i : i+1])
 	}
+
 	bothSee(ada, bob, ".cm-line", "Six cases of Barolo and Riesling")
 	ada.finds(".cm-peerCaret[data-label=bob]")
 	ada.selects("[name=assignee]", "b")
@@ -337,6 +343,7 @@ func answerOffers(ada, bob *person) {
 	bob.fills("[name=board]", "Vineyard\n")
 	bob.sees("main h2", "Vineyard")
 	bob.chooses("#members")
+
 	offer := func() {
 		bob.sees(".members strong", "bob")
 		ada.sees(".offers strong")
@@ -345,6 +352,7 @@ func answerOffers(ada, bob *person) {
 		ada.sees(".offers strong", "Vineyard")
 		ada.sees("nav [title=Vineyard]")
 	}
+
 	offer()
 	bob.shoots("board-offered")
 	ada.shoots("board-offer")
@@ -376,6 +384,7 @@ func exportAndErase(ada, bob *person) {
 		b, _ := os.ReadFile(filepath.Join(downloads, "bob.json"))
 		return strings.Contains(string(b), "Goodbye")
 	})
+
 	bob.shoots("board-account")
 	bob.isExpelled = true
 	bob.fills("[name=erase]", "bob\n")

@@ -33,6 +33,7 @@ type line struct {
 func (l *line) track(c net.Conn, state http.ConnState) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if l.isCut {
 		_ = c.Close()
 	} else if state == http.StateNew {
@@ -43,10 +44,13 @@ func (l *line) track(c net.Conn, state http.ConnState) {
 func (l *line) cut(isCut bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	for _, c := range l.conns {
 		_ = c.Close()
 	}
-	l.isCut, l.conns = isCut, nil
+
+	l.isCut = isCut
+	l.conns = nil
 }
 
 // patience bounds one step. Only a step that fails takes that long.
@@ -84,6 +88,7 @@ func (p *person) opensTab(url string) {
 		p.page, err = p.browser.Open(ctx, url)
 		return err
 	})
+
 	p.resizes(1280, 720)
 	p.call("Emulation.setFocusEmulationEnabled", map[string]any{"enabled": true})
 }
@@ -93,6 +98,7 @@ func (p *person) does(step func(context.Context) error) {
 	p.t.Helper()
 	ctx, cancel := context.WithTimeout(p.t.Context(), *patience)
 	defer cancel()
+
 	err := step(ctx)
 	if err != nil && p.page != nil {
 		ctx, cancel := context.WithTimeout(p.t.Context(), *patience)
@@ -101,6 +107,7 @@ func (p *person) does(step func(context.Context) error) {
 		p.t.Logf("%s sees %q\n%s", p.name, text, strings.Join(p.page.Console(), "\n"))
 		_ = p.saveScreenshot(ctx, "failed-"+filepath.Base(p.t.Name()))
 	}
+
 	require.NoError(p.t, err, p.name)
 }
 
@@ -183,10 +190,12 @@ func (p *person) goesOffline() {
 func (p *person) reaches(selector string) {
 	p.t.Helper()
 	p.finds(selector + ":not(:disabled)")
+
 	p.does(func(ctx context.Context) error {
 		if p.hasMouse {
 			return p.page.Click(ctx, selector)
 		}
+
 		for {
 			var position int // of the element, seen from the focus
 			const same, before = 0, 2
@@ -206,7 +215,8 @@ func (p *person) reaches(selector string) {
 // chooses a link or a button.
 func (p *person) chooses(selector string) {
 	p.t.Helper()
-	if p.reaches(selector); !p.hasMouse {
+	p.reaches(selector)
+	if !p.hasMouse {
 		p.types("\n")
 	}
 }
@@ -240,6 +250,7 @@ func (p *person) types(text string) {
 func (p *person) attachesPicture(name string) {
 	p.t.Helper()
 	p.finds("[type=file]")
+
 	p.awaits(`(() => {
 		new OffscreenCanvas(40, 30).getContext("2d").canvas.convertToBlob().then(picture => {
 			const chosen = new DataTransfer(), input = document.querySelector("[type=file]");
@@ -285,6 +296,7 @@ func (p *person) closesDialog() {
 	} else {
 		p.presses(plain, "Escape")
 	}
+
 	p.sees("dialog")
 }
 
@@ -298,6 +310,7 @@ func (p *person) drags(from, to, picture string) {
 			"type": kind, "x": r.X + r.Width/2, "y": r.Y + 8, "button": "left", "buttons": buttons, "clickCount": 1,
 		})
 	}
+
 	mouse("mousePressed", from, 1)
 	mouse("mouseMoved", to, 1)
 	p.finds(".ghost")
@@ -316,9 +329,11 @@ func (p *person) saveScreenshot(ctx context.Context, name string) error {
 	if dir == "" {
 		return nil
 	}
+
 	png, err := p.page.Screenshot(ctx)
 	if err != nil {
 		return err
 	}
+
 	return errors.Join(os.MkdirAll(dir, 0o750), os.WriteFile(filepath.Join(dir, name+".png"), png, 0o600))
 }

@@ -21,10 +21,12 @@ func newSite(s *silo.Silo, dir string) http.Handler {
 		"board.Account", "board.Board", "saga:purchase", "boards", "roles", "offers", "candidates", "plans", "inbox", "open-cards",
 		"layout", "columns", "titles", "assignees", "due", "done", "comments", "descriptions", "visits", "carets", "attachments", "uploads",
 	}})
+
 	files := http.FileServer(http.Dir(dir))
 	mux := http.NewServeMux()
 	mux.Handle("/api/", http.StripPrefix("/api", api))
 	mux.Handle("/edge", s.Edges(who, silo.EdgeConfig{NoBlocks: true}))
+
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasSuffix(r.URL.Path, ".wasm") && strings.Contains(r.Header.Get("Accept-Encoding"), "br") {
 			w.Header().Set("Content-Type", "application/wasm")
@@ -33,8 +35,10 @@ func newSite(s *silo.Silo, dir string) http.Handler {
 			r = r.Clone(r.Context())
 			r.URL.Path += ".br"
 		}
+
 		files.ServeHTTP(w, r)
 	})
+
 	return mux
 }
 

@@ -45,9 +45,11 @@ type line struct{ Who, Text string }
 
 func (u *user) says(t *testing.T, room, who, text string) (status int, answer string) {
 	t.Helper()
+
 	r, err := http.PostForm(u.site+"/rooms/"+url.PathEscape(room)+"/messages", url.Values{"who": {who}, "text": {text}})
 	require.NoError(t, err)
 	defer r.Body.Close()
+
 	b, err := io.ReadAll(r.Body)
 	require.NoError(t, err)
 	return r.StatusCode, string(b)
@@ -56,6 +58,7 @@ func (u *user) says(t *testing.T, room, who, text string) (status int, answer st
 // opens returns the messages that the page gets, until the test ends or leave is called.
 func (u *user) opens(t *testing.T, room string) (messages <-chan line, leave func()) {
 	t.Helper()
+
 	ctx, leave := context.WithCancel(t.Context())
 	t.Cleanup(leave)
 	q, err := http.NewRequestWithContext(ctx, http.MethodGet, u.site+"/rooms/"+room+"/messages", nil)
@@ -64,14 +67,17 @@ func (u *user) opens(t *testing.T, room string) (messages <-chan line, leave fun
 	r, err := http.DefaultClient.Do(q)
 	require.NoError(t, err)
 	require.Equal(t, "text/event-stream", r.Header.Get("Content-Type"))
+
 	all := make(chan line, 1000) // more than any test sends
 	go func() {
 		defer close(all)
 		defer r.Body.Close()
+
 		for text := bufio.NewScanner(r.Body); text.Scan(); {
 			if id, ok := strings.CutPrefix(text.Text(), "id: "); ok {
 				u.id = id
 			}
+
 			if data, ok := strings.CutPrefix(text.Text(), "data: "); ok {
 				var l line
 				if json.Unmarshal([]byte(data), &l) == nil {
@@ -80,6 +86,7 @@ func (u *user) opens(t *testing.T, room string) (messages <-chan line, leave fun
 			}
 		}
 	}()
+
 	return all, leave
 }
 
@@ -98,6 +105,7 @@ func gets(t *testing.T, messages <-chan line, want ...line) {
 // Two people talk over two web processes. Whoever was away gets what was said meanwhile, and once.
 func TestTwoPeopleTalk(t *testing.T) {
 	t.Parallel()
+
 	c := graintest.Start(t, 3, chat.Grains())
 	var people [2]user
 	for i := range people {
@@ -105,12 +113,14 @@ func TestTwoPeopleTalk(t *testing.T) {
 		t.Cleanup(s.Close)
 		people[i].site = s.URL
 	}
+
 	ada, bob := &people[0], &people[1]
 	says := func(u *user, who, text string) line {
 		status, answer := u.says(t, "lobby", who, text)
 		require.Equal(t, http.StatusNoContent, status, answer)
 		return line{who, text}
 	}
+
 	first := says(ada, "Ada", "Is anybody here?")
 	toAda, _ := ada.opens(t, "lobby")
 	toBob, leave := bob.opens(t, "lobby")
@@ -123,6 +133,7 @@ func TestTwoPeopleTalk(t *testing.T) {
 	leave()
 	for range toBob { // until the page is closed
 	}
+
 	third := says(ada, "Ada", "Bob?")
 	gets(t, toAda, third)
 	c.Kill(2)
@@ -132,12 +143,14 @@ func TestTwoPeopleTalk(t *testing.T) {
 	other, _ := ada.opens(t, "cellar")
 	status, answer := bob.says(t, "cellar", "Bob", "Only here.")
 	require.Equal(t, http.StatusNoContent, status, answer)
+
 	gets(t, other, line{"Bob", "Only here."})
 }
 
 // Somebody who comes late sees the last messages, and not thousands.
 func TestHistoryHasAnEnd(t *testing.T) {
 	t.Parallel()
+
 	c := graintest.Start(t, 1, chat.Grains())
 	s := httptest.NewServer(newSite(c))
 	t.Cleanup(s.Close)
@@ -147,6 +160,7 @@ func TestHistoryHasAnEnd(t *testing.T) {
 		require.NoError(t, chat.GetRoom(c, "lobby").Say(t.Context(), chat.Message{Who: "Ada", Text: fmt.Sprint(i)}))
 		gets(t, here, line{"Ada", fmt.Sprint(i)})
 	}
+
 	late, _ := (&user{site: s.URL}).opens(t, "lobby")
 	for i := 20; i < 70; i++ {
 		gets(t, late, line{"Ada", fmt.Sprint(i)})
@@ -155,6 +169,7 @@ func TestHistoryHasAnEnd(t *testing.T) {
 
 func TestWhatIsRefused(t *testing.T) {
 	t.Parallel()
+
 	s := httptest.NewServer(newSite(graintest.Start(t, 1, chat.Grains())))
 	t.Cleanup(s.Close)
 	u := &user{site: s.URL}
@@ -170,6 +185,7 @@ func TestWhatIsRefused(t *testing.T) {
 		require.Equal(t, http.StatusBadRequest, status, "%+v", c)
 		require.Equal(t, c.err.Error()+"\n", answer)
 	}
+
 	status, _ := u.says(t, strings.Repeat("é", 40), strings.Repeat("é", 40), strings.Repeat("é", 2000))
 	require.Equal(t, http.StatusNoContent, status)
 	status, _ = u.says(t, "lobby", "Ada", strings.Repeat("x", 100_000))
@@ -190,8 +206,10 @@ func TestWhatIsRefused(t *testing.T) {
 // The page writes what people say as text.
 func TestThePage(t *testing.T) {
 	t.Parallel()
+
 	s := httptest.NewServer(newSite(nil))
 	t.Cleanup(s.Close)
+
 	for path, has := range map[string]string{"/": `<script src="chat.js" defer>`, "/chat.js": "textContent: text", "/chat.css": "body {"} {
 		r, err := http.Get(s.URL + path)
 		require.NoError(t, err)
@@ -210,6 +228,7 @@ func TestTheReadme(t *testing.T) {
 	if _, err := exec.LookPath("curl"); err != nil {
 		t.Skip("there is no curl")
 	}
+
 	b, err := os.ReadFile("../../README.md")
 	require.NoError(t, err)
 	exe, err := os.Executable()
@@ -224,8 +243,10 @@ func TestTheReadme(t *testing.T) {
 			t.Cleanup(release)
 			ports[addr] = fmt.Sprintf("127.0.0.1:%d", port)
 		}
+
 		return ports[addr]
 	})
+
 	// The page of the first command is at the default address.
 	text = strings.Replace(text, "serve --silo", "serve --http "+ports["127.0.0.1:8080"]+" --silo", 1)
 	blocks := regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(text, -1)
@@ -237,13 +258,15 @@ func TestTheReadme(t *testing.T) {
 	require.Eventually(t, func() bool { return strings.Contains(out.String(), `"text":"Hello, room!"`) }, 30*time.Second, 10*time.Millisecond)
 
 	shell(t, blocks[2][1])
-	ada, bob := &user{site: "http://" + ports["127.0.0.1:8081"]}, &user{site: "http://" + ports["127.0.0.1:8082"]}
+	ada := &user{site: "http://" + ports["127.0.0.1:8081"]}
+	bob := &user{site: "http://" + ports["127.0.0.1:8082"]}
 	answers(t, ada.site)
 	answers(t, bob.site)
 	require.Eventually(t, func() bool {
 		status, _ := ada.says(t, "lobby", "Ada", "Hello, Bob!")
 		return status == http.StatusNoContent
 	}, time.Minute, 100*time.Millisecond)
+
 	toBob, _ := bob.opens(t, "lobby")
 	gets(t, toBob, line{"Ada", "Hello, Bob!"})
 }
@@ -259,12 +282,15 @@ func answers(t *testing.T, site string) {
 // shell runs commands until the test ends.
 func shell(t *testing.T, commands string) *output {
 	t.Helper()
+
 	c := exec.Command("sh", "-c", commands+"\nwait")
 	c.Env = append(os.Environ(), "CHAT_COMMAND=1", "TMPDIR="+t.TempDir())
 	c.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	out := &output{}
-	c.Stdout, c.Stderr = out, out
+	c.Stdout = out
+	c.Stderr = out
 	require.NoError(t, c.Start())
+
 	t.Cleanup(func() {
 		_ = syscall.Kill(-c.Process.Pid, syscall.SIGTERM) // the shell and all that it has started
 		_ = c.Wait()
@@ -272,6 +298,7 @@ func shell(t *testing.T, commands string) *output {
 			t.Log(out.String())
 		}
 	})
+
 	return out
 }
 

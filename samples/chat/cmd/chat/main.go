@@ -40,6 +40,7 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	err := run(ctx, os.Args[1:], os.Stdout)
 	stop()
+
 	switch {
 	case errors.Is(err, flag.ErrHelp):
 	case errors.Is(err, errUsage):
@@ -55,6 +56,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	if len(args) == 0 {
 		return errUsage
 	}
+
 	flags := flag.NewFlagSet("chat "+args[0], flag.ContinueOnError)
 	at := flags.String("http", "127.0.0.1:8080", "the `address` of the page; \"\" for none")
 	const ownSilo = "127.0.0.1:7420"
@@ -64,28 +66,34 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		if c.Secret != "" { // without one, every program on this machine can claim to be a silo
 			c.Rules = chat.Rules()
 		}
+
 		flags.StringVar(&c.Listen, "silo", ownSilo, "the `address` of the silo, which also uses the next two ports")
 		flags.StringVar(&c.Join, "join", "", "the `addresses` of all silos of the cluster, with a comma between them")
 		flags.StringVar(&c.DataDir, "data", "", "the `directory` that keeps everything; without one nothing survives")
 		react := flags.String("react", "", "the `directory` of the React page, to serve in place of the plain one")
+
 		if err := parse(flags, args[1:]); err != nil {
 			return err
 		}
 		if *react != "" && c.Secret == "" {
 			return errors.New("the React page talks to the silo itself, so it needs the rules. Set CHAT_SECRET")
 		}
+
 		return serve(ctx, c, *at, *react, out)
 	case "web":
 		silos := flags.String("silos", ownSilo, "the `addresses` of silos, with a comma between them")
 		if err := parse(flags, args[1:]); err != nil {
 			return err
 		}
+
 		c, err := cluster.Connect(ctx, cluster.Config{Silos: *silos, Grains: chat.Shared()})
 		if err != nil {
 			return fmt.Errorf("%w\nStart a silo with: chat serve", err)
 		}
+
 		return errors.Join(show(ctx, *at, newSite(c), out), c.Close())
 	}
+
 	return errUsage
 }
 
@@ -96,6 +104,7 @@ func parse(flags *flag.FlagSet, args []string) error {
 	if flags.NArg() > 0 {
 		return fmt.Errorf("%q is not a flag. Run %s --help", flags.Arg(0), flags.Name())
 	}
+
 	return nil
 }
 
@@ -105,6 +114,7 @@ func serve(ctx context.Context, c silo.Config, at, react string, out io.Writer) 
 	if err != nil {
 		return err
 	}
+
 	fmt.Fprintln(out, "the silo serves at", c.Listen)
 	switch {
 	case at == "":
@@ -114,8 +124,10 @@ func serve(ctx context.Context, c silo.Config, at, react string, out io.Writer) 
 	default:
 		err = show(ctx, at, newSite(s), out)
 	}
+
 	within, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopWithin)
 	defer cancel()
+
 	return errors.Join(err, s.Stop(within))
 }
 
@@ -125,19 +137,24 @@ func show(ctx context.Context, at string, page http.Handler, out io.Writer) erro
 	if err != nil {
 		return err
 	}
+
 	server := &http.Server{
 		Handler: page, ReadHeaderTimeout: 10 * time.Second,
 		BaseContext: func(net.Listener) context.Context { return ctx }, // whose end ends the pages' connections
 	}
+
 	ended := make(chan error, 1) // one: the only one that is sent
 	go func() { ended <- server.Serve(l) }()
 	fmt.Fprintf(out, "open http://%s\n", l.Addr())
+
 	select {
 	case err := <-ended:
 		return err
 	case <-ctx.Done():
 	}
+
 	within, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopWithin)
 	defer cancel()
+
 	return server.Shutdown(within)
 }

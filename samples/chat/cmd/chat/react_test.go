@@ -75,7 +75,12 @@ func TestReactPageInChromium(t *testing.T) {
 
 	if dir := os.Getenv("SCREENSHOTS"); dir != "" {
 		require.NoError(t, ada.Call(ctx, "Page.bringToFront", nil, nil))
-		require.NoError(t, ada.Call(ctx, "Emulation.setDeviceMetricsOverride", map[string]any{"width": 960, "height": 540, "deviceScaleFactor": 1, "mobile": false}, nil))
+		require.NoError(t, ada.Call(ctx, "Emulation.setDeviceMetricsOverride", map[string]any{
+			"width":             960,
+			"height":            540,
+			"deviceScaleFactor": 1,
+			"mobile":            false,
+		}, nil))
 		png, err := ada.Screenshot(ctx)
 		require.NoError(t, err)
 		require.NoError(t, os.WriteFile(filepath.Join(dir, "chat.png"), png, 0o600))

@@ -33,10 +33,12 @@ func newSite(silos grains.Caller) http.Handler {
 	if err != nil {
 		panic(err) // the name is that of the directive
 	}
+
 	mux := http.NewServeMux()
 	mux.Handle("GET /", http.FileServerFS(page))
 	mux.HandleFunc("GET /rooms/{room}/messages", s.follow)
 	mux.HandleFunc("POST /rooms/{room}/messages", s.say)
+
 	// Pages of other sites cannot speak here in a visitor's name.
 	return http.NewCrossOriginProtection().Handler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Security-Policy", "default-src 'self'")
@@ -52,8 +54,10 @@ func (s site) say(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(r.Context(), 15*time.Second)
 	defer cancel()
+
 	m := chat.Message{Who: r.PostForm.Get("who"), Text: r.PostForm.Get("text")}
 	err := chat.GetRoom(s.silos, chat.RoomName(r.PathValue("room"))).Say(ctx, m)
 	switch {
@@ -75,6 +79,7 @@ func (s site) follow(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
+
 	v := visit{site: s, room: name, to: w, flush: http.NewResponseController(w).Flush, said: make(chan said, 64)} // more than come at once
 	if last := r.Header.Get("Last-Event-ID"); last != "" {
 		seen, err := strconv.ParseUint(last, 10, 64)
@@ -82,8 +87,10 @@ func (s site) follow(w http.ResponseWriter, r *http.Request) {
 			http.Error(w, fmt.Sprintf("Last-Event-ID %q is not the id of a message", last), http.StatusBadRequest)
 			return
 		}
+
 		v.seen = stream.Position(seen)
 	}
+
 	w.Header().Set("Content-Type", "text/event-stream")
 	w.Header().Set("Cache-Control", "no-store")
 	if err := v.run(r.Context()); err != nil && r.Context().Err() == nil {
@@ -121,11 +128,13 @@ func (v *visit) run(ctx context.Context) error {
 		return err
 	}
 	defer stop() // the room forgets the guest then
+
 	for {
 		past, err := room.Enter(ctx, ref)
 		if err != nil {
 			return err
 		}
+
 		v.seen = max(v.seen, past.Recent)
 		if err := v.catchUp(ctx, past.Last); err != nil {
 			return err
@@ -141,6 +150,7 @@ func (v *visit) catchUp(ctx context.Context, to stream.Position) error {
 	if v.seen >= to {
 		return v.flush()
 	}
+
 	for e, err := range chat.Messages.At(v.silos, v.room).Events(ctx, v.seen) {
 		if err != nil {
 			return err
@@ -152,6 +162,7 @@ func (v *visit) catchUp(ctx context.Context, to stream.Position) error {
 			break
 		}
 	}
+
 	return nil
 }
 
@@ -159,6 +170,7 @@ func (v *visit) catchUp(ctx context.Context, to stream.Position) error {
 func (v *visit) listen(ctx context.Context) error {
 	again := time.NewTimer(chat.Stay / 2)
 	defer again.Stop()
+
 	for {
 		select {
 		case <-ctx.Done():
@@ -174,6 +186,7 @@ func (v *visit) listen(ctx context.Context) error {
 			default:
 				err = v.send(m.Message, m.at)
 			}
+
 			if err != nil {
 				return err
 			}
@@ -189,6 +202,7 @@ func (v *visit) send(m chat.Message, at stream.Position) error {
 	if _, err := fmt.Fprintf(v.to, "id: %d\ndata: %s\n\n", at, b); err != nil {
 		return err
 	}
+
 	v.seen = at
 	return v.flush()
 }

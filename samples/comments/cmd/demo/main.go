@@ -42,7 +42,9 @@ func main() {
 	if err != nil && ctx.Err() != nil {
 		err = errors.New("interrupted; all regions have stopped")
 	}
-	if stop(); err != nil {
+
+	stop()
+	if err != nil {
 		fmt.Fprintln(os.Stderr, "demo:", err)
 		os.Exit(1)
 	}
@@ -71,16 +73,19 @@ func run(ctx context.Context, server, plot string, cut time.Duration) error {
 		return err
 	}
 	defer w.close()
+
 	d := &demo{world: w, began: time.Now(), written: map[string][]write{}, pages: map[string]comments.Page{}}
 
 	if err := d.play(ctx, "Each region comments on a Rioja, and answers the others.", 3*time.Second); err != nil {
 		return err
 	}
+
 	w.cut()
 	d.lags.cut = time.Since(d.began)
 	if err := d.play(ctx, cutOff+" is cut off. Both sides go on writing.", cut); err != nil {
 		return err
 	}
+
 	w.heal()
 	d.lags.healed = time.Since(d.began)
 	if err := d.play(ctx, "The links are back.", 4*time.Second); err != nil {
@@ -89,11 +94,13 @@ func run(ctx context.Context, server, plot string, cut time.Duration) error {
 	if err := d.awaitAgreement(ctx); err != nil {
 		return err
 	}
+
 	fmt.Printf("\nAll regions show the same %d comments and answers. No write has failed.\n", d.pages[cutOff].Count)
 	fmt.Println("No page had an answer without its comment, or a wrong count.")
 	if err := d.lags.draw(plot); err != nil {
 		return err
 	}
+
 	fmt.Println("The plot of the lag is in", plot)
 	return nil
 }
@@ -103,6 +110,7 @@ func (d *demo) play(ctx context.Context, title string, during time.Duration) err
 	fmt.Printf("\n%s\n%6s %6s %6s %6s   greatest lag\n", title, "count:", names[0], names[1], names[2])
 	tick := time.NewTicker(round)
 	defer tick.Stop()
+
 	for end := time.Now().Add(during); time.Now().Before(end); <-tick.C {
 		if err := d.write(ctx); err != nil {
 			return err
@@ -110,8 +118,10 @@ func (d *demo) play(ctx context.Context, title string, during time.Duration) err
 		if err := d.read(ctx); err != nil {
 			return err
 		}
+
 		lag := d.lags.add(time.Since(d.began), d.lag)
-		if d.rounds++; d.rounds%int(time.Second/round) == 0 {
+		d.rounds++
+		if d.rounds%int(time.Second/round) == 0 {
 			fmt.Printf("%4.0f s", time.Since(d.began).Seconds())
 			for _, name := range names {
 				fmt.Printf(" %6d", d.pages[name].Count)
@@ -119,6 +129,7 @@ func (d *demo) play(ctx context.Context, title string, during time.Duration) err
 			fmt.Printf("   %5.2f s %s\n", lag.Seconds(), strings.Repeat("█", min(40, int(4*lag.Seconds()))))
 		}
 	}
+
 	return nil
 }
 
@@ -131,12 +142,15 @@ func (d *demo) write(ctx context.Context) error {
 				answers = c.ID
 			}
 		}
+
 		text := name + ": " + remarks[d.rounds%len(remarks)]
 		if err := d.call(ctx, name, "Comment", map[string]string{"text": text, "answers": answers}, &id); err != nil {
 			return err
 		}
+
 		d.written[name] = append(d.written[name], write{id, time.Now()})
 	}
+
 	return nil
 }
 
@@ -150,13 +164,16 @@ func (d *demo) read(ctx context.Context) error {
 		if page.Count != int64(len(page.Comments)) {
 			return fmt.Errorf("%s shows %d comments, and counts %d", name, len(page.Comments), page.Count)
 		}
+
 		for _, c := range page.Comments {
 			if c.Answers != "" && !shows(page, c.Answers) {
 				return fmt.Errorf("%s shows the answer %s without its comment", name, c.ID)
 			}
 		}
+
 		d.pages[name] = page
 	}
+
 	return nil
 }
 
@@ -171,6 +188,7 @@ func (d *demo) lag(from, to string) time.Duration {
 			return time.Since(w.at)
 		}
 	}
+
 	return 0
 }
 
@@ -187,5 +205,6 @@ func (d *demo) awaitAgreement(ctx context.Context) error {
 			return err
 		}
 	}
+
 	return nil
 }

@@ -33,32 +33,43 @@ func (l *lags) add(at time.Duration, lag func(from, to string) time.Duration) (g
 		l.points[i] = append(l.points[i], plotter.XY{X: at.Seconds(), Y: behind.Seconds()})
 		greatest = max(greatest, behind)
 	}
+
 	return greatest
 }
 
 // draw writes the plot in the format that the file's name says.
 func (l *lags) draw(file string) error {
 	p := plot.New()
-	p.Title.Text, p.X.Label.Text, p.Y.Label.Text = "Lag between regions", "seconds", "age of the oldest missing comment, in seconds"
-	p.Legend.Top, p.Legend.Left, p.Legend.XOffs, p.Legend.Padding = true, true, 4, 4
+	p.Title.Text = "Lag between regions"
+	p.X.Label.Text = "seconds"
+	p.Y.Label.Text = "age of the oldest missing comment, in seconds"
+	p.Legend.Top = true
+	p.Legend.Left = true
+	p.Legend.XOffs = 4
+	p.Legend.Padding = 4
 	from, to := l.cut.Seconds(), l.healed.Seconds()
 	top := to - from + 3
 	band, err := plotter.NewPolygon(plotter.XYs{{X: from}, {X: to}, {X: to, Y: top}, {X: from, Y: top}})
 	if err != nil {
 		return err
 	}
+
 	band.Color, band.LineStyle.Color = color.Gray{0xe8}, color.Transparent
 	p.Add(band)
 	p.Legend.Add(cutOff+" is cut off", band)
+
 	for i, c := range curves {
 		line, err := plotter.NewLine(l.points[i])
 		if err != nil {
 			return err
 		}
+
 		line.Color, line.Dashes, line.Width = c.color, c.dashes, 2
 		p.Add(line)
 		p.Legend.Add("from "+c.from+" to "+c.to, line)
 	}
-	p.X.Min, p.Y.Min = 0, -0.2
+
+	p.X.Min = 0
+	p.Y.Min = -0.2
 	return p.Save(8*vg.Inch, 4.5*vg.Inch, file)
 }

@@ -40,23 +40,28 @@ type world struct {
 // start returns when all regions serve.
 func start(ctx context.Context, server string) (_ *world, err error) {
 	w := &world{token: rand.Text(), http: map[string]string{}}
-	if w.dir, err = os.MkdirTemp("", "regions-"); err != nil {
+	w.dir, err = os.MkdirTemp("", "regions-")
+	if err != nil {
 		return nil, err
 	}
+
 	w.heal()
 	mux := http.NewServeMux()
 	w.proxy = httptest.NewServer(mux)
+
 	defer func() {
 		if err != nil {
 			w.close()
 		}
 	}()
+
 	secret := rand.Text() + rand.Text()
 	for _, name := range names {
 		port, _, err := porttest.Reserve(4) // a silo takes the one after LISTEN too
 		if err != nil {
 			return nil, err
 		}
+
 		addr := func(i int) string { return fmt.Sprint("127.0.0.1:", port+i) }
 		w.http[name] = addr(0)
 		var regions []string
@@ -64,17 +69,20 @@ func start(ctx context.Context, server string) (_ *world, err error) {
 			regions = append(regions, fmt.Sprintf("%s=%s/%s/%[1]s", other, w.proxy.URL, name))
 			mux.Handle("/"+other+"/"+name+"/", http.StripPrefix("/"+other+"/"+name, w.link(other, name)))
 		}
+
 		err = w.launch(server, name, "REGION="+name, "REGIONS="+strings.Join(regions, ","), "REGION_SECRET="+secret,
 			"API_TOKEN="+w.token, "DATA="+filepath.Join(w.dir, name), "HTTP="+addr(0), "MONITOR="+addr(1), "LISTEN="+addr(2))
 		if err != nil {
 			return nil, err
 		}
 	}
+
 	for _, name := range names {
 		if err := w.await(ctx, name); err != nil {
 			return nil, err
 		}
 	}
+
 	return w, nil
 }
 
@@ -85,11 +93,16 @@ func (w *world) launch(server, name string, settings ...string) error {
 		return err
 	}
 	defer out.Close()
+
 	silo := exec.Command(server)
-	silo.Env, silo.Stdout, silo.Stderr = settings, out, out
+	silo.Env = settings
+	silo.Stdout = out
+	silo.Stderr = out
+
 	if err := silo.Start(); err != nil {
 		return fmt.Errorf("%w. make demo-regions builds the server", err)
 	}
+
 	w.silos = append(w.silos, silo)
 	return nil
 }
@@ -103,6 +116,7 @@ func (w *world) await(ctx context.Context, name string) error {
 		if err == nil || ctx.Err() != nil {
 			return err
 		}
+
 		if time.Now().After(end) {
 			logged, _ := os.ReadFile(w.logOf(name)) // err is the news
 			return fmt.Errorf("%w\n%s", err, logged)
@@ -116,6 +130,7 @@ func (w *world) close() {
 		_ = silo.Process.Kill() // Ctrl-C may have ended it
 		_ = silo.Wait()
 	}
+
 	w.proxy.Close()
 	_ = os.RemoveAll(w.dir)
 }
@@ -127,13 +142,16 @@ func (w *world) link(from, to string) http.Handler {
 	if from != cutOff && to != cutOff {
 		return proxy
 	}
+
 	return http.HandlerFunc(func(out http.ResponseWriter, r *http.Request) {
 		w.mu.Lock()
 		links := w.links
 		w.mu.Unlock()
+
 		ctx, cancel := context.WithCancel(links)
 		defer cancel()
 		defer context.AfterFunc(r.Context(), cancel)()
+
 		proxy.ServeHTTP(out, r.WithContext(ctx))
 	})
 }
@@ -152,24 +170,30 @@ func (w *world) call(ctx context.Context, region, method string, arguments, resu
 	if err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
+
 	address := "http://" + w.http[region] + "/api/grains/comments.Wine/rioja/" + method
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, address, bytes.NewReader(body))
 	if err != nil {
 		return err
 	}
+
 	request.Header.Set("Authorization", "Bearer "+w.token)
 	response, err := http.DefaultClient.Do(request)
 	if err != nil {
 		return err
 	}
 	defer response.Body.Close()
-	if body, err = io.ReadAll(response.Body); err != nil {
+
+	body, err = io.ReadAll(response.Body)
+	if err != nil {
 		return err
 	}
 	if response.StatusCode != http.StatusOK {
 		return fmt.Errorf("%s in %s: %s: %s", method, region, response.Status, body)
 	}
+
 	return json.Unmarshal(body, result)
 }

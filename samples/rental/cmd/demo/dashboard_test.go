@@ -37,8 +37,12 @@ func TestDashboardInChromium(t *testing.T) {
 	ada.waits(`document.querySelectorAll("#equipment li").length == 1`)
 	ada.sees("Deposit: €50.00")
 
-	sam, b := &person{t: t, name: "Sam"}, browser.New(t)
-	sam.does(func(ctx context.Context) (err error) { sam.page, err = b.Open(ctx, dashboard); return err })
+	sam := &person{t: t, name: "Sam"}
+	b := browser.New(t)
+	sam.does(func(ctx context.Context) (err error) {
+		sam.page, err = b.Open(ctx, dashboard)
+		return err
+	})
 
 	t.Log("Sam finds an item among 10,000 and edits it, and Ada sees the change")
 	sam.follows("Data")
@@ -115,6 +119,7 @@ func put(t *testing.T, dashboard string, record object) {
 	response, err := http.Post(dashboard+"api/put", "application/json", bytes.NewReader(body))
 	require.NoError(t, err)
 	defer response.Body.Close()
+
 	answer, err := io.ReadAll(response.Body)
 	require.NoError(t, err)
 	require.Equal(t, http.StatusOK, response.StatusCode, string(answer))

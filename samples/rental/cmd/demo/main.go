@@ -31,6 +31,7 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	err := d.run(ctx)
 	stop()
+
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "demo:", err)
 		os.Exit(1)
@@ -42,30 +43,38 @@ func (d demo) run(ctx context.Context) error {
 	if err := os.MkdirAll(d.dir, 0o700); err != nil {
 		return err
 	}
+
 	issuer, secret := "http://"+d.fakes+"/login", rand.Text()
 	login, err := logintest.New(logintest.Config{Issuer: issuer, KeyFile: filepath.Join(d.dir, "login-key.json")})
 	if err != nil {
 		return err
 	}
+
 	l, err := net.Listen("tcp", d.fakes)
 	if err != nil {
 		return fmt.Errorf("%w. Choose another address with --fakes", err)
 	}
+
 	mux := http.NewServeMux()
 	mux.Handle("/login/", login)
 	mux.Handle("/", provider{site: "http://" + d.site, secret: secret})
 	fakes := &http.Server{Handler: mux, ReadHeaderTimeout: 10 * time.Second}
 	defer fakes.Close()
+
 	go func() { _ = fakes.Serve(l) }() // It ends with Close.
 
 	server := exec.CommandContext(ctx, d.server)
 	server.Env = append(os.Environ(), "HTTP="+d.site, "DATA="+filepath.Join(d.dir, "data"), "OIDC_ISSUER="+issuer, "OIDC_AUDIENCE=rental",
 		"PROVIDER_URL=http://"+d.fakes, "PROVIDER_SECRET="+secret)
-	server.Stdout, server.Stderr = os.Stdout, os.Stderr
-	server.Cancel, server.WaitDelay = func() error { return server.Process.Signal(os.Interrupt) }, time.Minute
+	server.Stdout = os.Stdout
+	server.Stderr = os.Stderr
+	server.Cancel = func() error { return server.Process.Signal(os.Interrupt) }
+	server.WaitDelay = time.Minute
 	fmt.Printf("open http://%s\n", d.site)
+
 	if err := server.Run(); ctx.Err() == nil {
 		return err
 	}
+
 	return nil
 }

@@ -37,7 +37,10 @@ func TestRentalInChromium(t *testing.T) {
 	ada.types("[name=address]", "bob@example.com\n")
 	var link string
 	ada.waits(`document.querySelector("output")`)
-	ada.does(func(ctx context.Context) (err error) { link, err = ada.page.Text(ctx, "output"); return err })
+	ada.does(func(ctx context.Context) (err error) {
+		link, err = ada.page.Text(ctx, "output")
+		return err
+	})
 	bob := signIn(t, "Bob", link)
 	bob.clicks("#accept")
 	bob.sees("Drill")
@@ -87,6 +90,7 @@ func newDemo(t *testing.T) demo {
 	browser.Need(t)
 	d := demo{server: "../../../../bin/rental", site: porttest.Addr(t), fakes: porttest.Addr(t), dir: t.TempDir()}
 	require.FileExists(t, d.server, "run make rental-server")
+
 	t.Setenv("MONITOR", porttest.Addr(t))
 	t.Setenv("LISTEN", porttest.Addr(t))
 	return d
@@ -97,12 +101,16 @@ func start(t *testing.T, d demo) (stop func()) {
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
 	running.Go(func() { assert.NoError(t, d.run(ctx)) })
-	stop = func() { cancel(); running.Wait() }
+	stop = func() {
+		cancel()
+		running.Wait()
+	}
 	t.Cleanup(stop)
 	require.Eventually(t, func() bool {
 		response, err := http.Get("http://" + d.site + "/.martinelli/readyz")
 		return err == nil && response.Body.Close() == nil && response.StatusCode == http.StatusOK
 	}, patience, 50*time.Millisecond)
+
 	return stop
 }
 
@@ -114,11 +122,17 @@ type person struct {
 }
 
 func signIn(t *testing.T, name, url string) *person {
-	p, b := &person{t: t, name: name}, browser.New(t)
-	p.does(func(ctx context.Context) (err error) { p.page, err = b.Open(ctx, "about:blank"); return err })
+	p := &person{t: t, name: name}
+	b := browser.New(t)
+	p.does(func(ctx context.Context) (err error) {
+		p.page, err = b.Open(ctx, "about:blank")
+		return err
+	})
+
 	p.call("Page.navigate", map[string]any{"url": url}) // It may leave before it has loaded.
 	p.types("[name=name]", name)
 	p.types("[name=email]", strings.ToLower(name)+"@example.com\n")
+
 	return p
 }
 
@@ -127,6 +141,7 @@ func (p *person) does(step func(context.Context) error) {
 	p.t.Helper()
 	ctx, cancel := context.WithTimeout(p.t.Context(), patience)
 	defer cancel()
+
 	err := step(ctx)
 	if err != nil && p.page != nil {
 		ctx, cancel := context.WithTimeout(p.t.Context(), patience)
@@ -134,6 +149,7 @@ func (p *person) does(step func(context.Context) error) {
 		text, _ := p.page.Text(ctx, "body")
 		p.t.Logf("%s sees %q\n%s", p.name, text, strings.Join(p.page.Console(), "\n"))
 	}
+
 	require.NoError(p.t, err, p.name)
 }
 
@@ -204,12 +220,14 @@ func (p *person) shoots(name string) {
 	if dir == "" {
 		return
 	}
+
 	for _, screen := range []struct {
 		scheme string
 		width  int
 	}{{"dark", 360}, {"light", 900}} {
 		p.call("Emulation.setEmulatedMedia", map[string]any{"features": []map[string]string{{"name": "prefers-color-scheme", "value": screen.scheme}}})
 		p.call("Emulation.setDeviceMetricsOverride", map[string]any{"width": screen.width, "height": 1200, "deviceScaleFactor": 1, "mobile": false})
+
 		p.does(func(ctx context.Context) error {
 			picture, err := p.page.Screenshot(ctx)
 			if err != nil {

@@ -22,10 +22,12 @@ func (p provider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		Reference, To, Subject, Path string
 		Cents                        int32
 	}
+
 	if err := json.NewDecoder(r.Body).Decode(&asked); err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
+
 	switch r.URL.Path {
 	case "/mail":
 		fmt.Printf("mail to %q: %q %s\n", asked.To, asked.Subject, p.site+asked.Path)
@@ -37,6 +39,7 @@ func (p provider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			http.Error(w, "this amount always fails", http.StatusServiceUnavailable)
 			return
 		}
+
 		for range 2 { // Real providers also repeat events, and may send them before their response.
 			if err := p.report(r.Context(), asked.Reference, asked.Cents != declined); err != nil {
 				http.Error(w, err.Error(), http.StatusBadGateway)
@@ -54,10 +57,12 @@ func (p provider) report(ctx context.Context, reference string, paid bool) error
 	if err != nil {
 		return err
 	}
+
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, p.site+"/webhooks/payments", bytes.NewReader(body))
 	if err != nil {
 		return err
 	}
+
 	mac := hmac.New(sha256.New, []byte(p.secret))
 	mac.Write(body)
 	request.Header.Set("Signature", hex.EncodeToString(mac.Sum(nil)))
@@ -66,8 +71,10 @@ func (p provider) report(ctx context.Context, reference string, paid bool) error
 		return err
 	}
 	defer response.Body.Close()
+
 	if response.StatusCode != http.StatusOK {
 		return fmt.Errorf("the webhook has answered %s", response.Status)
 	}
+
 	return nil
 }

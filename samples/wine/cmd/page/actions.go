@@ -70,6 +70,7 @@ func meeting(m *edge.Meeting, err error) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	return map[string]any{
 		"text": m.Text(),
 		"wait": query(func(context.Context, js.Value) (any, error) { return m.Wait(context.Background()) }), // it expires by itself
@@ -93,12 +94,14 @@ func query(f func(ctx context.Context, arg js.Value) (any, error)) js.Func {
 		go func() {
 			ctx, cancel := context.WithTimeout(context.Background(), actWithin)
 			defer cancel()
+
 			if result, err := f(ctx, arg); err != nil {
 				promise.Call("reject", failure(err))
 			} else {
 				promise.Call("resolve", result)
 			}
 		}()
+
 		return promise.Get("promise")
 	})
 }
@@ -117,22 +120,27 @@ func failure(err error) any {
 	if err == nil {
 		return nil
 	}
+
 	f := map[string]any{"kind": "", "message": err.Error()}
 	if mismatch, ok := errors.AsType[*edge.Mismatch](err); ok {
-		if f["kind"] = "mismatch"; mismatch.Earlier {
+		f["kind"] = "mismatch"
+		if mismatch.Earlier {
 			f["kind"] = "earlier"
 		}
 		return f
 	}
+
 	if _, ok := errors.AsType[*edge.SessionRefused](err); ok && errors.Is(err, grains.ErrDenied) {
 		f["kind"] = "denied"
 		return f
 	}
+
 	for _, k := range kinds {
 		if errors.Is(err, k.err) {
 			f["kind"] = k.name
 			break
 		}
 	}
+
 	return f
 }

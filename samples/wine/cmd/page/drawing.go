@@ -20,12 +20,14 @@ func drawing(s shopper.State) map[string]any {
 			return map[string]any{"reason": r.Reason, "wines": wines(r.Wines)}
 		}),
 	}
+
 	if l := s.List; l != nil {
 		d["list"] = map[string]any{"name": string(l.ID), "wines": wines(l.Wines), "toasts": l.Toasts}
 	}
 	if s.Wallet != nil {
 		d["balance"] = int64(s.Wallet.Balance)
 	}
+
 	return d
 }
 

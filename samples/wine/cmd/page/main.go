@@ -29,9 +29,11 @@ func main() {
 		page.Call("fail", failure(err))
 		select {} // the browser may still call back into the program
 	}
+
 	page.Call("start", actions(s))
 	page.Call("draw", drawing(s.State(ctx)))
 	js.Global().Set("firstOutput", js.Global().Get("performance").Call("now"))
+
 	for range s.Changed() {
 		page.Call("draw", drawing(s.State(ctx)))
 		time.Sleep(drawEvery)

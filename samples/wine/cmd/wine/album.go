@@ -30,13 +30,16 @@ func (a album) upload(ctx context.Context, c grains.Caller, s *step) error {
 	if err != nil {
 		return err
 	}
+
 	return each(ctx, a, func(ctx context.Context, u *upload) error {
 		defer s.add(1)
+
 		return u.failed(settled(ctx, "its verdict", func(ctx context.Context) (string, error) {
 			v, held, err := wine.Verdicts.At(c, wine.UserID(u.user)).Get(ctx, u.id)
 			if !held {
 				return "there is none", err
 			}
+
 			u.verdict = v
 			return "", err
 		}))
@@ -46,8 +49,10 @@ func (a album) upload(ctx context.Context, c grains.Caller, s *step) error {
 // retract removes every tenth photograph, and the favourites that came from another tenth.
 func (a album) retract(ctx context.Context, c grains.Caller) error {
 	for i, u := range a {
-		u.removed, u.dismissed = i%10 == 0, i%10 == 5 && u.verdict.Known
+		u.removed = i%10 == 0
+		u.dismissed = i%10 == 5 && u.verdict.Known
 	}
+
 	return each(ctx, a, func(ctx context.Context, u *upload) error {
 		user := wine.GetUser(c, wine.UserID(u.user))
 		return u.failed(repeated(ctx, func(ctx context.Context) error {
@@ -60,6 +65,7 @@ func (a album) retract(ctx context.Context, c grains.Caller) error {
 					return err
 				}
 			}
+
 			return nil
 		}))
 	})
@@ -78,6 +84,7 @@ func (a album) favorites(rated map[string][]string) map[string][]string {
 			slices.Sort(all[u.user])
 		}
 	}
+
 	return all
 }
 
@@ -96,6 +103,7 @@ func (a album) checkPictures(ctx context.Context, c grains.Caller) error {
 			case !bytes.Equal(jpeg, u.jpeg):
 				return errors.New("it differs from the upload")
 			}
+
 			return nil
 		}))
 	})
@@ -109,10 +117,13 @@ func (a album) checkFavorites(ctx context.Context, c grains.Caller, want map[str
 			if err != nil {
 				return fmt.Errorf("favourites of %s: %w", u.user, err)
 			}
-			have, should := slices.Sorted(liked), slices.Sorted(slices.Values(want[u.user]))
+
+			have := slices.Sorted(liked)
+			should := slices.Sorted(slices.Values(want[u.user]))
 			if !slices.EqualFunc(have, should, func(a wine.WineID, b string) bool { return string(a) == b }) {
 				return fmt.Errorf("user %s likes %v, it should be %v", u.user, have, should)
 			}
+
 			return nil
 		})
 	})

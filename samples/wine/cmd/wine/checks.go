@@ -33,9 +33,11 @@ func (d *demo) checkAll(ctx context.Context) error {
 	d.report.check("views equal a recomputation from scratch", settleViews(ctx, d.client, want))
 	_, err := settleRecs(ctx, d.client, want, s)
 	d.report.check("recommendations equal a recomputation from scratch", err)
+
 	if err := d.guests.group.Wait(); err != nil {
 		return err
 	}
+
 	variables, err := settleReplicas(ctx, d.client)
 	d.report.check("the replicas of all variables are equal on all silos", err)
 	d.report.ReplicasEqual = err == nil
@@ -45,6 +47,7 @@ func (d *demo) checkAll(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	d.report.check("nothing that was bought is recommended", b.neverAgain())
 	d.report.check("no money is made or lost", b.money(d.market))
 	d.report.check("no bottle is made or lost", b.bottles(d.market))
@@ -52,6 +55,7 @@ func (d *demo) checkAll(ctx context.Context) error {
 	d.report.check("nobody is charged for what was not acknowledged, nor twice", b.acknowledged(d.market))
 	d.checkGuests(ctx, b.parcels)
 	s.ends("%d variables on each silo", variables)
+
 	return nil
 }
 
@@ -64,42 +68,53 @@ func (d *demo) readBooks(ctx context.Context) (*books, error) {
 			if err != nil {
 				return fmt.Errorf("balance of %s: %w", a.user, err)
 			}
+
 			orders, err := wine.Orders.At(d.client, a.user).All(ctx)
 			if err != nil {
 				return fmt.Errorf("orders of %s: %w", a.user, err)
 			}
+
 			recs, err := wine.Recs.At(d.client, a.user).All(ctx)
 			if err != nil {
 				return fmt.Errorf("recommendations to %s: %w", a.user, err)
 			}
+
 			mu.Lock()
 			defer mu.Unlock()
+
 			b.recs[a.user] = slices.Collect(recs)
 			b.wallets[a.user] = wallet
 			b.orders[a.user] = sorted(slices.Collect(orders))
+
 			return nil
 		})
 	})
+
 	cellars := each(ctx, slices.Collect(maps.Keys(d.market.stock)), func(ctx context.Context, id wine.WineID) error {
 		return repeated(ctx, func(ctx context.Context) error {
 			shelf, err := wine.GetCellar(d.client, id).Shelf(ctx)
 			if err != nil {
 				return fmt.Errorf("shelf of %s: %w", id, err)
 			}
+
 			mu.Lock()
 			defer mu.Unlock()
+
 			b.shelves[id] = shelf
 			return nil
 		})
 	})
+
 	parcels := repeated(ctx, func(ctx context.Context) error {
 		all, err := checkout.Parcels.On(d.client).All(ctx)
 		if err != nil {
 			return fmt.Errorf("parcels: %w", err)
 		}
+
 		b.parcels = slices.Collect(all)
 		return nil
 	})
+
 	return b, errors.Join(accounts, cellars, parcels)
 }
 
@@ -121,17 +136,22 @@ func (b *books) money(m *market) error {
 	var deposited, left, paid wine.Money
 	for _, a := range m.accounts {
 		w := b.wallets[a.user]
-		deposited, left = deposited+a.deposited, left+w.Balance
+		deposited = deposited + a.deposited
+		left = left + w.Balance
+
 		if w.Balance < 0 || w.Balance+w.Spent != a.deposited {
 			lines = append(lines, fmt.Sprintf("%s has %d and spent %d of %d", a.user, w.Balance, w.Spent, a.deposited))
 		}
+
 		for _, o := range b.orders[a.user] {
 			paid += o.Price
 		}
 	}
+
 	if deposited != left+paid {
 		lines = append(lines, fmt.Sprintf("of %d that was deposited %d is left and %d was paid", deposited, left, paid))
 	}
+
 	return wrong(lines)
 }
 
@@ -142,6 +162,7 @@ func (b *books) bottles(m *market) error {
 			lines = append(lines, fmt.Sprintf("the cellar of %s has %d bottles and sold %d of %d", id, s.Bottles, s.Sold, put))
 		}
 	}
+
 	return wrong(lines)
 }
 
@@ -152,32 +173,38 @@ func (b *books) matched(m *market) error {
 	for _, p := range b.parcels {
 		sold[p.Wine] += p.Bottles
 	}
+
 	for user, orders := range b.orders {
 		var spent wine.Money
 		numbers := map[wine.OrderID]bool{}
 		for n := range orders {
 			numbers[wine.OrderID(fmt.Sprintf("%s#%d", user, n+1))] = true
 		}
+
 		for _, o := range orders {
 			spent += o.Price
 			sold[o.Wine]++
 			if !numbers[o.ID] {
 				lines = append(lines, fmt.Sprintf("order %s is not one of the %d debits of %s", o.ID, len(orders), user))
 			}
+
 			delete(numbers, o.ID)
 			if o.Price != m.prices[o.Wine] {
 				lines = append(lines, fmt.Sprintf("order %s is for %d, %s costs %d", o.ID, o.Price, o.Wine, m.prices[o.Wine]))
 			}
 		}
+
 		if w := b.wallets[user]; w.Spent != spent || w.Orders != int64(len(orders)) {
 			lines = append(lines, fmt.Sprintf("%s was charged %d for %d orders, there are %d for %d", user, w.Spent, w.Orders, len(orders), spent))
 		}
 	}
+
 	for id, s := range b.shelves {
 		if s.Sold != sold[id] {
 			lines = append(lines, fmt.Sprintf("the cellar of %s sold %d bottles, and orders and parcels have %d", id, s.Sold, sold[id]))
 		}
 	}
+
 	return wrong(lines)
 }
 
@@ -190,6 +217,7 @@ func (b *books) acknowledged(m *market) error {
 			lines = append(lines, fmt.Sprintf("%s has the orders %v and was told of %v", a.user, b.orders[a.user], told))
 		}
 	}
+
 	return wrong(lines)
 }
 
@@ -202,5 +230,6 @@ func (b *books) neverAgain() error {
 			}
 		}
 	}
+
 	return wrong(lines)
 }

@@ -15,7 +15,8 @@ import (
 
 // day is a day's business in which all is right: ann bought two bottles, bob none.
 func day() (*market, *books) {
-	first, second := wine.Order{ID: "ann#1", Wine: "rioja", Price: 10}, wine.Order{ID: "ann#2", Wine: "barolo", Price: 30}
+	first := wine.Order{ID: "ann#1", Wine: "rioja", Price: 10}
+	second := wine.Order{ID: "ann#2", Wine: "barolo", Price: 30}
 	return &market{
 		accounts: []*account{
 			{user: "ann", deposited: 100, orders: []wine.Order{second, first}},
@@ -80,12 +81,14 @@ func TestChecksFindWhatIsWrong(t *testing.T) {
 				found = append(found, what)
 			}
 		}
+
 		require.ElementsMatch(t, c.found, found, name)
 	}
 }
 
 func TestDifferences(t *testing.T) {
 	t.Parallel()
+
 	want := map[string]int64{"a": 1, "b": 2}
 	require.Empty(t, differences(map[string]int64{"a": 1, "b": 2}, want))
 	require.Equal(t, "b is missing, it should be 2", differences(map[string]int64{"a": 1}, want))
@@ -95,6 +98,7 @@ func TestDifferences(t *testing.T) {
 
 func TestOutageIsTheLongestPauseAfterTheKill(t *testing.T) {
 	t.Parallel()
+
 	at := func(ms int) time.Time { return time.UnixMilli(int64(ms)) }
 	m := &market{times: []time.Time{at(9000), at(100), at(5000), at(4000)}}
 	require.Equal(t, 4*time.Second, m.outage(at(4500)))
@@ -128,22 +132,26 @@ func TestASlowFailoverWarnsBeforeItFails(t *testing.T) {
 
 func TestReportOfAFailure(t *testing.T) {
 	t.Parallel()
+
 	r := &report{}
 	require.False(t, r.ok(), "nothing was checked")
 	r.check("one", nil)
 	require.True(t, r.ok())
 	require.Regexp(t, `^ok hit@10=`, r.line())
+
 	r.check("two", errors.New("it differs\nand how"))
 	require.Regexp(t, `^FAILED two: it differs \| hit@10=`, r.line())
 	var out bytes.Buffer
 	require.NoError(t, r.print(&out, false))
 	require.Contains(t, out.String(), "and how")
+
 	lines := bytes.Split(bytes.TrimSpace(out.Bytes()), []byte("\n"))
 	require.Equal(t, r.line(), string(lines[len(lines)-1]))
 }
 
 func TestReplicasThatDifferAreFound(t *testing.T) {
 	t.Parallel()
+
 	type hashes = map[string]map[string]map[string]uint64
 	equal := func() hashes {
 		all := hashes{}
@@ -152,10 +160,12 @@ func TestReplicasThatDifferAreFound(t *testing.T) {
 		}
 		return all
 	}
+
 	n, diff, err := compareReplicas(t.Context(), audited(equal()))
 	require.NoError(t, err)
 	require.Empty(t, diff)
 	require.Equal(t, 3, n)
+
 	for _, spoil := range []func(hashes){
 		func(h hashes) { h["b"]["recs"]["bob"] = 9 },
 		func(h hashes) { delete(h["c"]["orders"], "ann") },

@@ -46,19 +46,26 @@ func demonstrate(ctx context.Context, o demoOptions, stdout, stderr io.Writer) (
 	if o.json {
 		shown = stderr
 	}
+
 	d := &demo{options: o, progress: newProgress(shown)}
-	if d.in, err = d.load(); err != nil {
+	d.in, err = d.load()
+	if err != nil {
 		d.progress.close()
 		return err
 	}
-	if d.dir, err = os.MkdirTemp("", "wine-"); err != nil {
+
+	d.dir, err = os.MkdirTemp("", "wine-")
+	if err != nil {
 		d.progress.close()
 		return err
 	}
-	if d.fleet, err = newFleet(d.dir, o.port, "--data", d.in.dir, "--seed", strconv.FormatUint(o.seed, 10)); err != nil {
+
+	d.fleet, err = newFleet(d.dir, o.port, "--data", d.in.dir, "--seed", strconv.FormatUint(o.seed, 10))
+	if err != nil {
 		d.progress.close()
 		return errors.Join(err, os.RemoveAll(d.dir))
 	}
+
 	d.report = &report{Data: d.in.dir, Seed: o.seed, Dir: d.dir, bars: d.in.real() && o.users == 0}
 	if err := d.drive(ctx); err != nil {
 		if ctx.Err() != nil {
@@ -66,21 +73,25 @@ func demonstrate(ctx context.Context, o demoOptions, stdout, stderr io.Writer) (
 		}
 		d.report.check("the demonstration came to its end", err)
 	}
+
 	d.progress.close()
 	d.report.Steps = d.progress.steps
 	d.report.Seconds = time.Since(d.progress.begin).Seconds()
+
 	if d.report.ok() && !o.keep {
 		d.report.Dir = ""
 		if err := os.RemoveAll(d.dir); err != nil {
 			d.report.check("the silos' directories are removed", err)
 		}
 	}
+
 	if err := d.report.print(stdout, o.json); err != nil {
 		return err
 	}
 	if !d.report.ok() {
 		return errReported
 	}
+
 	return nil
 }
 
@@ -94,10 +105,12 @@ func (d *demo) load() (*input, error) {
 		}
 		dir = abs
 	}
+
 	in, err := load(dir, d.options.seed, d.options.users)
 	if err == nil {
 		s.ends("%d wines, %d users, seed %d, from %s", len(in.catalogue.Wines), len(in.users), d.options.seed, in.dir)
 	}
+
 	return in, err
 }
 
@@ -109,21 +122,25 @@ func (d *demo) drive(ctx context.Context) (err error) {
 		err = errors.Join(err, d.fleet.stop())
 		s.ends("none is left")
 	}()
+
 	payments, url, stopPayments, err := servePayments(d.options.seed)
 	if err != nil {
 		return err
 	}
 	defer stopPayments()
+
 	d.payments, d.fleet.args = payments, append(d.fleet.args, "--payments", url)
 	s := d.progress.begins("start three silos", 1)
 	if err := d.fleet.startAll(ctx); err != nil {
 		return err
 	}
+
 	disconnect, err := d.connect(ctx)
 	if err != nil {
 		return err
 	}
 	defer disconnect()
+
 	s.ends("%s; logs in %s", d.fleet.list(), d.dir)
 
 	// Photographs come first. Later, their favourites would cost one more round of recommendations for all users.
@@ -132,6 +149,7 @@ func (d *demo) drive(ctx context.Context) (err error) {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -141,14 +159,17 @@ func (d *demo) connect(ctx context.Context) (disconnect func(), err error) {
 	if err != nil {
 		return nil, err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, startWithin)
 	defer cancel()
+
 	client, err := cluster.Connect(ctx, cluster.Config{
 		Silos: d.fleet.list(), Grains: append(wine.Shared(), checkout.Shared()...), Logger: slog.New(slog.NewTextHandler(log, nil)),
 	})
 	if err != nil {
 		return nil, errors.Join(err, log.Close())
 	}
+
 	d.client = client
 	return func() {
 		client.Close()
@@ -159,14 +180,18 @@ func (d *demo) connect(ctx context.Context) (disconnect func(), err error) {
 // rate loads ratings, all of a user in one call.
 func (d *demo) rate(ctx context.Context, name string, ratings map[string][]wine.Rating) error {
 	s := d.progress.begins(name, len(ratings))
-	users, n := make([]string, 0, len(ratings)), 0
+	users := make([]string, 0, len(ratings))
+	n := 0
 	for _, user := range d.in.users {
 		if len(ratings[user]) > 0 {
-			users, n = append(users, user), n+len(ratings[user])
+			users = append(users, user)
+			n = n + len(ratings[user])
 		}
 	}
+
 	err := each(ctx, users, func(ctx context.Context, user string) error {
 		defer s.add(1)
+
 		// A rating that is given twice is given once, so the call may be repeated whatever became of it.
 		err := repeated(ctx, func(ctx context.Context) error {
 			return wine.GetUser(d.client, wine.UserID(user)).Rate(ctx, ratings[user])
@@ -174,11 +199,13 @@ func (d *demo) rate(ctx context.Context, name string, ratings map[string][]wine.
 		if err != nil {
 			return fmt.Errorf("ratings of user %s: %w", user, err)
 		}
+
 		return nil
 	})
 	if err == nil {
 		s.ends("%d ratings by %d users", n, len(users))
 	}
+
 	return err
 }
 
@@ -188,11 +215,13 @@ func (d *demo) settle(ctx context.Context, name string, want *expectation) (map[
 	if err := settleViews(ctx, d.client, want); err != nil {
 		return nil, err
 	}
+
 	views := time.Since(s.begin)
 	recs, err := settleRecs(ctx, d.client, want, s)
 	if err == nil {
 		s.ends("%d wines, %d pairs after %.1f s; %d users' recommendations", len(want.likes), len(want.together), views.Seconds(), len(recs))
 	}
+
 	return recs, err
 }
 
@@ -203,16 +232,19 @@ func (d *demo) measure(ctx context.Context) error {
 	if err := d.rate(ctx, "load ratings but those held out", d.in.first); err != nil {
 		return err
 	}
+
 	want := <-expected
 	recs, err := d.settle(ctx, "recommend", want)
 	if err != nil {
 		return err
 	}
+
 	hits := walk.HitRate(d.in.kept, d.in.held, func(user string, _ []string) []string { return recs[user] })
 	popular := walk.HitRate(d.in.kept, d.in.held, func(_ string, favorites []string) []string {
 		return want.graph.Popular(favorites, nil, wine.Recommended)
 	})
 	d.report.measured(hits, popular)
+
 	return nil
 }
 
@@ -223,6 +255,7 @@ func (d *demo) rateRest(ctx context.Context) error {
 	if err := d.rate(ctx, "load the rest", d.in.rest); err != nil {
 		return err
 	}
+
 	d.settled = <-expected
 	_, err := d.settle(ctx, "recommend again", d.settled)
 	return err
@@ -230,17 +263,21 @@ func (d *demo) rateRest(ctx context.Context) error {
 
 // photographs uploads pictures, waits until they are classified, and removes some of them and of their favourites.
 func (d *demo) photographs(ctx context.Context) (err error) {
-	if d.album, err = d.in.uploads(d.options.seed); err != nil {
+	d.album, err = d.in.uploads(d.options.seed)
+	if err != nil {
 		return err
 	}
+
 	s := d.progress.begins("upload photographs", len(d.album))
 	if err := d.album.upload(ctx, d.client, s); err != nil {
 		return err
 	}
+
 	d.report.photographed(d.album.result())
 	if err := d.album.retract(ctx, d.client); err != nil {
 		return err
 	}
+
 	s.ends("%d kept and classified; every tenth removed again", len(d.album))
 	return nil
 }
@@ -253,35 +290,43 @@ func (d *demo) buy(ctx context.Context) error {
 	if err := m.open(ctx, s); err != nil {
 		return err
 	}
+
 	s.ends("%d cellars, %d accounts", len(m.stock), len(m.accounts))
 
 	d.guests = newGuests(m, d.options.seed)
 	m.afterEach = func(purchases int) { d.guests.follow(ctx, purchases) }
 	victim := rand.New(rand.NewPCG(d.options.seed, 0x6b696c6c)).IntN(silos)
-	killed, restarted := make(chan error, 1), make(chan error, 1)
+	killed := make(chan error, 1)
+	restarted := make(chan error, 1)
 	var died, back time.Time
 	m.atThird = func() {
 		died, d.report.Guests.AtKill = time.Now(), int(d.guests.underWay.Load())
 		killed <- d.fleet.kill(victim)
 	}
+
 	m.atTwoThirds = func() {
 		err := <-killed
 		if err == nil {
 			err = d.fleet.start(ctx, victim)
 		}
+
 		back = time.Now()
 		restarted <- err
 	}
+
 	m.progress = d.progress.begins("purchases, and a silo killed", m.total)
 	if err := m.run(ctx); err != nil {
 		return err
 	}
+
 	took := time.Since(m.progress.begin)
 	if err := <-restarted; err != nil {
 		return err
 	}
+
 	d.report.bought(m, died, victim)
 	m.progress.ends("%d done, %d refused, %.0f a second; silo %d was away %.1f s",
 		m.counts.Done, m.counts.refused(), float64(m.total)/took.Seconds(), victim+1, back.Sub(died).Seconds())
+
 	return nil
 }

@@ -25,6 +25,7 @@ func (d *device) do(f func() error) {
 	if *d.err != nil {
 		return
 	}
+
 	if err := f(); err != nil {
 		*d.err = fmt.Errorf("in the browser %q: %w", d.name, err)
 	}
@@ -33,12 +34,16 @@ func (d *device) do(f func() error) {
 // open starts the browser with a screen of that size, and opens the page.
 func (d *device) open(ctx context.Context, dir, url string, width, height int) {
 	d.do(func() (err error) {
-		if d.browser, err = browser.Start(ctx, browser.Config{Profile: filepath.Join(dir, d.name), Flags: []string{"--hide-scrollbars"}}); err != nil {
+		d.browser, err = browser.Start(ctx, browser.Config{Profile: filepath.Join(dir, d.name), Flags: []string{"--hide-scrollbars"}})
+		if err != nil {
 			return err
 		}
-		if d.page, err = d.browser.Open(ctx, url); err != nil {
+
+		d.page, err = d.browser.Open(ctx, url)
+		if err != nil {
 			return err
 		}
+
 		screen := map[string]any{"width": width, "height": height, "deviceScaleFactor": 1, "mobile": false}
 		return d.page.Call(ctx, "Emulation.setDeviceMetricsOverride", screen, nil)
 	})
@@ -111,9 +116,11 @@ func (d *device) screenshot(ctx context.Context, file string) error {
 	if err := d.page.Eval(ctx, "scrollTo(0, 0)", nil); err != nil {
 		return err
 	}
+
 	png, err := d.page.Screenshot(ctx)
 	if err != nil {
 		return err
 	}
+
 	return os.WriteFile(file, png, 0o644)
 }

@@ -43,22 +43,30 @@ func runEdge(ctx context.Context, o edgeOptions, stdin io.Reader, stdout io.Writ
 	if _, err := browser.Find(); err != nil && !o.serve {
 		return fmt.Errorf("%w; or use your own browser, with --serve", err)
 	}
+
 	// Lines and no bars, because --serve goes on printing.
 	w := &webShop{demo: &demo{options: demoOptions{data: o.data, seed: o.seed, users: o.users}, progress: &progress{out: stdout, begin: time.Now()}}}
-	if w.in, err = w.load(); err != nil {
+	w.in, err = w.load()
+	if err != nil {
 		return err
 	}
-	if w.dir, err = os.MkdirTemp("", "wine-edge-"); err != nil {
+
+	w.dir, err = os.MkdirTemp("", "wine-edge-")
+	if err != nil {
 		return err
 	}
-	if err = w.open(ctx); err == nil && o.serve {
+
+	err = w.open(ctx)
+	if err == nil && o.serve {
 		err = w.serve(ctx, stdin, stdout)
 	} else if err == nil {
 		err = w.playStories(ctx, o)
 	}
+
 	if w.fleet != nil {
 		err = errors.Join(err, w.fleet.died(), w.fleet.stop())
 	}
+
 	switch {
 	case err != nil:
 		fmt.Fprintf(stdout, "FAILED %v\nThe logs are in %s\n", err, w.dir)
@@ -68,9 +76,11 @@ func runEdge(ctx context.Context, o edgeOptions, stdin io.Reader, stdout io.Writ
 	default:
 		err = os.RemoveAll(w.dir)
 	}
+
 	if err == nil && !o.serve {
 		fmt.Fprintf(stdout, "ok in %.0f s; screenshots are in %s\n", time.Since(w.progress.begin).Seconds(), o.shots)
 	}
+
 	return err
 }
 
@@ -82,6 +92,7 @@ func (w *webShop) playStories(ctx context.Context, o edgeOptions) (err error) {
 	if o.story != "friends" && err == nil {
 		err = playDevices(ctx, w, filepath.Join(o.shots, "devices"))
 	}
+
 	return err
 }
 
@@ -94,55 +105,67 @@ func (w *webShop) url(i int, customer wine.UserID) string {
 
 // open builds the page, starts the silos, and loads ratings, bottles and money.
 func (w *webShop) open(ctx context.Context) (err error) {
-	if w.customer, err = chooseCustomer(w.in); err != nil {
+	w.customer, err = chooseCustomer(w.in)
+	if err != nil {
 		return err
 	}
 	if err := addFriends(w.in); err != nil {
 		return err
 	}
+
 	s := w.progress.begins("build the page", 1)
 	for _, entry := range w.in.catalogue.Wines {
 		w.wines = append(w.wines, site.Wine{
 			ID: wine.WineID(entry.ID), Name: entry.Name, Winery: entry.Winery, Type: entry.Type, Country: entry.Country, Price: priceOf(entry.ID),
 		})
 	}
+
 	if err := site.Build(ctx, w.siteDir(), w.wines); err != nil {
 		return err
 	}
+
 	s.ends("in %s", w.siteDir())
 
 	s = w.progress.begins("start three silos", 1)
 	if err := w.start(ctx); err != nil {
 		return err
 	}
+
 	disconnect, err := w.connect(ctx)
 	if err != nil {
 		return err
 	}
 	defer disconnect()
+
 	s.ends("pages at %v", w.fleet.webs)
 
 	if err := w.stock(ctx); err != nil {
 		return err
 	}
+
 	for _, friend := range []wine.UserID{alice, bob} {
 		if err := wine.Joined.At(w.client, friend).Set(ctx, theirList); err != nil {
 			return err
 		}
 	}
+
 	ratings := map[string][]wine.Rating{}
 	for _, user := range w.in.users {
 		ratings[user] = slices.Concat(w.in.first[user], w.in.rest[user])
 	}
+
 	if err := w.rate(ctx, "load ratings", ratings); err != nil {
 		return err
 	}
+
 	s = w.progress.begins("count what is liked", 1)
 	want := expectFor([]string{string(w.customer)}, w.in.favorites, nil)
 	w.graph = want.graph
+
 	if err := settleViews(ctx, w.client, want); err != nil {
 		return err
 	}
+
 	s.ends("%d wines, %d pairs", len(want.likes), len(want.together))
 	return nil
 }
@@ -155,6 +178,7 @@ func (w *webShop) start(ctx context.Context) error {
 	if err := f.pickWebs(); err != nil {
 		return err
 	}
+
 	f.env = []string{secretVariable + "=" + rand.Text()}
 	w.fleet = f
 	return f.startAll(ctx)
@@ -172,6 +196,7 @@ func (w *webShop) stock(ctx context.Context) error {
 	if err == nil {
 		s.ends("%d cellars; customer %s", len(w.wines), w.customer)
 	}
+
 	return err
 }
 
@@ -189,6 +214,7 @@ func chooseCustomer(in *input) (wine.UserID, error) {
 			return wine.UserID(user), nil
 		}
 	}
+
 	return "", errors.New("no user has between three and eight favourites: give more --users, or other --data")
 }
 
@@ -198,6 +224,7 @@ func (w *webShop) serve(ctx context.Context, stdin io.Reader, stdout io.Writer) 
 	for i := range silos {
 		fmt.Fprintf(stdout, "    %s\n", w.url(i, w.customer))
 	}
+
 	fmt.Fprintf(stdout, "\n%s and %s share a list, and %s does not. Each needs a browser profile of their own.\n", alice, bob, carol)
 	entered := make(chan struct{})
 	go func() { // it ends with stdin, or with the process
@@ -205,17 +232,22 @@ func (w *webShop) serve(ctx context.Context, stdin io.Reader, stdout io.Writer) 
 			entered <- struct{}{}
 		}
 	}()
+
 	for running := true; ; running = !running {
-		prompt, toggle := "The silos run. Enter stops them", w.fleet.stop
+		prompt := "The silos run. Enter stops them"
+		toggle := w.fleet.stop
 		if !running {
-			prompt, toggle = "The silos are stopped. Enter starts them", func() error { return w.fleet.startAll(ctx) }
+			prompt = "The silos are stopped. Enter starts them"
+			toggle = func() error { return w.fleet.startAll(ctx) }
 		}
+
 		fmt.Fprintf(stdout, "\n%s, and Ctrl-C ends.\n", prompt)
 		select {
 		case <-entered:
 		case <-ctx.Done():
 			return w.fleet.stop() // the silos have got the signal too, and have not died
 		}
+
 		if err := toggle(); err != nil && ctx.Err() == nil {
 			return err
 		}

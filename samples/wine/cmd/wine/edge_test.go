@@ -25,34 +25,42 @@ func TestEnterStopsAndStartsTheSilos(t *testing.T) {
 	browser.Need(t) // it starts no browser, but compiles for one
 	ctx, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
+
 	stdin, keys := io.Pipe()
 	defer keys.Close()
+
 	screen, stdout := io.Pipe()
 	exited := make(chan int, 1)
 	go func() {
 		defer stdout.Close()
 		exited <- run(ctx, []string{"edge", "--serve", "--data", builtin, "--users", "50"}, stdin, stdout, stdout)
 	}()
+
 	lines := bufio.NewScanner(screen)
 	next := func(prefix string) string {
 		for lines.Scan() {
-			if t.Log(lines.Text()); strings.HasPrefix(strings.TrimSpace(lines.Text()), prefix) {
+			t.Log(lines.Text())
+			if strings.HasPrefix(strings.TrimSpace(lines.Text()), prefix) {
 				return strings.TrimSpace(lines.Text())
 			}
 		}
+
 		t.Fatalf("no line begins with %q", prefix)
 		return ""
 	}
+
 	url := next("http://")
 	served := func() bool {
 		answer, err := http.Get(url)
 		return err == nil && answer.Body.Close() == nil && answer.StatusCode == http.StatusOK
 	}
+
 	for _, prompt := range []string{"The silos run", "The silos are stopped"} {
 		next(prompt)
 		require.Equal(t, prompt == "The silos run", served())
 		_, _ = io.WriteString(keys, "\n")
 	}
+
 	next("The silos run")
 	require.True(t, served())
 	interrupt()
@@ -67,10 +75,12 @@ func TestPageIsServedOnLoopbackOnly(t *testing.T) {
 
 func TestPageLeavesImageProcessingOut(t *testing.T) {
 	t.Parallel()
+
 	list := exec.Command("go", "list", "-deps", "../page")
 	list.Env = append(list.Environ(), "GOOS=js", "GOARCH=wasm")
 	deps, err := list.Output()
 	require.NoError(t, err)
+
 	for _, heavy := range []string{"image", "net", "net/http", "regexp"} {
 		require.NotContains(t, strings.Fields(string(deps)), heavy)
 	}

@@ -39,12 +39,15 @@ func expectFor(users []string, favorites, bought map[string][]string) *expectati
 		together:  make(map[pair]int64, len(together)),
 		graph:     walk.NewGraph(likes, slices.Values(together)),
 	}
+
 	for id, n := range likes {
 		e.likes[wine.WineID(id)] = n
 	}
+
 	for _, p := range together {
 		e.together[pair{A: wine.WineID(p.A), B: wine.WineID(p.B)}] = p.Count
 	}
+
 	e.recs = e.recommend(users, bought)
 	return e
 }
@@ -64,6 +67,7 @@ func (e *expectation) recommend(users []string, bought map[string][]string) map[
 			}
 		})
 	}
+
 	all.Wait()
 	return recs
 }
@@ -86,11 +90,13 @@ func differences[K comparable, V comparable](got, want map[K]V) string {
 			lines = append(lines, fmt.Sprintf("%v is %v, it should be %v", k, g, v))
 		}
 	}
+
 	for k, v := range got {
 		if _, ok := want[k]; !ok {
 			lines = append(lines, fmt.Sprintf("%v is %v, it should not be there", k, v))
 		}
 	}
+
 	return firstOf(lines)
 }
 
@@ -99,10 +105,12 @@ func firstOf(lines []string) string {
 	if len(lines) == 0 {
 		return ""
 	}
+
 	slices.Sort(lines)
 	const show = 3
 	if len(lines) <= show {
 		return strings.Join(lines, "; ")
 	}
+
 	return fmt.Sprintf("%d differ: %s; …", len(lines), strings.Join(lines[:show], "; "))
 }

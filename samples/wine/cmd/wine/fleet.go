@@ -57,9 +57,11 @@ func newFleet(dir string, port int, args ...string) (*fleet, error) {
 func (f *fleet) pickWebs() (err error) {
 	port := func(addr string) int { return int(netip.MustParseAddrPort(addr).Port()) }
 	for {
-		if f.webs, err = pickPorts(0); err != nil {
+		f.webs, err = pickPorts(0)
+		if err != nil {
 			return err
 		}
+
 		// The silos do not listen yet, so their ports seem free.
 		if apart := port(f.webs[0]) - port(f.addrs[0]); max(apart, -apart) >= 2*silos {
 			return nil
@@ -86,18 +88,22 @@ func (f *fleet) start(ctx context.Context, i int) error {
 	if err != nil {
 		return err
 	}
+
 	p := &process{exited: make(chan struct{})}
 	p.log, err = os.OpenFile(f.logOf(i), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
+
 	args := append([]string{
 		"silo", "--child", "--listen", f.addrs[i], "--join", f.list(),
 		"--dir", filepath.Join(f.dir, fmt.Sprintf("silo-%d", i+1)),
 	}, f.args...)
+
 	if f.webs != nil {
 		args = append(args, "--web", f.webs[i])
 	}
+
 	p.cmd = exec.Command(exe, args...)
 	p.cmd.Env = append(os.Environ(), f.env...)
 	p.cmd.Stderr = p.log
@@ -105,6 +111,7 @@ func (f *fleet) start(ctx context.Context, i int) error {
 	if err != nil {
 		return err
 	}
+
 	p.stdin = stdin
 	stdout, err := p.cmd.StdoutPipe()
 	if err != nil {
@@ -113,11 +120,13 @@ func (f *fleet) start(ctx context.Context, i int) error {
 	if err := p.cmd.Start(); err != nil {
 		return fmt.Errorf("start silo %d: %w", i+1, err)
 	}
+
 	f.procs[i] = p
 	serves := make(chan struct{})
 	go p.watch(stdout, serves)
 	limit := time.NewTimer(startWithin)
 	defer limit.Stop()
+
 	select {
 	case <-serves:
 		return nil
@@ -137,11 +146,13 @@ func (p *process) watch(stdout io.Reader, serves chan<- struct{}) {
 	if lines.Scan() && strings.HasPrefix(lines.Text(), serving) {
 		close(serves)
 	}
+
 	_, _ = io.Copy(io.Discard, stdout)
 	p.err = p.cmd.Wait()
 	if p.err == nil {
 		p.err = errors.New("it stopped by itself")
 	}
+
 	p.log.Close()
 	close(p.exited)
 }
@@ -153,6 +164,7 @@ func (f *fleet) kill(i int) error {
 	if err := p.cmd.Process.Kill(); err != nil {
 		return fmt.Errorf("kill silo %d: %w", i+1, err)
 	}
+
 	<-p.exited
 	p.stdin.Close()
 	return nil
@@ -166,12 +178,15 @@ func (f *fleet) stop() error {
 			p.stdin.Close()
 		}
 	}
+
 	limit := time.NewTimer(stopWithin + time.Second)
 	defer limit.Stop()
+
 	for i, p := range f.procs {
 		if p == nil {
 			continue
 		}
+
 		select {
 		case <-p.exited:
 		case <-limit.C:
@@ -180,8 +195,10 @@ func (f *fleet) stop() error {
 			<-p.exited
 			limit.Reset(0) // the others are not waited for either
 		}
+
 		f.procs[i] = nil
 	}
+
 	return errors.Join(errs...)
 }
 
@@ -192,12 +209,14 @@ func (f *fleet) died() error {
 		if p == nil {
 			continue
 		}
+
 		select {
 		case <-p.exited:
 			errs = append(errs, fmt.Errorf("silo %d died: %w\n%s", i+1, p.err, tail(f.logOf(i))))
 		default:
 		}
 	}
+
 	return errors.Join(errs...)
 }
 
@@ -207,6 +226,7 @@ func tail(file string) string {
 	if err != nil {
 		return err.Error()
 	}
+
 	lines := bytes.Split(bytes.TrimSpace(b), []byte("\n"))
 	return fmt.Sprintf("the end of %s:\n%s", file, bytes.Join(lines[max(0, len(lines)-10):], []byte("\n")))
 }
@@ -230,6 +250,7 @@ func pickPorts(base int) ([]string, error) {
 	if base > 0 {
 		return portsFrom(base)
 	}
+
 	// The system gives ports above these to connections and to who listens on port 0. One of those could be taken
 	// while a killed silo is away.
 	const lowest, highest = 20000, 32000
@@ -250,10 +271,12 @@ func portsFrom(base int) (addrs []string, err error) {
 			return nil, &PortTaken{Port: port, Silo: (port-base)/2 + 1, Base: base, Cause: err}
 		}
 		defer l.Close()
+
 		if (port-base)%2 == 0 {
 			addrs = append(addrs, local(port))
 		}
 	}
+
 	return addrs, nil
 }
 

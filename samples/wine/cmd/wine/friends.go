@@ -29,16 +29,21 @@ func addFriends(in *input) error {
 		if len(in.favorites[user]) < few {
 			continue
 		}
+
 		name := names[0]
 		in.favorites[name] = slices.Clone(in.favorites[user][:few])
+
 		for _, id := range in.favorites[name] {
 			in.first[name] = append(in.first[name], wine.Rating{Wine: wine.WineID(id), Stars: 5})
 		}
-		if names = names[1:]; len(names) == 0 {
+
+		names = names[1:]
+		if len(names) == 0 {
 			in.users = slices.Sorted(slices.Values(append(in.users, alice, bob, carol)))
 			return nil
 		}
 	}
+
 	return errors.New("fewer than three users have three favourites: give more --users, or other --data")
 }
 
@@ -89,9 +94,11 @@ func (p *party) show(ctx context.Context, all ...*device) {
 // share has a customer put the best recommendation on the list, and raise a glass.
 func (p *party) share(ctx context.Context, d *device) {
 	best := p.recommended(d)
-	if p.check(len(best) > 0, "too few wines are recommended: give more --users"); p.err != nil {
+	p.check(len(best) > 0, "too few wines are recommended: give more --users")
+	if p.err != nil {
 		return
 	}
+
 	d.press(ctx, "recs", best[0], "addShared")
 	p.shared = append(p.shared, best[0])
 	p.show(ctx, d)
@@ -106,11 +113,13 @@ func (p *party) signIn(ctx context.Context) string {
 		d.await(ctx, "navigator.serviceWorker.controller")
 		d.click(ctx, "#login button")
 	}
+
 	p.all(func(d *device) {
 		d.says(ctx, "#connection", "Online")
 		d.lists(ctx, "recs", p.recommended(d))
 		d.eval(ctx, keepReceived, nil)
 	})
+
 	p.show(ctx, p.alice, p.bob)
 	return "Alice and Bob have joined a list, and Carol has not"
 }
@@ -131,6 +140,7 @@ func (p *party) invite(ctx context.Context) string {
 	p.alice.click(ctx, "#invite")
 	byCamera(ctx, p.alice, p.bob)
 	p.bob.await(ctx, `$("code").naturalWidth`)
+
 	return "all silos are stopped; Bob has scanned her QR code, and shows his reply"
 }
 
@@ -139,17 +149,21 @@ func (p *party) shareList(ctx context.Context) string {
 	connected(ctx, p.alice, p.bob)
 	p.alice.lists(ctx, "friends", []string{bob})
 	p.bob.lists(ctx, "friends", []string{alice})
+
 	for _, d := range []*device{p.alice, p.bob, p.alice} {
 		p.share(ctx, d)
 		p.show(ctx, p.alice, p.bob)
 	}
+
 	if p.err != nil {
 		return ""
 	}
+
 	// If the silos applied Alice's addition twice, this wine would be back.
 	p.bob.press(ctx, "shared", p.shared[0], "removeShared")
 	p.shared = p.shared[1:]
 	p.show(ctx, p.alice, p.bob)
+
 	return "both add wines, Bob removes one of hers, and the recommendations of both follow"
 }
 
@@ -159,6 +173,7 @@ func (p *party) reload(ctx context.Context) string {
 	p.share(ctx, p.alice)
 	meet(ctx, p.bob, p.alice, byMessage)
 	p.show(ctx, p.alice, p.bob)
+
 	return "she still has Bob's changes; they meet again by a pasted text, and he gets what she has done since"
 }
 
@@ -168,6 +183,7 @@ func (p *party) meetCarol(ctx context.Context) string {
 	p.share(ctx, p.alice)
 	p.show(ctx, p.alice, p.bob)
 	p.carolHasNothing(ctx)
+
 	return "she is connected to Alice, and no wine of the list has reached her browser"
 }
 
@@ -175,6 +191,7 @@ func (p *party) carolHasNothing(ctx context.Context) {
 	p.carol.says(ctx, "#list-hint", "You share no list")
 	p.carol.says(ctx, "#pending", "No changes wait")
 	p.carol.lists(ctx, "recs", p.recommended(p.carol))
+
 	for d, want := range map[*device]bool{p.bob: true, p.carol: false} {
 		var got bool
 		d.eval(ctx, fmt.Sprintf("%s.some(wine => received.includes(wine))", quoted(p.shared)), &got)
@@ -190,6 +207,7 @@ func (p *party) bobOnline(ctx context.Context) string {
 		}
 		return g.Wait()
 	})
+
 	p.handsIn(ctx, p.bob)
 	p.alice.says(ctx, "#connection", "Offline")
 	return fmt.Sprintf("her silo is still stopped; he has handed in her changes: %d wines and %d toasts", len(p.shared), p.toasts)
@@ -207,14 +225,17 @@ func (p *party) aliceOnline(ctx context.Context) string {
 func (p *party) handsIn(ctx context.Context, d *device) {
 	d.says(ctx, "#connection", "Online")
 	d.says(ctx, "#pending", "No changes wait")
+
 	p.do(func() error {
 		disconnect, err := p.connect(ctx)
 		if err != nil {
 			return err
 		}
 		defer disconnect()
+
 		return settled(ctx, "the list", p.compareList)
 	})
+
 	p.show(ctx, p.alice, p.bob)
 }
 
@@ -224,10 +245,13 @@ func (p *party) compareList(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	toasts, err := wine.Toasts.At(p.client, theirList).Value(ctx)
-	is, should := fmt.Sprint(slices.Sorted(wines), toasts), fmt.Sprint(slices.Sorted(slices.Values(p.shared)), p.toasts)
+	is := fmt.Sprint(slices.Sorted(wines), toasts)
+	should := fmt.Sprint(slices.Sorted(slices.Values(p.shared)), p.toasts)
 	if err != nil || is == should {
 		return "", err
 	}
+
 	return fmt.Sprintf("wines and toasts: %s, should be %s", is, should), nil
 }

@@ -39,9 +39,11 @@ func servePayments(seed uint64) (_ *payment.Server, url string, stop func() erro
 	if err != nil {
 		return nil, "", nil, fmt.Errorf("start the payment service: %w", err)
 	}
+
 	service := payment.NewServer(seed, faultyPayments)
 	server := &http.Server{Handler: service, ReadTimeout: 10 * time.Second}
 	go func() { _ = server.Serve(l) }() // until stop; orders fail their checks if it ends earlier
+
 	return service, "http://" + l.Addr().String(), server.Close, nil
 }
 
@@ -71,7 +73,8 @@ type guestCounts struct {
 
 // newGuests decides what is ordered. Four of ten orders are bound to fail, each in another way.
 func newGuests(m *market, seed uint64) *guests {
-	rng, wines := rand.New(rand.NewPCG(seed, 0x6775657374)), slices.Sorted(maps.Keys(m.stock))
+	rng := rand.New(rand.NewPCG(seed, 0x6775657374))
+	wines := slices.Sorted(maps.Keys(m.stock))
 	g := &guests{c: m.c}
 	for n := range max(1, m.total/perGuest) {
 		o := checkout.Order{Wine: wines[rng.IntN(len(wines))], Bottles: 1 + rng.Int64N(3), Card: "good", Address: "Via Roma 1"}
@@ -85,8 +88,10 @@ func newGuests(m *market, seed uint64) *guests {
 		case 7:
 			o.Bottles = m.stock[o.Wine] + 1
 		}
+
 		g.orders = append(g.orders, &guestOrder{Order: o, id: fmt.Sprint("order-", n+1)})
 	}
+
 	return g
 }
 
@@ -96,6 +101,7 @@ func (g *guests) follow(ctx context.Context, purchases int) {
 	if (purchases-1)%(perGuest/2) != 0 || n >= len(g.orders) {
 		return
 	}
+
 	g.underWay.Add(1)
 	g.group.Go(func() error {
 		defer g.underWay.Add(-1)
@@ -109,14 +115,19 @@ func (g *guests) follow(ctx context.Context, purchases int) {
 func (g *guests) order(ctx context.Context, o *guestOrder) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, orderWithin)
 	defer cancel()
+
 	run := checkout.Buy.At(g.c, o.id)
+
 	// The id makes it one order, however often it is started.
 	if err := repeated(ctx, func(ctx context.Context) error { return run.Start(ctx, o.Order) }); err != nil {
 		return err
 	}
-	if _, err = run.Wait(ctx); errors.As(err, &o.failed) {
+
+	_, err = run.Wait(ctx)
+	if errors.As(err, &o.failed) {
 		return nil
 	}
+
 	return err
 }
 
@@ -127,6 +138,7 @@ func (g *guests) shipped() (parcels []checkout.Parcel) {
 			parcels = append(parcels, checkout.Parcel{Order: o.id, Wine: o.Wine, Bottles: o.Bottles})
 		}
 	}
+
 	return parcels
 }
 
@@ -139,11 +151,13 @@ func (g *guests) parcelsMatch(sent []checkout.Parcel) error {
 			lines = append(lines, fmt.Sprintf("%+v was shipped, and its order has not completed", p))
 		}
 	}
+
 	for _, p := range promised {
 		if !slices.Contains(sent, p) {
 			lines = append(lines, fmt.Sprintf("%+v was not shipped", p))
 		}
 	}
+
 	return wrong(lines)
 }
 
@@ -154,6 +168,7 @@ func (g *guests) chargesMatch(charges []payment.Charge, prices map[wine.WineID]w
 	for _, c := range charges {
 		of[c.Order] = append(of[c.Order], c)
 	}
+
 	for _, o := range g.orders {
 		want := payment.Charge{Order: o.id, Card: o.Card, Cents: o.Bottles * int64(prices[o.Wine]), Refunded: o.failed != nil}
 		switch got := of[o.id]; {
@@ -166,11 +181,14 @@ func (g *guests) chargesMatch(charges []payment.Charge, prices map[wine.WineID]w
 		default:
 			counts.Shipped++
 		}
+
 		delete(of, o.id)
 	}
+
 	for id := range of {
 		lines = append(lines, fmt.Sprintf("%s was charged, and nobody has ordered it", id))
 	}
+
 	return counts, wrong(lines)
 }
 
@@ -178,10 +196,12 @@ func (g *guests) chargesMatch(charges []payment.Charge, prices map[wine.WineID]w
 func (d *demo) checkGuests(ctx context.Context, sent []checkout.Parcel) {
 	charges, faults := d.payments.Books()
 	counts, err := d.guests.chargesMatch(charges, d.market.prices)
-	counts.AtKill, counts.Faults = d.report.Guests.AtKill, faults
+	counts.AtKill = d.report.Guests.AtKill
+	counts.Faults = faults
 	d.report.Guests = counts
 	d.report.check("each guest is charged exactly once, or refunded", err)
 	d.report.check("guests get a parcel exactly if they have paid", d.guests.parcelsMatch(sent))
+
 	d.report.check("no saga is left unfinished", settled(ctx, "the sagas", func(ctx context.Context) (string, error) {
 		page, err := checkout.Buy.List(ctx, d.client, txn.Unfinished, "", 1)
 		if err != nil || page.Total == 0 {
@@ -189,6 +209,7 @@ func (d *demo) checkGuests(ctx context.Context, sent []checkout.Parcel) {
 		}
 		return fmt.Sprintf("%d are unfinished, the first is %+v", page.Total, page.Runs[0]), nil
 	}))
+
 	if d.market.total >= manyTries {
 		d.report.require("some sagas meet the kill, some ship, some refund", counts.AtKill > 0 && counts.Shipped > 0 && counts.Refunded > 0, "%+v", counts)
 	}

@@ -20,7 +20,8 @@ const (
 	// builtin as a directory stands for the catalogue that needs none.
 	builtin = "builtin"
 
-	dataUsage = "`directory` with the tables wines.csv and ratings.csv (or .csv.gz) and photos, as X-Wines has them, or " + builtin + " for the catalogue that comes with the program (default: " +
+	dataUsage = "`directory` with the tables wines.csv and ratings.csv (or .csv.gz) and photos, as X-Wines has them, or " +
+		builtin + " for the catalogue that comes with the program (default: " +
 		beside + " if it is there, otherwise " + builtin + ")"
 )
 
@@ -29,12 +30,14 @@ func dataDir(flag string) string {
 	if flag != "" {
 		return flag
 	}
+
 	for _, from := range []string{moduleDir(), "."} {
 		dir := filepath.Join(from, filepath.FromSlash(beside))
 		if info, err := os.Stat(dir); err == nil && info.IsDir() {
 			return dir
 		}
 	}
+
 	return builtin
 }
 
@@ -49,6 +52,7 @@ func moduleDir() string {
 			break
 		}
 	}
+
 	return "."
 }
 
@@ -68,6 +72,7 @@ func photographs(c *catalogue.Catalogue, seed uint64) (known, unseen []string) {
 	n := len(wines) * 4 / 5
 	slices.Sort(wines[:n])
 	slices.Sort(wines[n:])
+
 	return wines[:n], wines[n:]
 }
 
@@ -82,6 +87,7 @@ func labels(c *catalogue.Catalogue, seed uint64) (*label.Index, error) {
 		}
 		photos[id] = photo
 	}
+
 	return label.New(photos)
 }
 
@@ -105,6 +111,7 @@ func load(dir string, seed uint64, users int) (*input, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	in := &input{dir: dir, catalogue: c, favorites: c.Favorites(), first: map[string][]wine.Rating{}, rest: map[string][]wine.Rating{}}
 	ratings := c.RatingsByUser()
 	in.users = slices.Sorted(maps.Keys(ratings))
@@ -115,6 +122,7 @@ func load(dir string, seed uint64, users int) (*input, error) {
 			return !taken
 		})
 	}
+
 	in.kept, in.held = walk.HoldOut(in.favorites, seed)
 	for _, user := range in.users {
 		for _, r := range ratings[user] {
@@ -125,5 +133,6 @@ func load(dir string, seed uint64, users int) (*input, error) {
 			part[user] = append(part[user], wine.Rating{Wine: wine.WineID(r.Wine), Stars: r.Stars})
 		}
 	}
+
 	return in, nil
 }

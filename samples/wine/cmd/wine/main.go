@@ -35,6 +35,7 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 		}
 		return said(stderr, runSilo(ctx, *o, stdin, stdout, stderr))
 	}
+
 	if len(args) > 0 && args[0] == "edge" {
 		o, code := parseEdge(args[1:], stderr)
 		if o == nil {
@@ -42,10 +43,12 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 		}
 		return said(stderr, runEdge(ctx, *o, stdin, stdout))
 	}
+
 	o, code := parseDemo(args, stderr)
 	if o == nil {
 		return code
 	}
+
 	return said(stderr, demonstrate(ctx, *o, stdout, stderr))
 }
 
@@ -59,6 +62,7 @@ func said(stderr io.Writer, err error) int {
 	case !errors.Is(err, errReported):
 		fmt.Fprintln(stderr, "wine:", err)
 	}
+
 	return exitFailed
 }
 
@@ -76,7 +80,8 @@ type demoOptions struct {
 
 func parseDemo(args []string, stderr io.Writer) (*demoOptions, int) {
 	var o demoOptions
-	f := newFlags("wine", "wine [flags]\n       wine edge [flags]   (the shop in browsers; wine edge -h lists its flags)\n       wine silo [flags]   (one silo; wine silo -h lists its flags)", stderr)
+	f := newFlags("wine", "wine [flags]\n       wine edge [flags]   (the shop in browsers; "+
+		"wine edge -h lists its flags)\n       wine silo [flags]   (one silo; wine silo -h lists its flags)", stderr)
 	f.StringVar(&o.data, "data", "", dataUsage)
 	f.Uint64Var(&o.seed, "seed", 1, "what is held out, photographed, bought and killed follows from this `number`")
 	f.IntVar(&o.port, "port", 0, "the silos listen on this `port` of 127.0.0.1 and the five after it (default: any that are free)")
@@ -85,9 +90,11 @@ func parseDemo(args []string, stderr io.Writer) (*demoOptions, int) {
 	f.IntVar(&o.purchases, "purchases", 2000, "how many purchases are tried")
 	f.BoolVar(&o.json, "json", false, "print the report as JSON, and progress on standard error")
 	f.BoolVar(&o.keep, "keep", false, "keep the silos' directories and logs")
+
 	if code, ok := parse(f, args, stderr); !ok {
 		return nil, code
 	}
+
 	for name, wrong := range map[string]bool{
 		"port": o.port < 0 || o.port > 65530, "users": o.users < 0, "buyers": o.buyers < 1, "purchases": o.purchases < 1,
 	} {
@@ -97,6 +104,7 @@ func parseDemo(args []string, stderr io.Writer) (*demoOptions, int) {
 			return nil, exitUsage
 		}
 	}
+
 	return &o, exitOK
 }
 
@@ -116,22 +124,27 @@ func parseEdge(args []string, stderr io.Writer) (*edgeOptions, int) {
 	f.StringVar(&o.shots, "screenshots", filepath.Join("bin", "demo-edge"), "`directory` for a screenshot of each stage")
 	f.Uint64Var(&o.seed, "seed", 1, "which of the photographs the silos know follows from this `number`")
 	f.IntVar(&o.users, "users", 1000, "take the ratings of only so many users; 0 takes all")
+
 	f.Func("story", "play only the story of this `name`: friends or devices", func(name string) error {
-		if o.story = name; name != "friends" && name != "devices" {
+		o.story = name
+		if name != "friends" && name != "devices" {
 			return errors.New("give friends or devices")
 		}
 		return nil
 	})
+
 	f.BoolVar(&o.serve, "serve", false, "start no browser, but leave the silos running for yours; Enter stops and starts them")
 	f.BoolVar(&o.keep, "keep", false, "keep the silos' directories and logs, and the browsers' profiles")
 	if code, ok := parse(f, args, stderr); !ok {
 		return nil, code
 	}
+
 	if o.users < 0 {
 		fmt.Fprintf(stderr, "wine edge: --users %d is out of range\n", o.users)
 		f.Usage()
 		return nil, exitUsage
 	}
+
 	return &o, exitOK
 }
 
@@ -153,17 +166,21 @@ func parseSilo(args []string, stderr io.Writer) (*siloOptions, int) {
 	f.StringVar(&o.dir, "dir", "", "`directory` that belongs to this silo alone (default: in memory)")
 	f.StringVar(&o.data, "data", "", dataUsage)
 	f.Uint64Var(&o.seed, "seed", 1, "which of the photographs the silo knows follows from this `number`")
-	f.StringVar(&o.web, "web", "", "loopback `host:port` at which the silo serves the page and its edge nodes; requires --site, and "+secretVariable+" in the environment")
+	f.StringVar(&o.web, "web", "",
+		"loopback `host:port` at which the silo serves the page and its edge nodes; requires --site, and "+secretVariable+" in the environment")
 	f.StringVar(&o.site, "site", "", "`directory` with the page, as wine edge builds it")
 	f.StringVar(&o.payments, "payments", "", "`URL` of the payment service (default: guests cannot order)")
 	f.BoolVar(&o.child, "child", false, "stop when standard input ends, as it does when the parent dies")
+
 	if code, ok := parse(f, args, stderr); !ok {
 		return nil, code
 	}
+
 	if u, err := url.Parse(o.payments); o.payments != "" && (err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https") {
 		fmt.Fprintf(stderr, "wine silo: --payments %q is no URL: give one such as http://127.0.0.1:8080\n", o.payments)
 		return nil, exitUsage
 	}
+
 	return &o, exitOK
 }
 
@@ -174,6 +191,7 @@ func newFlags(name, usage string, stderr io.Writer) *flag.FlagSet {
 		fmt.Fprintf(stderr, "usage: %s\n\n", usage)
 		f.PrintDefaults()
 	}
+
 	return f
 }
 
@@ -190,5 +208,6 @@ func parse(f *flag.FlagSet, args []string, stderr io.Writer) (code int, ok bool)
 		f.Usage()
 		return exitUsage, false
 	}
+
 	return exitOK, true
 }

@@ -24,6 +24,7 @@ func TestMain(m *testing.M) {
 		main()
 		return
 	}
+
 	os.Setenv(asMain, "1")
 	os.Exit(m.Run())
 }
@@ -53,6 +54,7 @@ func TestWrongArgumentsAreExplained(t *testing.T) {
 		code, stdout, stderr := try(t, c.args...)
 		require.Equal(t, exitUsage, code, c.args)
 		require.Empty(t, stdout)
+
 		for _, says := range c.says {
 			require.Contains(t, stderr, says, c.args)
 		}
@@ -78,6 +80,7 @@ func TestDataDirectoryThatIsNotThere(t *testing.T) {
 
 func TestTornRatingsAreRefusedWithTheirLine(t *testing.T) {
 	t.Parallel()
+
 	dir := t.TempDir()
 	write := func(name string, content []byte) {
 		require.NoError(t, os.WriteFile(filepath.Join(dir, name), content, 0o600))
@@ -88,6 +91,7 @@ func TestTornRatingsAreRefusedWithTheirLine(t *testing.T) {
 	_, err := z.Write([]byte("RatingID,UserID,WineID,Vintage,Rating,Date\n1,ann,1,2000,4.5,2020-01-01 00:00:00\n2,bob,1"))
 	require.NoError(t, err)
 	require.NoError(t, z.Close())
+
 	write("ratings.csv.gz", ratings.Bytes())
 	require.NoError(t, os.Mkdir(filepath.Join(dir, "photos"), 0o700))
 
@@ -128,6 +132,7 @@ func TestPortInUseSaysWhichAndWhichFlag(t *testing.T) {
 
 func TestLogPortInUseSaysWhichFlag(t *testing.T) {
 	t.Parallel()
+
 	addr := porttest.Addr(t)
 	_, text, err := net.SplitHostPort(addr)
 	require.NoError(t, err)
@@ -136,6 +141,7 @@ func TestLogPortInUseSaysWhichFlag(t *testing.T) {
 	l, err := net.Listen("tcp", local(port+1))
 	require.NoError(t, err)
 	defer l.Close()
+
 	code, _, stderr := try(t, "silo", "--data", builtin, "--listen", addr)
 	require.Equal(t, exitFailed, code)
 	require.Contains(t, stderr, "--listen "+addr)
@@ -144,6 +150,7 @@ func TestLogPortInUseSaysWhichFlag(t *testing.T) {
 
 func TestChildStopsWhenItsParentDies(t *testing.T) {
 	t.Parallel()
+
 	addr := porttest.Addr(t)
 	stdin, parent := io.Pipe()
 	stdout := &watched{at: serving, then: func() { parent.Close() }}
@@ -158,11 +165,13 @@ func TestPortsComeInFreePairs(t *testing.T) {
 	addrs, err := pickPorts(0)
 	require.NoError(t, err)
 	require.Len(t, addrs, silos)
+
 	for _, addr := range addrs {
 		_, text, err := net.SplitHostPort(addr)
 		require.NoError(t, err)
 		port, err := strconv.Atoi(text)
 		require.NoError(t, err)
+
 		for _, p := range []int{port, port + 1} {
 			l, err := net.Listen("tcp", local(p))
 			require.NoError(t, err)
@@ -184,5 +193,6 @@ func (w *watched) Write(b []byte) (int, error) {
 		w.then()
 		w.then = nil
 	}
+
 	return n, err
 }

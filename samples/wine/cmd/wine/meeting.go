@@ -22,6 +22,7 @@ func connected(ctx context.Context, all ...*device) {
 		var problem string
 		d.await(ctx, `$("offer").hidden`)
 		d.eval(ctx, `$("meet-problem").textContent`, &problem)
+
 		if problem != "" {
 			d.do(func() error { return fmt.Errorf("the page says: %s", problem) })
 		}
@@ -61,6 +62,7 @@ func byCamera(ctx context.Context, from, to *device) {
 		screen, err = from.page.Screenshot(ctx)
 		return err
 	})
+
 	to.eval(ctx, fmt.Sprintf(camera, quoted(screen), quoted(middle)), nil)
 	to.click(ctx, "#scan")
 }

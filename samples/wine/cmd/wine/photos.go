@@ -52,20 +52,25 @@ func (in *input) uploads(seed uint64) (album, error) {
 			if err != nil {
 				return nil, err
 			}
+
 			jpeg, err := label.Disturb(photo, source())
 			if err != nil {
 				return nil, fmt.Errorf("the photograph of %s: %w", id, err)
 			}
+
 			u := &upload{user: owner(), jpeg: jpeg}
 			if part.named {
 				u.wine = wine.WineID(id)
 			}
+
 			all = append(all, u)
 		}
 	}
+
 	for _, draw := range []func(*rand.Rand) []byte{label.Noise, label.Gradient, label.Text} {
 		all = append(all, &upload{user: owner(), jpeg: draw(source())})
 	}
+
 	return all, nil
 }
 
@@ -75,6 +80,7 @@ func (a album) result() (r photoResult) {
 		if u.wine != "" {
 			r.Known++
 		}
+
 		switch {
 		case u.wine == "" && !u.verdict.Known:
 			r.Unknown++
@@ -82,6 +88,7 @@ func (a album) result() (r photoResult) {
 			r.Named++
 		}
 	}
+
 	r.Others = len(a) - r.Known
 	return r
 }

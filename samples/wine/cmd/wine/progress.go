@@ -66,6 +66,7 @@ func (p *progress) begins(name string, total int) *step {
 					return fmt.Sprintf(" %5.1fs", time.Since(s.begin).Seconds())
 				})))
 	}
+
 	return s
 }
 
@@ -85,11 +86,13 @@ func (s *step) ends(format string, args ...any) {
 	now := time.Now()
 	end := stepTime{s.name, fmt.Sprintf(format, args...), now.Sub(s.begin).Seconds()}
 	s.p.steps = append(s.p.steps, end)
+
 	if s.bar != nil {
 		s.end.Store(&end)
 		s.bar.SetCurrent(int64(s.total))
 		return
 	}
+
 	fmt.Fprintf(s.p.out, "%6.1fs  %-34s %6.1fs  %s\n", now.Sub(s.p.begin).Seconds(), end.Name, end.Seconds, end.Note)
 }
 

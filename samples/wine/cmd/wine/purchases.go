@@ -86,26 +86,33 @@ func newMarket(in *input, c grains.Caller, seed uint64, buyers, total int) *mark
 		c: c, total: total, buyers: buyers,
 		stock: map[wine.WineID]int64{}, prices: map[wine.WineID]wine.Money{},
 	}
+
 	for _, w := range in.catalogue.Wines {
 		id := wine.WineID(w.ID)
 		m.prices[id] = wine.Money(800 + 50*rng.IntN(64))
 		m.stock[id] = int64(40 + 4*total/len(in.catalogue.Wines))
+
 		if rng.IntN(20) == 0 {
 			m.stock[id] = int64(1 + rng.IntN(3))
 		}
 	}
+
 	users := slices.DeleteFunc(slices.Clone(in.users), func(user string) bool { return len(in.favorites[user]) == 0 })
 	rng.Shuffle(len(users), func(i, j int) { users[i], users[j] = users[j], users[i] })
+
 	for i, user := range users[:min(len(users), max(buyers, total/perAccount))] {
 		a := &account{
 			user: wine.UserID(user), rng: rand.New(rand.NewPCG(seed, uint64(i))), bought: map[wine.WineID]bool{}, gone: map[wine.WineID]bool{},
 			deposited: 4000 * perAccount * 2,
 		}
+
 		if i%16 == 3 {
 			a.deposited = 4000
 		}
+
 		m.accounts = append(m.accounts, a)
 	}
+
 	return m
 }
 
@@ -116,9 +123,11 @@ func (m *market) open(ctx context.Context, s *step) error {
 	for id, bottles := range m.stock {
 		fills = append(fills, func(ctx context.Context) error { return wine.GetCellar(m.c, id).Put(ctx, bottles, m.prices[id]) })
 	}
+
 	for _, a := range m.accounts {
 		fills = append(fills, func(ctx context.Context) error { return wine.GetUser(m.c, a.user).Deposit(ctx, a.deposited) })
 	}
+
 	return each(ctx, fills, func(ctx context.Context, f fill) error {
 		defer s.add(1)
 		return once(ctx, f)
@@ -129,17 +138,21 @@ func (m *market) open(ctx context.Context, s *step) error {
 func once(ctx context.Context, call func(ctx context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, purchaseWithin)
 	defer cancel()
+
 	under := ctx
 	for {
 		try, cancel := context.WithTimeout(under, purchaseTryWithin)
 		err := call(try)
 		cancel()
+
 		if !passing(err) {
 			return err
 		}
+
 		if id, unknown := txn.IDOf(err); unknown {
 			under = txn.Retry(ctx, id)
 		}
+
 		if pause(ctx, 20*time.Millisecond) != nil {
 			return err
 		}
@@ -157,14 +170,17 @@ func (m *market) run(ctx context.Context) error {
 				if mine <= 0 || !m.next() {
 					return nil
 				}
+
 				a := m.accounts[n+turn%mine*m.buyers]
 				if err := m.buy(ctx, a); err != nil {
 					return fmt.Errorf("purchase of %s: %w", a.user, err)
 				}
+
 				m.answered()
 			}
 		})
 	}
+
 	return g.Wait()
 }
 
@@ -172,9 +188,11 @@ func (m *market) run(ctx context.Context) error {
 func (m *market) next() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	if m.begun == m.total {
 		return false
 	}
+
 	m.begun++
 	return true
 }
@@ -183,8 +201,10 @@ func (m *market) answered() {
 	m.progress.add(1)
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	m.ended++
 	m.afterEach(m.ended)
+
 	switch m.ended {
 	case max(1, m.total/3):
 		go m.atThird()
@@ -197,13 +217,16 @@ func (m *market) answered() {
 func (m *market) buy(ctx context.Context, a *account) error {
 	ctx, cancel := context.WithTimeout(ctx, purchaseWithin)
 	defer cancel()
+
 	id, err := m.choose(ctx, a)
 	if err != nil {
 		return err
 	}
+
 	order, err := m.purchase(ctx, a, id)
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	switch {
 	case err == nil:
 		m.counts.Done++
@@ -218,6 +241,7 @@ func (m *market) buy(ctx context.Context, a *account) error {
 	default:
 		return err
 	}
+
 	return nil
 }
 
@@ -236,11 +260,13 @@ func (m *market) choose(ctx context.Context, a *account) (wine.WineID, error) {
 		if err != nil {
 			return "", fmt.Errorf("read the recommendations: %w", err)
 		}
+
 		recs = slices.DeleteFunc(recs, func(id wine.WineID) bool { return a.bought[id] })
 		left := slices.DeleteFunc(slices.Clone(recs), func(id wine.WineID) bool { return a.gone[id] })
 		if len(left) == 0 {
 			left = recs // there may be a bottle now
 		}
+
 		if len(left) > 0 {
 			return left[a.rng.IntN(len(left))], nil
 		}
@@ -258,30 +284,37 @@ func (m *market) purchase(ctx context.Context, a *account, id wine.WineID) (wine
 		defer cancel()
 		return wine.GetUser(m.c, a.user).Purchase(ctx, id)
 	}
+
 	order, err := call(ctx)
 	for passing(err) {
 		if block, unknown := txn.IDOf(err); unknown {
 			var clear bool
-			if order, clear, err = m.resolve(ctx, a, block, call, err); clear {
+			order, clear, err = m.resolve(ctx, a, block, call, err)
+			if clear {
 				return order, err
 			}
 		}
+
 		if pause(ctx, 20*time.Millisecond) != nil {
 			return order, err
 		}
+
 		order, err = call(ctx)
 	}
+
 	return order, err
 }
 
 // resolve finds out what became of a purchase whose fate was unknown. clear is false if it was aborted, or
 // not executed under its id: buying again is safe then.
-func (m *market) resolve(ctx context.Context, a *account, block txn.ID, call func(context.Context) (wine.Order, error), unknown error) (order wine.Order, clear bool, err error) {
+func (m *market) resolve(ctx context.Context, a *account, block txn.ID,
+	call func(context.Context) (wine.Order, error), unknown error) (order wine.Order, clear bool, err error) {
 	asks := a.rng.IntN(2) == 0
 	for err = unknown; ; {
 		if pause(ctx, 20*time.Millisecond) != nil {
 			return order, true, fmt.Errorf("not cleared up in time: %w", err)
 		}
+
 		if asks {
 			var result txn.Result
 			result, err = m.outcome(ctx, block)
@@ -296,15 +329,19 @@ func (m *market) resolve(ctx context.Context, a *account, block txn.ID, call fun
 			case result != txn.Committed:
 				return order, true, fmt.Errorf("its outcome is %v: %w", result, unknown)
 			}
+
 			m.clearedUp(func(r *resolutions) { r.ByOutcome++ })
 			asks = false
 			order, err = m.replyOf(ctx, block, call)
+
 			return order, true, err
 		}
+
 		order, err = call(txn.Retry(ctx, block))
 		if passing(err) && !errors.Is(err, txn.ErrAborted) {
 			continue
 		}
+
 		m.clearedUp(func(r *resolutions) { r.ByRetry++ })
 		return order, !errors.Is(err, txn.ErrAborted), err
 	}
@@ -335,6 +372,7 @@ func (m *market) clearedUp(count func(*resolutions)) {
 func (m *market) outage(from time.Time) time.Duration {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	times := slices.Clone(m.times)
 	slices.SortFunc(times, time.Time.Compare)
 	var longest time.Duration
@@ -344,6 +382,7 @@ func (m *market) outage(from time.Time) time.Duration {
 			from = t
 		}
 	}
+
 	return longest
 }
 
@@ -355,5 +394,6 @@ func (m *market) bought() map[string][]string {
 			all[string(a.user)] = append(all[string(a.user)], string(o.Wine))
 		}
 	}
+
 	return all
 }

@@ -17,23 +17,28 @@ import (
 // commands returns the arguments of each command in the README that runs this program.
 func commands(t *testing.T) (all [][]string) {
 	t.Helper()
+
 	readme, err := os.ReadFile("../../README.md")
 	require.NoError(t, err)
+
 	for line := range strings.Lines(string(readme)) {
 		if args, ok := strings.CutPrefix(line, "go run ./samples/wine/cmd/wine"); ok {
 			all = append(all, strings.Fields(args))
 		}
 	}
+
 	return all
 }
 
 func TestCommandsOfTheReadme(t *testing.T) {
 	all := commands(t)
 	require.Len(t, all, 3)
+
 	for _, args := range all {
 		t.Run(strings.Join(args, " "), func(t *testing.T) {
 			ctx, stop := context.WithCancel(t.Context())
 			defer stop()
+
 			stdout := &watched{at: serving, then: stop} // a silo by itself serves until it is interrupted
 			var stderr bytes.Buffer
 			args := slices.Clone(args)
@@ -43,11 +48,13 @@ func TestCommandsOfTheReadme(t *testing.T) {
 					args[i] = porttest.Addr(t)
 				}
 			}
+
 			code := run(ctx, args, strings.NewReader(""), stdout, &stderr)
 			require.Equal(t, exitOK, code, "%s\n%s", stdout, &stderr)
 			if args[0] == "silo" {
 				return
 			}
+
 			if slices.Contains(args, "--json") {
 				var r report
 				require.NoError(t, json.Unmarshal(stdout.Bytes(), &r))
@@ -55,8 +62,11 @@ func TestCommandsOfTheReadme(t *testing.T) {
 				require.NotEmpty(t, r.Checks)
 				return
 			}
+
 			lines := strings.Split(strings.TrimSpace(stdout.String()), "\n")
-			require.Regexp(t, `^ok hit@10=[0-9.]+ popularity@10=[0-9.]+ photos=\d+/\d+ unknown=\d+/\d+ purchases=\d+ aborted=\d+ indoubt-resolved=\d+ shipped=\d+ refunded=\d+ outage=[0-9.]+s replicas-equal=true$`, lines[len(lines)-1])
+			require.Regexp(t,
+				`^ok hit@10=[0-9.]+ popularity@10=[0-9.]+ photos=\d+/\d+ unknown=\d+/\d+ purchases=\d+ aborted=\d+ indoubt-resolved=\d+ shipped=\d+ refunded=\d+ outage=[0-9.]+s replicas-equal=true$`,
+				lines[len(lines)-1])
 		})
 	}
 }

@@ -99,6 +99,7 @@ func (r *report) bought(m *market, died time.Time, victim int) {
 	r.require("every purchase is answered", answered == m.total, "%d of %d", answered, m.total)
 	r.require(fmt.Sprintf("purchases go on within %.0f s after the kill", maxOutage),
 		r.Outage > 0 && r.Outage <= maxOutage, "%.2f s", r.Outage)
+
 	if r.Outage > slowOutage && r.Outage <= maxOutage {
 		r.Warnings = append(r.Warnings, fmt.Sprintf("purchases resumed after %.2f s, which is more than %.0f s. Is this machine busy?", r.Outage, slowOutage))
 	}
@@ -114,17 +115,21 @@ func (r *report) ok() bool {
 			return false
 		}
 	}
+
 	return len(r.Checks) > 0
 }
 
 // line is the outcome in one line.
 func (r *report) line() string {
-	figures := fmt.Sprintf("hit@10=%.4f popularity@10=%.4f photos=%d/%d unknown=%d/%d purchases=%d aborted=%d indoubt-resolved=%d shipped=%d refunded=%d outage=%.2fs replicas-equal=%t",
+	figures := fmt.Sprintf("hit@10=%.4f popularity@10=%.4f photos=%d/%d unknown=%d/%d purchases=%d aborted=%d indoubt-resolved=%d "+
+		"shipped=%d refunded=%d outage=%.2fs replicas-equal=%t",
 		r.HitRate, r.Popularity, r.Photos.Named, r.Photos.Known, r.Photos.Unknown, r.Photos.Others,
 		r.Purchases.Done, r.Purchases.refused(), r.InDoubt.ByOutcome+r.InDoubt.ByRetry, r.Guests.Shipped, r.Guests.Refunded, r.Outage, r.ReplicasEqual)
+
 	if r.ok() {
 		return "ok " + figures
 	}
+
 	var failed []string
 	for _, c := range r.Checks {
 		if !c.OK {
@@ -132,6 +137,7 @@ func (r *report) line() string {
 			failed = append(failed, c.What+": "+first)
 		}
 	}
+
 	return "FAILED " + strings.Join(failed, "; ") + " | " + figures
 }
 
@@ -142,9 +148,11 @@ func (r *report) print(out io.Writer, asJSON bool) error {
 		e.SetIndent("", "  ")
 		return e.Encode(r)
 	}
+
 	checks := table.NewWriter()
 	checks.SetStyle(table.StyleLight)
 	checks.AppendHeader(table.Row{"check", ""})
+
 	for _, c := range r.Checks {
 		if c.OK {
 			checks.AppendRow(table.Row{c.What, "ok"})
@@ -152,34 +160,49 @@ func (r *report) print(out io.Writer, asJSON bool) error {
 			checks.AppendRow(table.Row{c.What, "FAILED"})
 		}
 	}
+
 	figures := table.NewWriter()
 	figures.SetStyle(table.StyleLight)
 	figures.AppendHeader(table.Row{"figure", "", ""})
+
 	figures.AppendRows([]table.Row{
 		{"hit rate at 10", fmt.Sprintf("%.4f", r.HitRate), fmt.Sprintf("of %d held-out favourites; popularity %.4f", r.HeldOut, r.Popularity)},
 		{"labels named", fmt.Sprintf("%d/%d", r.Photos.Named, r.Photos.Known), "of those in the silos' catalogue, disturbed"},
 		{"answered unknown", fmt.Sprintf("%d/%d", r.Photos.Unknown, r.Photos.Others), "of the rest, noise, a gradient and text"},
 		{"purchases", r.Purchases.Done, fmt.Sprintf("refused: %d no money, %d no bottle", r.Purchases.NoMoney, r.Purchases.NoBottle)},
-		{"fate unknown, cleared up", r.InDoubt.ByOutcome + r.InDoubt.ByRetry, fmt.Sprintf("%d by asking, %d by trying again", r.InDoubt.ByOutcome, r.InDoubt.ByRetry)},
-		{"orders by card", r.Guests.Shipped, fmt.Sprintf("undone: %d refunded, %d never charged; %d were under way at the kill", r.Guests.Refunded, r.Guests.Unpaid, r.Guests.AtKill)},
+		{
+			"fate unknown, cleared up",
+			r.InDoubt.ByOutcome + r.InDoubt.ByRetry,
+			fmt.Sprintf("%d by asking, %d by trying again", r.InDoubt.ByOutcome, r.InDoubt.ByRetry),
+		},
+		{
+			"orders by card",
+			r.Guests.Shipped,
+			fmt.Sprintf("undone: %d refunded, %d never charged; %d were under way at the kill", r.Guests.Refunded, r.Guests.Unpaid, r.Guests.AtKill),
+		},
 		{"faults of payments", r.Guests.Faults, "requests that the service refused, or did not answer in time"},
 		{"outage", fmt.Sprintf("%.2f s", r.Outage), fmt.Sprintf("longest time without a purchase after silo %d was killed", r.Killed)},
 		{"total time", fmt.Sprintf("%.1f s", r.Seconds), ""},
 	})
+
 	if _, err := fmt.Fprintf(out, "\n%s\n%s\n", checks.Render(), figures.Render()); err != nil {
 		return err
 	}
+
 	for _, c := range r.Checks {
 		if !c.OK {
 			fmt.Fprintf(out, "FAILED: %s:\n  %s\n", c.What, strings.ReplaceAll(c.Wrong, "\n", "\n  "))
 		}
 	}
+
 	for _, warning := range r.Warnings {
 		fmt.Fprintf(out, "warning: %s\n", warning)
 	}
+
 	if r.Dir != "" {
 		fmt.Fprintf(out, "the silos' directories and logs are in %s\n", r.Dir)
 	}
+
 	_, err := fmt.Fprintln(out, r.line())
 	return err
 }

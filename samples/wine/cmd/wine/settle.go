@@ -37,6 +37,7 @@ const (
 func pause(ctx context.Context, d time.Duration) error {
 	t := time.NewTimer(d)
 	defer t.Stop()
+
 	select {
 	case <-t.C:
 		return nil
@@ -51,6 +52,7 @@ func repeated(ctx context.Context, call func(ctx context.Context) error) error {
 		try, cancel := context.WithTimeout(ctx, tryWithin)
 		err := call(try)
 		cancel()
+
 		if !passing(err) || ctx.Err() != nil {
 			return err
 		}
@@ -70,12 +72,14 @@ func passing(err error) bool {
 func each[T any](ctx context.Context, items []T, f func(ctx context.Context, item T) error) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(atOnce)
+
 	for _, item := range items {
 		if ctx.Err() != nil {
 			break
 		}
 		g.Go(func() error { return f(ctx, item) })
 	}
+
 	return g.Wait()
 }
 
@@ -91,6 +95,7 @@ func compareViews(ctx context.Context, c grains.Caller, want *expectation) (stri
 	if diff, err := compareView(ctx, c, wine.Together, want.together); diff != "" || err != nil {
 		return "together: " + diff, err
 	}
+
 	return "", nil
 }
 
@@ -99,14 +104,17 @@ func compareView[K comparable](ctx context.Context, c grains.Caller, n flow.Node
 	if size, err := view.Len(ctx); err != nil || size != len(want) {
 		return fmt.Sprintf("it has %d elements, it should have %d", size, len(want)), err
 	}
+
 	all, err := view.All(ctx)
 	if err != nil {
 		return "", err
 	}
+
 	got := make(map[K]int64, len(want))
 	for e := range all {
 		got[e.Key] = e.Value
 	}
+
 	return differences(got, want), nil
 }
 
@@ -115,6 +123,7 @@ func compareView[K comparable](ctx context.Context, c grains.Caller, n flow.Node
 func settled(ctx context.Context, what string, differs func(ctx context.Context) (string, error)) error {
 	ctx, cancel := context.WithTimeout(ctx, settleWithin)
 	defer cancel()
+
 	for {
 		diff, err := differs(ctx)
 		if err == nil && diff == "" {
@@ -140,15 +149,18 @@ func settleRecs(ctx context.Context, c grains.Caller, want *expectation, s *step
 			if err != nil {
 				return "", err
 			}
+
 			differ = append(differ, diff...)
 			if len(diff) > 0 {
 				break
 			}
 		}
+
 		waiting = slices.DeleteFunc(waiting, func(user string) bool { return got[user] != nil })
 		s.at(len(got))
 		return firstOf(differ), nil
 	})
+
 	return got, err
 }
 
@@ -161,21 +173,26 @@ func readRecs(ctx context.Context, c grains.Caller, users []string, want *expect
 		if err != nil {
 			return err
 		}
+
 		have := make([]string, 0, wine.Recommended)
 		for id := range recs {
 			have = append(have, string(id))
 		}
+
 		slices.Sort(have)
 		should := slices.Sorted(slices.Values(want.recs[user]))
 		mu.Lock()
 		defer mu.Unlock()
+
 		if slices.Equal(have, should) {
 			got[user] = have
 		} else {
 			differ = append(differ, fmt.Sprintf("user %s is recommended %v, it should be %v", user, have, should))
 		}
+
 		return nil
 	})
+
 	return differ, err
 }
 
@@ -202,6 +219,7 @@ func compareReplicas(ctx context.Context, audit auditor) (variables int, diff st
 	if len(all) != silos {
 		return 0, fmt.Sprintf("%d silos answered, %d should", len(all), silos), nil
 	}
+
 	flat := map[string]map[string]uint64{} // by silo and variable
 	for addr, kinds := range all {
 		flat[addr] = map[string]uint64{}
@@ -211,11 +229,13 @@ func compareReplicas(ctx context.Context, audit auditor) (variables int, diff st
 			}
 		}
 	}
+
 	addrs := slices.Sorted(maps.Keys(flat))
 	for _, addr := range addrs[1:] {
 		if d := differences(flat[addr], flat[addrs[0]]); d != "" {
 			return 0, fmt.Sprintf("silo %s beside %s: %s", addr, addrs[0], d), nil
 		}
 	}
+
 	return len(flat[addrs[0]]), "", nil
 }

@@ -25,31 +25,38 @@ func runSilo(ctx context.Context, o siloOptions, stdin io.Reader, stdout, stderr
 	if err != nil {
 		return err
 	}
+
 	index, err := labels(c, o.seed)
 	if err != nil {
 		return err
 	}
+
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
+
 	if o.child {
 		go func() {
 			_, _ = io.Copy(io.Discard, stdin) // the end is what matters, not how it came
 			stop()
 		}()
 	}
+
 	config := silo.Config{
 		Grains: wine.Shop(index), Listen: o.listen, Join: o.join, DataDir: o.dir,
 		Logger: slog.New(slog.NewTextHandler(stderr, nil)),
 	}
+
 	if o.payments != "" {
 		payments := &payment.Client{URL: strings.TrimSuffix(o.payments, "/"), HTTP: &http.Client{}}
 		config.Grains = append(config.Grains, checkout.Grains(payments)...)
 	}
+
 	if o.web != "" {
 		if err := admitCustomers(&config, o, c); err != nil {
 			return err
 		}
 	}
+
 	s, err := silo.Start(ctx, config)
 	if taken := (*actor.PortInUse)(nil); errors.As(err, &taken) {
 		return fmt.Errorf("--listen %s: %w (a silo uses that port and the next: give --listen another)", o.listen, err)
@@ -57,12 +64,15 @@ func runSilo(ctx context.Context, o siloOptions, stdin io.Reader, stdout, stderr
 	if err != nil {
 		return err
 	}
+
 	if o.web != "" {
 		var closeWeb func() error
-		if closeWeb, err = serveWeb(s, o); err == nil {
+		closeWeb, err = serveWeb(s, o)
+		if err == nil {
 			defer closeWeb()
 		}
 	}
+
 	if err == nil {
 		fmt.Fprintf(stdout, "%s on %s\n", serving, s.Addr())
 		select {
@@ -70,7 +80,9 @@ func runSilo(ctx context.Context, o siloOptions, stdin io.Reader, stdout, stderr
 		case err = <-s.Failed():
 		}
 	}
+
 	bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopWithin)
 	defer cancel()
+
 	return errors.Join(err, s.Stop(bounded))
 }

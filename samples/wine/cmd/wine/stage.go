@@ -36,11 +36,13 @@ func (s *stage) play(ctx context.Context, shots string, scenes []scene) error {
 	if err := os.MkdirAll(shots, 0o755); err != nil {
 		return err
 	}
+
 	defer s.all(func(d *device) {
 		if d.browser != nil {
 			d.browser.Close()
 		}
 	})
+
 	for i, scene := range scenes {
 		step := s.progress.begins(scene.name, 1)
 		bounded, cancel := context.WithTimeout(ctx, sceneWithin)
@@ -50,8 +52,10 @@ func (s *stage) play(ctx context.Context, shots string, scenes []scene) error {
 		if err := errors.Join(s.err, s.look(ctx, name)); err != nil {
 			return fmt.Errorf("%s: %w", scene.name, err)
 		}
+
 		step.ends("%s", note)
 	}
+
 	return nil
 }
 
@@ -59,16 +63,19 @@ func (s *stage) play(ctx context.Context, shots string, scenes []scene) error {
 func (s *stage) look(ctx context.Context, name string) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, sceneWithin)
 	defer cancel()
+
 	s.all(func(d *device) {
 		if d.page == nil {
 			return
 		}
+
 		console := []byte(strings.Join(d.page.Console(), "\n"))
 		err = errors.Join(err, d.screenshot(ctx, name+"-"+d.name+".png"), os.WriteFile(filepath.Join(s.dir, d.name+".log"), console, 0o600))
 		if said := d.page.Errors(); len(said) > 0 {
 			err = errors.Join(err, fmt.Errorf("the console of %q has errors: %q", d.name, said))
 		}
 	})
+
 	return err
 }
 

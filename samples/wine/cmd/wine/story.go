@@ -37,6 +37,7 @@ type story struct {
 func playDevices(ctx context.Context, w *webShop, shots string) error {
 	s := &story{stage: &stage{webShop: w}, favorites: slices.Clone(w.in.favorites[string(w.customer)])}
 	s.laptop, s.phone = s.newDevice("laptop"), s.newDevice("phone")
+
 	return s.play(ctx, shots, []scene{
 		{"sign in", s.signIn},
 		{"stop all silos", s.stopSilos},
@@ -75,12 +76,14 @@ func (s *story) signIn(ctx context.Context) string {
 		d.click(ctx, "#login button")
 		times = append(times, d.firstOutput(ctx))
 	})
+
 	s.all(func(d *device) {
 		d.says(ctx, "#connection", "Online")
 		d.says(ctx, "#peers", "1 other device")
 		d.says(ctx, "#balance", "200.00")
 		s.shows(ctx, d)
 	})
+
 	return fmt.Sprintf("a laptop at silo 1 and a phone at silo 2; first output after %.0f and %.0f ms", times[0], times[1])
 }
 
@@ -91,6 +94,7 @@ func (s *story) stopSilos(ctx context.Context) string {
 		d.says(ctx, "#peers", "1 other device")
 		s.shows(ctx, d)
 	})
+
 	return "both are offline, and still connected to each other"
 }
 
@@ -98,20 +102,27 @@ func (s *story) stopSilos(ctx context.Context) string {
 // changes. A second application of the addition would not be covered by the removal, so the wine would be back.
 func (s *story) shareFavorites(ctx context.Context) string {
 	before := s.recommended()
-	if s.check(len(before) >= 2, "too few wines are recommended: give more --users"); s.err != nil {
+	s.check(len(before) >= 2, "too few wines are recommended: give more --users")
+	if s.err != nil {
 		return ""
 	}
-	kept, regretted, old := before[0], before[1], s.favorites[0]
+
+	kept := before[0]
+	regretted := before[1]
+	old := s.favorites[0]
+
 	for _, id := range []string{kept, regretted} {
 		s.laptop.addFavorite(ctx, id, s.title(id))
 		s.favorites = append(s.favorites, id)
 		s.all(func(d *device) { s.shows(ctx, d) })
 	}
+
 	for _, id := range []string{regretted, old} {
 		s.phone.press(ctx, "favorites", id, "removeFavorite")
 		s.favorites, s.removed = without(s.favorites, id), append(s.removed, id)
 		s.all(func(d *device) { s.shows(ctx, d) })
 	}
+
 	fresh := without(s.recommended(), before...)
 	s.check(len(fresh) > 0, "the recommendations have not changed")
 	return fmt.Sprintf("2 added on the laptop, 2 removed on the phone; both show that, and %d of their recommendations changed", len(fresh))
@@ -124,27 +135,33 @@ func without(all []string, ids ...string) []string {
 func (s *story) choosePhoto(ctx context.Context) string {
 	s.do(func() error {
 		known, _ := photographs(s.in.catalogue, s.options.seed)
+
 		// A photograph does not bring back a favourite that was removed.
 		known = without(known, slices.Concat(s.favorites, s.removed)...)
 		if len(known) == 0 {
 			return errors.New("the catalogue has too few photographs: give other --data")
 		}
+
 		s.photoShows = known[0]
 		original, err := s.in.catalogue.Photo(s.photoShows)
 		if err != nil {
 			return err
 		}
+
 		jpeg, err := label.Disturb(original, rand.New(rand.NewPCG(1, 1)))
 		if err != nil {
 			return err
 		}
+
 		s.photo = wine.PhotoIDOf(jpeg)
 		file := filepath.Join(s.dir, "bottle.jpg")
 		if err := os.WriteFile(file, jpeg, 0o600); err != nil {
 			return err
 		}
+
 		return s.laptop.page.SetFiles(ctx, "#file", file)
 	})
+
 	s.laptop.says(ctx, "#photos", "Waits on this device")
 	return "it waits on the laptop"
 }
@@ -163,6 +180,7 @@ func (s *story) reloadOffline(ctx context.Context) string {
 	s.laptop.says(ctx, "#pending", pending)
 	s.laptop.says(ctx, "#photos", "Waits on this device")
 	s.laptop.says(ctx, "#peers", "No other devices") // until they meet again
+
 	return fmt.Sprintf("first output after %.0f ms; the laptop has its favourites and its photograph, and %s", ms, pending)
 }
 
@@ -180,6 +198,7 @@ func (s *story) reloadInBurst(ctx context.Context) string {
 	for _, entry := range s.wines {
 		wines = append(wines, string(entry.ID))
 	}
+
 	// The wines that were removed stay so.
 	wines = without(wines, slices.Concat(s.favorites, s.removed, []string{s.photoShows})...)
 	s.check(len(wines) > 0, "the catalogue has too few wines: give other --data")
@@ -189,13 +208,16 @@ func (s *story) reloadInBurst(ctx context.Context) string {
 	s.laptop.reload(ctx)
 	var acknowledged int
 	s.laptop.eval(ctx, "+sessionStorage.acknowledged", &acknowledged)
+
 	if s.err != nil {
 		return ""
 	}
+
 	// The write that was cut off may have been made, or half of it. Making it again settles that.
 	s.favorites = append(s.favorites, wines[:min(acknowledged+1, len(wines))]...)
 	s.laptop.eval(ctx, fmt.Sprintf("page.shop.addFavorite(%s)", quoted(wines[acknowledged%len(wines)])), nil)
 	s.shows(ctx, s.laptop)
+
 	return fmt.Sprintf("%d writes were acknowledged, and none of those is lost", acknowledged)
 }
 
@@ -217,15 +239,18 @@ func (s *story) startSilos(ctx context.Context) string {
 		d.lists(ctx, "favorites", s.favorites)
 		d.lists(ctx, "refused", nil)
 	})
+
 	s.atSilos(ctx, nil)
 	return fmt.Sprintf("%d favourites and one upload have arrived once; the photograph shows %s", len(s.favorites), s.title(s.photoShows))
 }
 
 func (s *story) buyOnline(ctx context.Context) string {
 	recs := s.phone.rows(ctx, "recs")
-	if s.check(len(recs) > 0, "nothing is recommended"); s.err != nil {
+	s.check(len(recs) > 0, "nothing is recommended")
+	if s.err != nil {
 		return ""
 	}
+
 	s.phone.press(ctx, "recs", recs[0], "buy")
 	s.phone.says(ctx, "#notice", "You have bought")
 	left := pocketMoney - priceOf(recs[0])
@@ -233,6 +258,7 @@ func (s *story) buyOnline(ctx context.Context) string {
 		d.lists(ctx, "orders", []string{string(s.customer) + "#1"})
 		d.says(ctx, "#balance", fmt.Sprintf("%d.%02d", left/100, left%100))
 	})
+
 	s.atSilos(ctx, recs[:1])
 	return fmt.Sprintf("%s; both show the order and the wallet", s.title(recs[0]))
 }
@@ -259,5 +285,6 @@ func (s *story) takeNewBuild(ctx context.Context) string {
 	s.laptop.says(ctx, "#found", name)
 	s.laptop.says(ctx, "#connection", "Online")
 	s.laptop.lists(ctx, "favorites", s.favorites)
+
 	return "the laptop offers it, and keeps its data"
 }

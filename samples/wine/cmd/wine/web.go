@@ -35,8 +35,13 @@ func admitCustomers(c *silo.Config, o siloOptions, wines *catalogue.Catalogue) e
 	case o.site == "" || c.Secret == "":
 		return errors.New("--web requires --site, and " + secretVariable + " in the environment; wine edge --serve sets all three")
 	}
+
 	c.Friends = &silo.Friends{}
-	sold := wine.OnlyWines(func(id wine.WineID) bool { _, ok := wines.Wine(string(id)); return ok })
+	sold := wine.OnlyWines(func(id wine.WineID) bool {
+		_, ok := wines.Wine(string(id))
+		return ok
+	})
+
 	c.Authorize = func(ctx context.Context, call grains.Call) error {
 		if isShop(ctx, call.Principal) {
 			return nil
@@ -44,17 +49,21 @@ func admitCustomers(c *silo.Config, o siloOptions, wines *catalogue.Catalogue) e
 		if err := wine.CustomerMay(ctx, call); err != nil {
 			return err
 		}
+
 		if call.Method == "Upload" {
 			c.Logger.Info(uploadLogged, "customer", call.Principal)
 		}
+
 		return sold(ctx, call)
 	}
+
 	c.AuthorizeRead = func(ctx context.Context, r grains.Reading) error {
 		if isShop(ctx, r.Principal) {
 			return nil
 		}
 		return wine.CustomerMayRead(ctx, r)
 	}
+
 	return nil
 }
 
@@ -73,6 +82,7 @@ func serveWeb(s *silo.Silo, o siloOptions) (stop func() error, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("--web %s: %w", o.web, err)
 	}
+
 	server := &http.Server{Handler: site.Handler(o.site, s.Edges(site.Who, customers)), ReadHeaderTimeout: 10 * time.Second}
 	go server.Serve(l) // until Close
 	return server.Close, nil

@@ -31,10 +31,12 @@ func Builtin(seed uint64) *Catalogue {
 			Type:    w.kind,
 		})
 	}
+
 	c.finish()
 	for i, w := range c.Wines {
 		c.photos[w.ID] = photo{jpeg: drawLabel(w, rand.New(rand.NewPCG(seed, uint64(i))))}
 	}
+
 	c.inventRatings(rand.New(rand.NewPCG(seed, 0x7261746573)))
 	return c
 }
@@ -53,6 +55,7 @@ func taste(w builtinWine) int {
 	case w.country == "France":
 		return 4
 	}
+
 	return 5
 }
 
@@ -61,6 +64,7 @@ func (c *Catalogue) inventRatings(rng *rand.Rand) {
 	for i, w := range builtinWines {
 		clusters[taste(w)] = append(clusters[taste(w)], i)
 	}
+
 	start := time.Date(2019, time.January, 1, 0, 0, 0, 0, time.UTC)
 	for u := range builtinUsers {
 		own := rng.IntN(len(clusters))
@@ -70,6 +74,7 @@ func (c *Catalogue) inventRatings(rng *rand.Rand) {
 			if rng.Float64() >= ownTaste {
 				from = rng.IntN(len(clusters))
 			}
+
 			// The square makes the first wines of a cluster the popular ones.
 			wines := clusters[from]
 			x := rng.Float64()
@@ -77,6 +82,7 @@ func (c *Catalogue) inventRatings(rng *rand.Rand) {
 			if rated[i] {
 				continue
 			}
+
 			rated[i] = true
 			c.Ratings = append(c.Ratings, Rating{
 				User:  fmt.Sprintf("u%04d", u+1),
@@ -86,6 +92,7 @@ func (c *Catalogue) inventRatings(rng *rand.Rand) {
 			})
 		}
 	}
+
 	slices.SortStableFunc(c.Ratings, func(a, b Rating) int { return a.Date.Compare(b.Date) })
 }
 
@@ -95,6 +102,7 @@ func invent(rng *rand.Rand, own bool) float64 {
 	if own {
 		mean = 4.2
 	}
+
 	halves := int(2*(mean+0.6*rng.NormFloat64()) + 0.5)
 	return float64(min(10, max(2, halves))) / 2
 }

@@ -87,10 +87,12 @@ func (c *Catalogue) Photo(wine string) ([]byte, error) {
 	if p.path == "" {
 		return slices.Clone(p.jpeg), nil
 	}
+
 	jpeg, err := os.ReadFile(p.path)
 	if err != nil {
 		return nil, fmt.Errorf("photograph of wine %s: %w", wine, err)
 	}
+
 	return jpeg, nil
 }
 
@@ -104,6 +106,7 @@ func (c *Catalogue) Photos() (map[string][]byte, error) {
 		}
 		all[wine] = jpeg
 	}
+
 	return all, nil
 }
 
@@ -125,9 +128,11 @@ func (c *Catalogue) Favorites() map[string][]string {
 			by[r.User] = append(by[r.User], r.Wine)
 		}
 	}
+
 	for _, wines := range by {
 		slices.Sort(wines)
 	}
+
 	return by
 }
 
@@ -140,8 +145,10 @@ func (c *Catalogue) finish() {
 		case a.ID > b.ID:
 			return 1
 		}
+
 		return 0
 	})
+
 	c.byID = make(map[string]int, len(c.Wines))
 	for i, w := range c.Wines {
 		c.byID[w.ID] = i

@@ -31,6 +31,7 @@ const (
 
 func zip(t *testing.T, s string) []byte {
 	t.Helper()
+
 	var b bytes.Buffer
 	z := gzip.NewWriter(&b)
 	_, err := z.Write([]byte(s))
@@ -41,6 +42,7 @@ func zip(t *testing.T, s string) []byte {
 
 func write(t *testing.T, wines string, ratings []byte) string {
 	t.Helper()
+
 	dir := t.TempDir()
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "wines.csv"), []byte(wines), 0o600))
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "ratings.csv.gz"), ratings, 0o600))
@@ -51,23 +53,28 @@ func write(t *testing.T, wines string, ratings []byte) string {
 
 func TestLoad(t *testing.T) {
 	t.Parallel()
+
 	c, err := catalogue.Load(write(t, goodWines, zip(t, goodRatings)))
 	require.NoError(t, err)
 	require.Len(t, c.Wines, 2)
 	require.Len(t, c.Ratings, 3)
+
 	w, ok := c.Wine("1")
 	require.True(t, ok)
 	require.Equal(t, "Casa Perini Moscatel", w.Title())
 	require.Equal(t, []string{"Muscat", "Malvasia"}, w.Grapes)
 	require.InDelta(t, 7.5, w.ABV, 0)
+
 	_, ok = c.Wine("3")
 	require.False(t, ok)
 	require.Equal(t, map[string][]string{"ana": {"1"}, "bo": {"1"}}, c.Favorites())
 	require.Len(t, c.RatingsByUser()["bo"], 2)
 	require.Equal(t, []string{"2"}, c.Photographed())
+
 	jpeg, err := c.Photo("2")
 	require.NoError(t, err)
 	require.Equal(t, "a picture", string(jpeg))
+
 	_, err = c.Photo("1")
 	var none *catalogue.NoPhotoError
 	require.ErrorAs(t, err, &none)
@@ -102,6 +109,7 @@ func TestDirectoryNotThere(t *testing.T) {
 
 func TestBadRows(t *testing.T) {
 	t.Parallel()
+
 	wine3 := "3,Third,Red,,,,Chile,Somebody\n"
 	rating4 := "4,ana,2,2020,4.5,2021-11-02 20:52:59\n"
 	for name, c := range map[string]struct {
@@ -135,6 +143,7 @@ func TestBadRows(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			got, err := catalogue.Load(write(t, c.wines, zip(t, c.ratings)))
 			require.Nil(t, got)
 			var row *table.Error
@@ -151,6 +160,7 @@ func TestBadRows(t *testing.T) {
 // inside of the last text of a row: all else that is loaded is as it was. gzip notices every cut.
 func TestCutFiles(t *testing.T) {
 	t.Parallel()
+
 	whole, err := catalogue.Load(write(t, goodWines, zip(t, goodRatings)))
 	require.NoError(t, err)
 	packed := zip(t, goodRatings)
@@ -158,6 +168,7 @@ func TestCutFiles(t *testing.T) {
 		_, err := catalogue.Load(write(t, goodWines, packed[:n]))
 		require.ErrorAs(t, err, new(*table.GzipError), "%d bytes", n)
 	}
+
 	dir := write(t, goodWines, packed)
 	require.NoError(t, os.Remove(filepath.Join(dir, "ratings.csv.gz")))
 	loaded := 0
@@ -170,15 +181,18 @@ func TestCutFiles(t *testing.T) {
 			require.True(t, slices.Equal(whole.Ratings[:len(c.Ratings)], c.Ratings), "%d bytes", n)
 		}
 	}
+
 	require.Equal(t, 2*len(whole.Ratings)-1, loaded, "before and after each line break, but for the last")
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "ratings.csv"), []byte("UserID,WineID,Rating,Date\n"), 0o600))
 	require.NoError(t, os.Remove(filepath.Join(dir, "photos", "2.jpg")))
+
 	for n := range len(goodWines) {
 		require.NoError(t, os.WriteFile(filepath.Join(dir, "wines.csv"), []byte(goodWines[:n]), 0o600))
 		c, err := catalogue.Load(dir)
 		if err != nil || len(c.Wines) == 0 {
 			continue
 		}
+
 		last := len(c.Wines) - 1
 		require.True(t, strings.HasPrefix(whole.Wines[last].Winery, c.Wines[last].Winery))
 		c.Wines[last].Winery = whole.Wines[last].Winery
@@ -198,6 +212,7 @@ func TestDamagedGzip(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			got, err := catalogue.Load(write(t, goodWines, bytes))
 			require.Nil(t, got)
 			var damaged *table.GzipError
@@ -210,6 +225,7 @@ func TestDamagedGzip(t *testing.T) {
 // Whatever a disturbed file holds, it is loaded whole or refused by a typed error.
 func TestGarbledFilesAreRefusedOrWhole(t *testing.T) {
 	t.Parallel()
+
 	dir := write(t, goodWines, zip(t, goodRatings))
 	garble := func(t *rapid.T, data []byte) []byte {
 		for range rapid.IntRange(1, 4).Draw(t, "changes") {
@@ -217,10 +233,14 @@ func TestGarbledFilesAreRefusedOrWhole(t *testing.T) {
 			data = append(append(append([]byte(nil), data[:at]...), rapid.SliceOfN(rapid.Byte(), 0, 3).Draw(t, "bytes")...),
 				data[min(len(data), at+rapid.IntRange(0, 3).Draw(t, "gone")):]...)
 		}
+
 		return data
 	}
+
 	rapid.Check(t, func(rt *rapid.T) {
-		wines, ratings, packed := []byte(goodWines), []byte(goodRatings), []byte(nil)
+		wines := []byte(goodWines)
+		ratings := []byte(goodRatings)
+		var packed []byte
 		switch rapid.IntRange(0, 2).Draw(rt, "which") {
 		case 0:
 			wines = garble(rt, wines)
@@ -229,9 +249,11 @@ func TestGarbledFilesAreRefusedOrWhole(t *testing.T) {
 		case 2:
 			packed = garble(rt, zip(t, goodRatings))
 		}
+
 		if packed == nil {
 			packed = zip(t, string(ratings))
 		}
+
 		require.NoError(rt, os.WriteFile(filepath.Join(dir, "wines.csv"), wines, 0o600))
 		require.NoError(rt, os.WriteFile(filepath.Join(dir, "ratings.csv.gz"), packed, 0o600))
 		c, err := catalogue.Load(dir)
@@ -242,6 +264,7 @@ func TestGarbledFilesAreRefusedOrWhole(t *testing.T) {
 			}
 			return
 		}
+
 		require.Nil(rt, c)
 		var dirErr *catalogue.DirError
 		var rowErr *table.Error
@@ -252,12 +275,14 @@ func TestGarbledFilesAreRefusedOrWhole(t *testing.T) {
 
 func TestBuiltin(t *testing.T) {
 	t.Parallel()
+
 	a, b := catalogue.Builtin(1), catalogue.Builtin(1)
 	require.Equal(t, a, b)
 	require.NotEqual(t, a.Ratings, catalogue.Builtin(2).Ratings)
 	require.GreaterOrEqual(t, len(a.Wines), 40)
 	require.Len(t, a.Photographed(), len(a.Wines))
 	require.Greater(t, len(a.Favorites()), 300)
+
 	type opinion struct{ user, wine string }
 	seen := map[opinion]bool{}
 	for _, r := range a.Ratings {
@@ -265,8 +290,10 @@ func TestBuiltin(t *testing.T) {
 		seen[opinion{r.User, r.Wine}] = true
 		require.True(t, r.Stars >= 1 && r.Stars <= 5)
 	}
+
 	photos, err := a.Photos()
 	require.NoError(t, err)
+
 	for wine, data := range photos {
 		cfg, err := jpeg.DecodeConfig(bytes.NewReader(data))
 		require.NoError(t, err, wine)
@@ -277,10 +304,12 @@ func TestBuiltin(t *testing.T) {
 // The real data, where it lies beside the repository.
 func TestLoadRealData(t *testing.T) {
 	t.Parallel()
+
 	dir := filepath.FromSlash("../../../../../shared/data/xwines")
 	if _, err := os.Stat(dir); err != nil {
 		t.Skip("the X-Wines data set is not beside the repository: ", err)
 	}
+
 	c, err := catalogue.Load(dir)
 	require.NoError(t, err)
 	require.Len(t, c.Wines, 1007)
@@ -295,6 +324,7 @@ func BenchmarkLoad(b *testing.B) {
 	if _, err := os.Stat(dir); err != nil {
 		b.Skip("the X-Wines data set is not beside the repository: ", err)
 	}
+
 	for b.Loop() {
 		_, err := catalogue.Load(dir)
 		require.NoError(b, err)

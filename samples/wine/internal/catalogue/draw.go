@@ -34,9 +34,13 @@ func drawLabel(w Wine, rng *rand.Rand) []byte {
 	fill(img, glass, tone(rng, 5, 60))
 	fill(img, image.Rect(glass.Min.X+8, 0, glass.Min.X+14, labelHeight), tone(rng, 90, 140)) // a reflection
 
-	paper, ink, second := tone(rng, 185, 250), tone(rng, 0, 90), tone(rng, 0, 90)
+	paper := tone(rng, 185, 250)
+	ink := tone(rng, 0, 90)
+	second := tone(rng, 0, 90)
 	if rng.IntN(4) == 0 {
-		paper, ink, second = tone(rng, 30, 100), tone(rng, 190, 255), tone(rng, 190, 255)
+		paper = tone(rng, 30, 100)
+		ink = tone(rng, 190, 255)
+		second = tone(rng, 190, 255)
 	}
 	top := 30 + rng.IntN(60)
 	label := image.Rect(glass.Min.X+4, top, glass.Max.X-4, min(labelHeight-10, top+190+rng.IntN(60)))
@@ -47,7 +51,8 @@ func drawLabel(w Wine, rng *rand.Rand) []byte {
 	emblem := image.Pt((label.Min.X+label.Max.X)/2+rng.IntN(41)-20, label.Min.Y+45+rng.IntN(30))
 	textTop := label.Min.Y + 105
 	if rng.IntN(3) == 0 { // the name above, the emblem below
-		emblem.Y, textTop = label.Max.Y-50, label.Min.Y+20
+		emblem.Y = label.Max.Y - 50
+		textTop = label.Min.Y + 20
 	}
 	drawEmblem(img, emblem, rng, ink, tone(rng, 60, 200))
 	write(img, label, textTop, 1+rng.Float64()*0.6, ink, w.Winery)
@@ -80,10 +85,12 @@ func pattern(img *image.RGBA, r image.Rectangle, rng *rand.Rand, paper color.RGB
 		}
 		return uint8(int(v) + by)
 	}
+
 	for range 5 + rng.IntN(4) {
 		by := 30 + rng.IntN(90)
 		tint := color.RGBA{shade(paper.R, by), shade(paper.G, by), shade(paper.B, by), 255}
-		cx, cy := float64(r.Min.X+rng.IntN(r.Dx())), float64(r.Min.Y+rng.IntN(r.Dy()))
+		cx := float64(r.Min.X + rng.IntN(r.Dx()))
+		cy := float64(r.Min.Y + rng.IntN(r.Dy()))
 		sin, cos := math.Sincos(rng.Float64() * math.Pi)
 		long, wide := 20+50*rng.Float64(), 8+22*rng.Float64()
 		for y := r.Min.Y; y < r.Max.Y; y++ {
@@ -112,12 +119,15 @@ func frame(img draw.Image, r image.Rectangle, width int, c color.Color) {
 // and a few dots.
 func drawEmblem(img *image.RGBA, at image.Point, rng *rand.Rand, ink, accent color.RGBA) {
 	radius := 18 + 18*rng.Float64()
-	points, bulge, turn := float64(2+rng.IntN(7)), 0.2+0.5*rng.Float64(), rng.Float64()*2*math.Pi
+	points := float64(2 + rng.IntN(7))
+	bulge := 0.2 + 0.5*rng.Float64()
+	turn := rng.Float64() * 2 * math.Pi
 	squeeze := 0.7 + 0.6*rng.Float64()
 	hollow := rng.Float64() * 0.8
 	for y := -45; y <= 45; y++ {
 		for x := -60; x <= 60; x++ {
-			r, phi := math.Hypot(float64(x)*squeeze, float64(y)), math.Atan2(float64(y), float64(x))
+			r := math.Hypot(float64(x)*squeeze, float64(y))
+			phi := math.Atan2(float64(y), float64(x))
 			edge := radius * (1 + bulge*math.Cos(points*phi+turn)) / (1 + bulge/2)
 			switch {
 			case r > edge:
@@ -128,6 +138,7 @@ func drawEmblem(img *image.RGBA, at image.Point, rng *rand.Rand, ink, accent col
 			}
 		}
 	}
+
 	for range 3 + rng.IntN(5) {
 		p := at.Add(image.Pt(rng.IntN(120)-60, rng.IntN(70)-35))
 		fill(img, image.Rectangle{p, p.Add(image.Pt(3+rng.IntN(9), 3+rng.IntN(9)))}, accent)
@@ -142,11 +153,13 @@ func write(img *image.RGBA, label image.Rectangle, top int, scale float64, ink c
 	if width == 0 {
 		return
 	}
+
 	scale = min(scale, float64(label.Dx()-24)/float64(width))
 	small := image.NewRGBA(image.Rect(0, 0, width, face.Height))
 	d := font.Drawer{Dst: small, Src: image.NewUniform(ink), Face: face, Dot: fixed.P(0, face.Ascent)}
 	d.DrawString(text)
-	w, h := int(float64(width)*scale), int(float64(face.Height)*scale*1.3)
+	w := int(float64(width) * scale)
+	h := int(float64(face.Height) * scale * 1.3)
 	x := (label.Min.X + label.Max.X - w) / 2
 	draw.BiLinear.Scale(img, image.Rect(x, top, x+w, top+h), small, small.Bounds(), draw.Over, nil)
 }

@@ -24,6 +24,7 @@ func (e *DirError) Error() string {
 	if e.Missing != "" {
 		what = fmt.Sprintf("data directory %s has no usable %s", e.Dir, e.Missing)
 	}
+
 	return fmt.Sprintf("%s: %v; it should hold wines.csv, ratings.csv (or .csv.gz) and photos/<WineID>.jpg "+
 		"in the format of X-Wines (https://doi.org/10.3390/bdcc7010020); "+
 		"give another with --data DIR, or run with the built-in catalogue: --data builtin", what, e.Err)

@@ -32,10 +32,12 @@ func Load(dir string) (*Catalogue, error) {
 	if !info.IsDir() {
 		return nil, &DirError{Dir: dir, Err: errors.New("not a directory")}
 	}
+
 	c := &Catalogue{photos: make(map[string]photo)}
 	if err := c.loadWines(dir); err != nil {
 		return nil, err
 	}
+
 	c.finish()
 	if err := c.loadRatings(dir); err != nil {
 		return nil, err
@@ -43,6 +45,7 @@ func Load(dir string) (*Catalogue, error) {
 	if err := c.findPhotos(dir); err != nil {
 		return nil, err
 	}
+
 	return c, nil
 }
 
@@ -68,11 +71,13 @@ func (c *Catalogue) loadWines(dir string) error {
 	if err != nil {
 		return err
 	}
+
 	seen := make(map[string]int)
 	for row, err := range t.Rows() {
 		if err != nil {
 			return err
 		}
+
 		w := Wine{
 			ID:         row.Key("WineID"),
 			Name:       row.Text("WineName"),
@@ -91,20 +96,25 @@ func (c *Catalogue) loadWines(dir string) error {
 		if w.Name == "" {
 			return row.Fault("WineName", table.ErrValue, "give each wine a name")
 		}
+
 		if row.Text("ABV") != "" {
-			if w.ABV, err = row.Number("ABV"); err != nil {
+			w.ABV, err = row.Number("ABV")
+			if err != nil {
 				return err
 			}
 			if w.ABV < 0 || w.ABV > 100 {
 				return row.Fault("ABV", table.ErrValue, "write the alcohol in % of the volume")
 			}
 		}
+
 		if first, ok := seen[w.ID]; ok {
 			return row.Fault("WineID", fmt.Errorf("%w, first in line %d", ErrTwice, first), "remove one of the two")
 		}
+
 		seen[w.ID] = row.Line
 		c.Wines = append(c.Wines, w)
 	}
+
 	return nil
 }
 
@@ -116,12 +126,15 @@ func list(s string) []string {
 	if s == "" {
 		return nil
 	}
+
 	var out []string
 	for item := range strings.SplitSeq(s, ",") {
-		if item = strings.Trim(item, ` '"`); item != "" {
+		item = strings.Trim(item, ` '"`)
+		if item != "" {
 			out = append(out, item)
 		}
 	}
+
 	return out
 }
 
@@ -130,6 +143,7 @@ func (c *Catalogue) loadRatings(dir string) error {
 	if err != nil {
 		return err
 	}
+
 	type opinion struct{ user, wine string }
 	seen := make(map[opinion]int)
 	users := make(map[string]string) // one string a user, not one a rating
@@ -137,17 +151,21 @@ func (c *Catalogue) loadRatings(dir string) error {
 		if err != nil {
 			return err
 		}
+
 		r, err := c.rating(row, users)
 		if err != nil {
 			return err
 		}
+
 		key := opinion{r.User, r.Wine}
 		if first, ok := seen[key]; ok {
 			return row.Fault("WineID", fmt.Errorf("rated by user %s in line %d already: %w", r.User, first, ErrTwice), "remove one of the two")
 		}
+
 		seen[key] = row.Line
 		c.Ratings = append(c.Ratings, r)
 	}
+
 	return nil
 }
 
@@ -156,20 +174,24 @@ func (c *Catalogue) rating(row table.Row, users map[string]string) (Rating, erro
 	if id == "" {
 		return Rating{}, row.Fault("WineID", table.ErrValue, "say which wine was rated, "+orRemove)
 	}
+
 	i, ok := c.byID[id]
 	if !ok {
 		return Rating{}, row.Fault("WineID", ErrUnknownWine, "add the wine, or remove the rating")
 	}
+
 	user := row.Key("UserID")
 	if user == "" {
 		return Rating{}, row.Fault("UserID", table.ErrValue, "say who rated the wine, "+orRemove)
 	}
+
 	if known, ok := users[user]; ok {
 		user = known
 	} else {
 		user = strings.Clone(user)
 		users[user] = user
 	}
+
 	stars, err := row.Number("Rating")
 	if err != nil {
 		return Rating{}, err
@@ -177,10 +199,12 @@ func (c *Catalogue) rating(row table.Row, users map[string]string) (Rating, erro
 	if !(stars >= 1 && stars <= 5) || math.Trunc(2*stars) != 2*stars {
 		return Rating{}, row.Fault("Rating", ErrRange, "write 1 to 5 stars")
 	}
+
 	date, err := row.Time("Date")
 	if err != nil {
 		return Rating{}, err
 	}
+
 	return Rating{User: user, Wine: c.Wines[i].ID, Stars: stars, Date: date}, nil
 }
 
@@ -192,16 +216,20 @@ func (c *Catalogue) findPhotos(dir string) error {
 	if err != nil {
 		return &DirError{Dir: dir, Missing: photosDir, Err: plain(err)}
 	}
+
 	for _, e := range entries {
 		wine, ok := strings.CutSuffix(e.Name(), ".jpg")
 		if !ok || e.IsDir() {
 			continue
 		}
+
 		i, ok := c.byID[wine]
 		if !ok {
 			return &DirError{Dir: dir, Missing: filepath.Join(photosDir, e.Name()), Err: ErrUnknownWine}
 		}
+
 		c.photos[c.Wines[i].ID] = photo{path: filepath.Join(path, e.Name())}
 	}
+
 	return nil
 }

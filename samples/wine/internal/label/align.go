@@ -60,6 +60,7 @@ func newKnownLevel(p plane) level {
 			}
 		}
 	}
+
 	return l
 }
 
@@ -69,8 +70,15 @@ func (l *level) at(x, y float32) (p, gx, gy float32) {
 	fx, fy := x-float32(x0), y-float32(y0)
 	top := l.gxy[y0*l.p.w+x0:][:2]
 	bottom := l.gxy[(y0+1)*l.p.w+x0:][:2]
-	w00, w01, w10, w11 := (1-fx)*(1-fy), fx*(1-fy), (1-fx)*fy, fx*fy
-	a, b, c, d := &top[0], &top[1], &bottom[0], &bottom[1]
+	w00 := (1 - fx) * (1 - fy)
+	w01 := fx * (1 - fy)
+	w10 := (1 - fx) * fy
+	w11 := fx * fy
+	a := &top[0]
+	b := &top[1]
+	c := &bottom[0]
+	d := &bottom[1]
+
 	return w00*a[0] + w01*b[0] + w10*c[0] + w11*d[0],
 		w00*a[1] + w01*b[1] + w10*c[1] + w11*d[1],
 		w00*a[2] + w01*b[2] + w10*c[2] + w11*d[2]
@@ -94,6 +102,7 @@ func refine(upload, known level, w warp, rounds int) (warp, bool) {
 		if !ok || gain < 0.1 {
 			return w, false
 		}
+
 		// The system is linear in gain·step.
 		var step [5]float64
 		largest := 0.0
@@ -101,14 +110,17 @@ func refine(upload, known level, w warp, rounds int) (warp, bool) {
 			step[i] = s[i] / gain
 			largest = max(largest, math.Abs(step[i]))
 		}
+
 		if largest > maxStep {
 			for i := range step {
 				step[i] *= maxStep / largest
 			}
 		}
+
 		w.turn += step[0]
 		w.sx, w.sy = w.sx+step[1], w.sy+step[2]
 		w.dx, w.dy = w.dx+step[3], w.dy+step[4]
+
 		if !w.plausible() {
 			return w, false
 		}
@@ -116,12 +128,14 @@ func refine(upload, known level, w warp, rounds int) (warp, bool) {
 			break
 		}
 	}
+
 	return w, true
 }
 
 // project turns equations for an affine step into equations for a step of w, by
 // the derivatives of the affine map.
-func (w warp) project(affine [affineUnknowns][affineUnknowns]float64, affineRight [affineUnknowns]float64) (normal [unknowns][unknowns]float64, right [unknowns]float64) {
+func (w warp) project(affine [affineUnknowns][affineUnknowns]float64,
+	affineRight [affineUnknowns]float64) (normal [unknowns][unknowns]float64, right [unknowns]float64) {
 	sin, cos := math.Sincos(w.turn)
 	derivative := [unknowns][affineUnknowns]float64{ // of a, b, dx, c, d, dy, gain, offset
 		{-sin * w.sx, -cos * w.sy, 0, cos * w.sx, -sin * w.sy, 0, 0, 0},
@@ -132,10 +146,12 @@ func (w warp) project(affine [affineUnknowns][affineUnknowns]float64, affineRigh
 		{0, 0, 0, 0, 0, 0, 1, 0},
 		{0, 0, 0, 0, 0, 0, 0, 1},
 	}
+
 	for i, di := range derivative {
 		for m, x := range di {
 			right[i] += x * affineRight[m]
 		}
+
 		for k := i; k < unknowns; k++ {
 			for m, x := range di {
 				for n, y := range derivative[k] {
@@ -144,6 +160,7 @@ func (w warp) project(affine [affineUnknowns][affineUnknowns]float64, affineRigh
 			}
 		}
 	}
+
 	return normal, right
 }
 
@@ -170,18 +187,41 @@ func equations(p plane, known *level, w affine) (normal [affineUnknowns][affineU
 			if kx < 0 || ky < 0 || kx > maxX || ky > maxY {
 				continue
 			}
+
 			k32, gx32, gy32 := known.at(float32(kx), float32(ky))
-			k, gx, gy, q := float64(k32), float64(gx32)*scale, float64(gy32)*scale, float64(value)
+			k := float64(k32)
+			gx := float64(gx32) * scale
+			gy := float64(gy32) * scale
+			q := float64(value)
 			gxu, gyu := gx*u, gy*u
-			xx, xxu, xxuu = xx+gx*gx, xxu+gx*gxu, xxuu+gxu*gxu
-			xy, xyu, xyuu = xy+gx*gy, xyu+gx*gyu, xyuu+gxu*gyu
-			yy, yyu, yyuu = yy+gy*gy, yyu+gy*gyu, yyuu+gyu*gyu
-			xk, xku, yk, yku = xk+gx*k, xku+gxu*k, yk+gy*k, yku+gyu*k
-			sx, sxu, sy, syu = sx+gx, sxu+gxu, sy+gy, syu+gyu
-			kk, sk, n = kk+k*k, sk+k, n+1
-			xq, xqu, yq, yqu = xq+gx*q, xqu+gxu*q, yq+gy*q, yqu+gyu*q
-			kq, sq = kq+k*q, sq+q
+			xx = xx + gx*gx
+			xxu = xxu + gx*gxu
+			xxuu = xxuu + gxu*gxu
+			xy = xy + gx*gy
+			xyu = xyu + gx*gyu
+			xyuu = xyuu + gxu*gyu
+			yy = yy + gy*gy
+			yyu = yyu + gy*gyu
+			yyuu = yyuu + gyu*gyu
+			xk = xk + gx*k
+			xku = xku + gxu*k
+			yk = yk + gy*k
+			yku = yku + gyu*k
+			sx = sx + gx
+			sxu = sxu + gxu
+			sy = sy + gy
+			syu = syu + gyu
+			kk = kk + k*k
+			sk = sk + k
+			n = n + 1
+			xq = xq + gx*q
+			xqu = xqu + gxu*q
+			yq = yq + gy*q
+			yqu = yqu + gyu*q
+			kq = kq + k*q
+			sq = sq + q
 		}
+
 		for i, row := range [affineUnknowns][affineUnknowns]float64{
 			{xxuu, xxu * v, xxu, xyuu, xyu * v, xyu, xku, sxu},
 			{0, xx * v * v, xx * v, xyu * v, xy * v * v, xy * v, xk * v, sx * v},
@@ -196,10 +236,12 @@ func equations(p plane, known *level, w affine) (normal [affineUnknowns][affineU
 				normal[i][k] += row[k]
 			}
 		}
+
 		for i, r := range [affineUnknowns]float64{xqu, xq * v, xq, yqu, yq * v, yq, kq, sq} {
 			right[i] += r
 		}
 	}
+
 	return normal, right
 }
 
@@ -208,6 +250,7 @@ func solve(a *[unknowns][unknowns]float64, b [unknowns]float64) ([unknowns]float
 	for i := range unknowns {
 		a[i][i] = a[i][i]*1.0001 + 1e-9
 	}
+
 	var l [unknowns][unknowns]float64
 	for i := range unknowns {
 		for k := 0; k <= i; k++ {
@@ -215,35 +258,42 @@ func solve(a *[unknowns][unknowns]float64, b [unknowns]float64) ([unknowns]float
 			for m := range k {
 				s -= l[i][m] * l[k][m]
 			}
+
 			if i != k {
 				l[i][k] = s / l[k][k]
 				continue
 			}
+
 			if !(s > 0) {
 				return b, false
 			}
+
 			l[i][i] = math.Sqrt(s)
 		}
 	}
+
 	for i := range unknowns {
 		for m := range i {
 			b[i] -= l[i][m] * b[m]
 		}
 		b[i] /= l[i][i]
 	}
+
 	for i := unknowns - 1; i >= 0; i-- {
 		for m := i + 1; m < unknowns; m++ {
 			b[i] -= l[m][i] * b[m]
 		}
 		b[i] /= l[i][i]
 	}
+
 	return b, true
 }
 
 // correlation of the upload with the known photograph under the warp, -1 to 1,
 // over the part that both show.
 func correlation(upload, known plane, by warp) float64 {
-	w, scale := by.affine(), float64(upload.h)
+	w := by.affine()
+	scale := float64(upload.h)
 	cx, cy := float64(upload.w-1)/2, float64(upload.h-1)/2
 	var n, sq, sk, sqq, skk, sqk float64
 	for y := range upload.h {
@@ -255,17 +305,25 @@ func correlation(upload, known plane, by warp) float64 {
 			if kx < 0 || ky < 0 || kx > float64(upload.w-1) || ky > float64(upload.h-1) {
 				continue
 			}
+
 			q, k := float64(upload.v[y*upload.w+x]), float64(known.at(float32(kx), float32(ky)))
 			n++
-			sq, sk, sqq, skk, sqk = sq+q, sk+k, sqq+q*q, skk+k*k, sqk+q*k
+			sq = sq + q
+			sk = sk + k
+			sqq = sqq + q*q
+			skk = skk + k*k
+			sqk = sqk + q*k
 		}
 	}
+
 	if n < float64(len(upload.v))/2 {
 		return 0
 	}
+
 	vq, vk := sqq-sq*sq/n, skk-sk*sk/n
 	if vq <= 1e-6 || vk <= 1e-6 {
 		return 0
 	}
+
 	return (sqk - sq*sk/n) / math.Sqrt(vq*vk)
 }

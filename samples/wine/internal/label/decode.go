@@ -40,6 +40,7 @@ func (e *NotJPEGError) Error() string {
 	if e.Err != nil {
 		return fmt.Sprintf("not a whole JPEG (it begins with % x): %v", e.Head, e.Err)
 	}
+
 	return fmt.Sprintf("not a JPEG but %s (it begins with % x); upload a JPEG", e.Format, e.Head)
 }
 
@@ -65,6 +66,7 @@ func (e *SizeError) Error() string {
 	case e.Width < minSide || e.Height < minSide:
 		return fmt.Sprintf("a picture of %d x %d; at least %d x %[3]d are needed", e.Width, e.Height, minSide)
 	}
+
 	return fmt.Sprintf("a picture of %d x %d; at most %d pixels are taken, scale it down", e.Width, e.Height, MaxPixels)
 }
 
@@ -80,6 +82,7 @@ func decode(data []byte) (image.Image, error) {
 	if len(data) > MaxBytes {
 		return nil, &SizeError{Bytes: len(data)}
 	}
+
 	cfg, err := jpeg.DecodeConfig(bytes.NewReader(data))
 	if err != nil {
 		return nil, &NotJPEGError{Format: "image/jpeg", Head: head, Err: err}
@@ -90,9 +93,11 @@ func decode(data []byte) (image.Image, error) {
 	if scans := bytes.Count(data, []byte{0xff, 0xda}); scans > maxScans {
 		return nil, &SizeError{Bytes: len(data), Width: cfg.Width, Height: cfg.Height, Scans: scans}
 	}
+
 	img, err := jpeg.Decode(bytes.NewReader(data))
 	if err != nil {
 		return nil, &NotJPEGError{Format: "image/jpeg", Head: head, Err: err}
 	}
+
 	return img, nil
 }

@@ -34,6 +34,7 @@ func Disturb(photo []byte, rng *rand.Rand) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	src := image.NewRGBA(image.Rect(0, 0, img.Bounds().Dx(), img.Bounds().Dy()))
 	draw.Draw(src, src.Bounds(), img, img.Bounds().Min, draw.Src)
 
@@ -48,6 +49,7 @@ func Disturb(photo []byte, rng *rand.Rand) ([]byte, error) {
 			out.Pix[i] = clamp(float64(out.Pix[i])*brightness + rng.NormFloat64()*noiseSigma)
 		}
 	}
+
 	return encode(out, quality), nil
 }
 
@@ -63,7 +65,8 @@ func turn(src *image.RGBA, degrees float64, window image.Rectangle) *image.RGBA 
 	cx, cy := float64(w-1)/2, float64(h-1)/2
 	for y := range out.Rect.Dy() {
 		for x := range out.Rect.Dx() {
-			dx, dy := float64(x+window.Min.X)-cx, float64(y+window.Min.Y)-cy
+			dx := float64(x+window.Min.X) - cx
+			dy := float64(y+window.Min.Y) - cy
 			sx := min(max(cos*dx-sin*dy+cx, 0), float64(w-1))
 			sy := min(max(sin*dx+cos*dy+cy, 0), float64(h-1))
 			x0, y0 := min(int(sx), w-2), min(int(sy), h-2)
@@ -75,9 +78,11 @@ func turn(src *image.RGBA, degrees float64, window image.Rectangle) *image.RGBA 
 				bottom := float64(src.Pix[at+src.Stride+c])*(1-fx) + float64(src.Pix[at+src.Stride+4+c])*fx
 				out.Pix[to+c] = clamp(top*(1-fy) + bottom*fy)
 			}
+
 			out.Pix[to+3] = 255
 		}
 	}
+
 	return out
 }
 
@@ -110,6 +115,7 @@ func Gradient(rng *rand.Rand) []byte {
 	for c := range 3 {
 		from[c], to[c] = rng.Float64()*255, rng.Float64()*255
 	}
+
 	for y := range shotHeight {
 		for x := range shotWidth {
 			t := 0.5 + (cos*(float64(x)/shotWidth-0.5)+sin*(float64(y)/shotHeight-0.5))/math.Sqrt2
@@ -117,6 +123,7 @@ func Gradient(rng *rand.Rand) []byte {
 			img.SetRGBA(x, y, color.RGBA{mix(0), mix(1), mix(2), 255})
 		}
 	}
+
 	return encode(img, quality)
 }
 
@@ -132,11 +139,14 @@ func Text(rng *rand.Rand) []byte {
 			for i := range word {
 				word[i] = byte('a' + rng.IntN(26))
 			}
+
 			if d.Dot.X.Ceil()+d.MeasureString(string(word)).Ceil() > shotWidth-18 {
 				break
 			}
+
 			d.DrawString(string(word) + " ")
 		}
 	}
+
 	return encode(img, quality)
 }

@@ -68,6 +68,7 @@ var views = func() []warp {
 			}
 		}
 	}
+
 	return out
 }()
 
@@ -87,16 +88,20 @@ func New(photos map[string][]byte) (*Index, error) {
 			}
 		})
 	}
+
 	for i := range x.wines {
 		next <- i
 	}
+
 	close(next)
 	wg.Wait()
+
 	for i, err := range errs {
 		if err != nil {
 			return nil, fmt.Errorf("photograph of wine %s: %w", x.wines[i], err)
 		}
 	}
+
 	return x, nil
 }
 
@@ -108,11 +113,13 @@ func newEntry(photo []byte) (entry, error) {
 	if err != nil {
 		return entry{}, err
 	}
+
 	g := small.plane()
 	e := entry{fine: newKnownLevel(fineNormal(g)), middle: newKnownLevel(middleNormal(g))}
 	for _, w := range views {
 		e.rough = append(e.rough, e.look(w))
 	}
+
 	return e, nil
 }
 
@@ -127,7 +134,8 @@ func middleNormal(g plane) plane {
 
 // look samples what an upload with that warp shows, roughly.
 func (e *entry) look(by warp) []float32 {
-	w, p := by.affine(), e.middle.p
+	w := by.affine()
+	p := e.middle.p
 	scale := float64(p.h)
 	cx, cy := float64(p.w-1)/2, float64(p.h-1)/2
 	out := make([]float32, 0, roughWidth*roughHeight)
@@ -138,6 +146,7 @@ func (e *entry) look(by warp) []float32 {
 			out = append(out, p.at(float32((w.a*u+w.b*v+w.dx)*scale+cx), float32((w.c*u+w.d*v+w.dy)*scale+cy)))
 		}
 	}
+
 	return unit(out)
 }
 
@@ -147,17 +156,20 @@ func unit(v []float32) []float32 {
 	for _, x := range v {
 		sum += float64(x)
 	}
+
 	mean := float32(sum / float64(len(v)))
 	for i := range v {
 		v[i] -= mean
 		squares += float64(v[i]) * float64(v[i])
 	}
+
 	if squares > 0 {
 		scale := float32(1 / math.Sqrt(squares))
 		for i := range v {
 			v[i] *= scale
 		}
 	}
+
 	return v
 }
 
@@ -179,27 +191,33 @@ func (x *Index) Recognize(small Thumbnail) (Match, error) {
 	if err := small.check(); err != nil {
 		return Match{}, err
 	}
+
 	g := small.plane()
-	middle, fine := newLevel(middleNormal(g)), newLevel(fineNormal(g))
+	middle := newLevel(middleNormal(g))
+	fine := newLevel(fineNormal(g))
 	upload := entry{middle: middle}
 	var aligned []candidate
 	for _, c := range x.shortlist(upload.look(turned(0, 1, 1, 0, 0))) {
 		if !c.align(middle, x.known[c.wine].middle) {
 			continue
 		}
+
 		if c.score > certain {
 			if m := x.exactly(fine, c); m.Score > certain {
 				return m, nil
 			}
 		}
+
 		aligned = append(aligned, c)
 	}
+
 	var best Match
 	for _, c := range first(aligned, exactly) {
 		if m := x.exactly(fine, c); m.Score > best.Score {
 			best = m
 		}
 	}
+
 	return best, nil
 }
 
@@ -210,6 +228,7 @@ func (x *Index) exactly(upload level, c candidate) Match {
 	if !ok {
 		return Match{}
 	}
+
 	s := correlation(upload.p, known.p, w)
 	return Match{Wine: x.wines[c.wine], Score: s, Known: s >= Threshold}
 }
@@ -246,13 +265,17 @@ func (c *candidate) align(upload, known level) bool {
 		if !ok {
 			continue
 		}
+
 		if s := correlation(upload.p, known.p, w); s > c.score {
-			c.warp, c.score = w, s
+			c.warp = w
+			c.score = s
 		}
+
 		if c.score > certain {
 			break
 		}
 	}
+
 	return c.score > 0
 }
 
@@ -272,12 +295,15 @@ func (x *Index) shortlist(upload []float32) []candidate {
 		for k := range c.views {
 			c.views[k].score = -2
 		}
+
 		for number, v := range x.known[i].rough {
 			c.see(view{number, dot(upload, v)})
 		}
+
 		c.score = float64(c.views[0].score)
 		all[i] = c
 	}
+
 	return first(all, roughly)
 }
 
@@ -291,8 +317,10 @@ func dot(a, b []float32) float32 {
 		s2 += a[i+2] * b[i+2]
 		s3 += a[i+3] * b[i+3]
 	}
+
 	for ; i < len(a); i++ {
 		s0 += a[i] * b[i]
 	}
+
 	return s0 + s1 + s2 + s3
 }

@@ -45,10 +45,12 @@ func some(photos map[string][]byte, n int) map[string][]byte {
 
 func realPhotos(t testing.TB) map[string][]byte {
 	t.Helper()
+
 	dir := filepath.FromSlash(realData)
 	if _, err := os.Stat(dir); err != nil {
 		t.Skip("the X-Wines data set is not beside the repository: ", err)
 	}
+
 	files, err := filepath.Glob(filepath.Join(dir, "photos", "*.jpg"))
 	require.NoError(t, err)
 	photos := make(map[string][]byte)
@@ -57,6 +59,7 @@ func realPhotos(t testing.TB) map[string][]byte {
 		require.NoError(t, err)
 		photos[strings.TrimSuffix(filepath.Base(f), ".jpg")] = data
 	}
+
 	return photos
 }
 
@@ -78,17 +81,20 @@ func (o outcome) String() string {
 // them, disturbed, and for noise, a gradient and a page of text.
 func trial(t testing.TB, photos map[string][]byte, seed uint64) outcome {
 	t.Helper()
+
 	rng := rand.New(rand.NewPCG(seed, 0))
 	var wines []string
 	for w := range photos {
 		wines = append(wines, w)
 	}
+
 	slices.Sort(wines)
 	rng.Shuffle(len(wines), func(i, j int) { wines[i], wines[j] = wines[j], wines[i] })
 	known := make(map[string][]byte)
 	for _, w := range wines[:len(wines)*4/5] {
 		known[w] = photos[w]
 	}
+
 	index, err := label.New(known)
 	require.NoError(t, err)
 
@@ -96,15 +102,18 @@ func trial(t testing.TB, photos map[string][]byte, seed uint64) outcome {
 		wine string
 		data []byte
 	}
+
 	var shots []shot
 	for i, w := range wines {
 		if race && i%8 != 0 {
 			continue
 		}
+
 		data, err := label.Disturb(photos[w], rng)
 		require.NoError(t, err)
 		shots = append(shots, shot{w, data})
 	}
+
 	for _, data := range [][]byte{label.Noise(rng), label.Gradient(rng), label.Text(rng)} {
 		shots = append(shots, shot{"", data})
 	}
@@ -121,6 +130,7 @@ func trial(t testing.TB, photos map[string][]byte, seed uint64) outcome {
 				if err != nil {
 					t.Errorf("%s: %v", s.wine, err)
 				}
+
 				if _, ok := known[s.wine]; ok {
 					o.Known++
 					switch {
@@ -141,9 +151,11 @@ func trial(t testing.TB, photos map[string][]byte, seed uint64) outcome {
 			}
 		})
 	}
+
 	for _, s := range shots {
 		work <- s
 	}
+
 	close(work)
 	wg.Wait()
 	return o
@@ -158,6 +170,7 @@ func TestRealPhotographs(t *testing.T) {
 		if race {
 			return
 		}
+
 		require.Equal(t, 80, o.Known)
 		require.Equal(t, 23, o.Others)
 		require.GreaterOrEqual(t, o.Right, 77, "seed %d: %v", seed, o)
@@ -168,11 +181,13 @@ func TestRealPhotographs(t *testing.T) {
 
 func TestDrawnLabels(t *testing.T) {
 	t.Parallel()
+
 	o := trial(t, builtin(t), 1)
 	t.Log(o)
 	if race {
 		return
 	}
+
 	require.GreaterOrEqual(t, o.Right, o.Known-2, o.String())
 	require.GreaterOrEqual(t, o.Unsaid, o.Others-1, o.String())
 	require.Zero(t, o.Wrong, o.String())
@@ -180,10 +195,12 @@ func TestDrawnLabels(t *testing.T) {
 
 func TestUndisturbedIsRecognised(t *testing.T) {
 	t.Parallel()
+
 	photos := some(builtin(t), 8)
 	index, err := label.New(photos)
 	require.NoError(t, err)
 	require.Equal(t, len(photos), index.Wines())
+
 	for wine, data := range photos {
 		m, err := index.Match(data)
 		require.NoError(t, err)
@@ -195,6 +212,7 @@ func TestUndisturbedIsRecognised(t *testing.T) {
 
 func TestEmptyIndexKnowsNothing(t *testing.T) {
 	t.Parallel()
+
 	index, err := label.New(nil)
 	require.NoError(t, err)
 	m, err := index.Match(label.Text(rand.New(rand.NewPCG(1, 1))))
@@ -204,6 +222,7 @@ func TestEmptyIndexKnowsNothing(t *testing.T) {
 
 func TestDisturbIsSeeded(t *testing.T) {
 	t.Parallel()
+
 	photo := label.Text(rand.New(rand.NewPCG(1, 1)))
 	at := func(seed uint64) []byte {
 		data, err := label.Disturb(photo, rand.New(rand.NewPCG(seed, 0)))
@@ -212,6 +231,7 @@ func TestDisturbIsSeeded(t *testing.T) {
 	}
 	require.Equal(t, at(1), at(1))
 	require.NotEqual(t, at(1), at(2))
+
 	for seed := range uint64(20) {
 		cfg, err := jpeg.DecodeConfig(bytes.NewReader(at(seed)))
 		require.NoError(t, err)
@@ -229,10 +249,12 @@ func encoded(t *testing.T, w, h int) []byte {
 
 func TestNotAJPEG(t *testing.T) {
 	t.Parallel()
+
 	index, err := label.New(nil)
 	require.NoError(t, err)
 	var pngFile bytes.Buffer
 	require.NoError(t, png.Encode(&pngFile, image.NewGray(image.Rect(0, 0, 64, 64))))
+
 	whole := encoded(t, 64, 64)
 	for name, c := range map[string]struct {
 		data []byte
@@ -253,6 +275,7 @@ func TestNotAJPEG(t *testing.T) {
 		_, err = label.New(map[string][]byte{"w7": c.data})
 		require.ErrorIs(t, err, label.ErrNotJPEG, name)
 		require.ErrorContains(t, err, "photograph of wine w7", name)
+
 		_, err = label.Disturb(c.data, rand.New(rand.NewPCG(1, 1)))
 		require.ErrorIs(t, err, label.ErrNotJPEG, name)
 	}
@@ -261,16 +284,19 @@ func TestNotAJPEG(t *testing.T) {
 // A few bytes may claim a picture of any size; it must not be allocated.
 func TestHostileSizes(t *testing.T) {
 	t.Parallel()
+
 	index, err := label.New(nil)
 	require.NoError(t, err)
 	claim := encoded(t, 64, 64)
 	sof := bytes.Index(claim, []byte{0xff, 0xc0})
 	binary.BigEndian.PutUint16(claim[sof+5:], 65000)
 	binary.BigEndian.PutUint16(claim[sof+7:], 65000)
+
 	scans := encoded(t, 64, 64)
 	for range 100 {
 		scans = append(scans, 0xff, 0xda)
 	}
+
 	for name, c := range map[string]struct {
 		data []byte
 		says string
@@ -291,8 +317,10 @@ func TestHostileSizes(t *testing.T) {
 // Shapes that no camera makes are compared all the same, and not recognised.
 func TestOddPicturesDoNotPanic(t *testing.T) {
 	t.Parallel()
+
 	index, err := label.New(some(builtin(t), 4))
 	require.NoError(t, err)
+
 	for _, size := range [][2]int{{32, 32}, {32, 2000}, {2000, 32}, {1000, 1000}} {
 		m, err := index.Match(encoded(t, size[0], size[1]))
 		require.NoError(t, err)
@@ -309,6 +337,7 @@ func FuzzMatch(f *testing.F) {
 	f.Add(text)
 	f.Add(text[:200])
 	f.Add([]byte("\xff\xd8\xff"))
+
 	f.Fuzz(func(t *testing.T, data []byte) {
 		_, err := index.Match(data)
 		var not *label.NotJPEGError
@@ -324,11 +353,13 @@ func BenchmarkMatch(b *testing.B) {
 	rng := rand.New(rand.NewPCG(1, 1))
 	index, err := label.New(photos)
 	require.NoError(b, err)
+
 	for name, data := range map[string][]byte{"known": photos["100062"], "unknown": label.Text(rng)} {
 		if name == "known" {
 			data, err = label.Disturb(data, rng)
 			require.NoError(b, err)
 		}
+
 		b.Run(name, func(b *testing.B) {
 			for b.Loop() {
 				_, err := index.Match(data)

@@ -19,6 +19,7 @@ func (p plane) half() plane {
 			q.v[y*q.w+x] = (a[2*x] + a[2*x+1] + b[2*x] + b[2*x+1]) / 4
 		}
 	}
+
 	return q
 }
 
@@ -31,7 +32,8 @@ const flatness = 10
 func (p plane) normalized(radius int) plane {
 	// Sums over [0,x) x [0,y), one row and column more than the picture.
 	w1 := p.w + 1
-	sum, squares := make([]float64, w1*(p.h+1)), make([]float64, w1*(p.h+1))
+	sum := make([]float64, w1*(p.h+1))
+	squares := make([]float64, w1*(p.h+1))
 	for y := range p.h {
 		var row, rowSquares float64
 		for x := range p.w {
@@ -42,6 +44,7 @@ func (p plane) normalized(radius int) plane {
 			sum[at], squares[at] = sum[at-w1]+row, squares[at-w1]+rowSquares
 		}
 	}
+
 	q := newPlane(p.w, p.h)
 	for y := range p.h {
 		y0, y1 := max(0, y-radius)*w1, min(p.h, y+radius+1)*w1
@@ -54,6 +57,7 @@ func (p plane) normalized(radius int) plane {
 			q.v[y*p.w+x] = float32((float64(p.v[y*p.w+x]) - mean) / math.Sqrt(variance+flatness*flatness))
 		}
 	}
+
 	return q
 }
 
@@ -66,6 +70,7 @@ func (p plane) at(x, y float32) float32 {
 	r := p.v[y0*p.w+x0:]
 	s := p.v[(y0+1)*p.w+x0:]
 	top, bottom := r[0]+fx*(r[1]-r[0]), s[0]+fx*(s[1]-s[0])
+
 	return top + fy*(bottom-top)
 }
 
@@ -78,10 +83,12 @@ func (p plane) smoothed() plane {
 			t.v[y*p.w+x] = (row[max(0, x-1)] + 2*row[x] + row[min(p.w-1, x+1)]) / 4
 		}
 	}
+
 	for y := range p.h {
 		for x := range p.w {
 			q.v[y*p.w+x] = (t.v[max(0, y-1)*p.w+x] + 2*t.v[y*p.w+x] + t.v[min(p.h-1, y+1)*p.w+x]) / 4
 		}
 	}
+
 	return q
 }

@@ -18,9 +18,11 @@ func Reduce(jpeg []byte) (Thumbnail, error) {
 	if err != nil {
 		return "", err
 	}
+
 	if c, ok := img.(*image.YCbCr); ok { // its brightness is there already
 		img = &image.Gray{Pix: c.Y, Stride: c.YStride, Rect: c.Rect}
 	}
+
 	small := image.NewGray(image.Rect(0, 0, fineWidth, fineHeight))
 	draw.BiLinear.Scale(small, small.Bounds(), img, img.Bounds(), draw.Src, nil)
 	return Thumbnail(small.Pix), nil

@@ -37,17 +37,20 @@ func (c *Client) post(ctx context.Context, path, key string, body []byte) error 
 	if err != nil {
 		return err
 	}
+
 	r.Header.Set(keyHeader, key)
 	answer, err := c.HTTP.Do(r)
 	if err != nil {
 		return err
 	}
 	defer answer.Body.Close()
+
 	switch answer.StatusCode {
 	case http.StatusOK:
 		return nil
 	case http.StatusPaymentRequired:
 		return ErrDeclined
 	}
+
 	return fmt.Errorf("the payment service answers POST %s with %s", path, answer.Status)
 }

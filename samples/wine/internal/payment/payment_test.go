@@ -12,6 +12,7 @@ func TestAKeyIsChargedOnceAndNeverAfterItsRefund(t *testing.T) {
 	service := NewServer(1, 0)
 	server := httptest.NewServer(service)
 	defer server.Close()
+
 	c, ctx := &Client{server.URL, server.Client()}, t.Context()
 	charge := Charge{Order: "a", Card: "good", Cents: 5}
 	require.NoError(t, c.Charge(ctx, "a", charge))
@@ -22,6 +23,7 @@ func TestAKeyIsChargedOnceAndNeverAfterItsRefund(t *testing.T) {
 	require.ErrorContains(t, c.Charge(ctx, "", charge), "400")
 	require.ErrorContains(t, c.Charge(ctx, "c", Charge{Cents: -1}), "400")
 	require.ErrorContains(t, c.Charge(ctx, "c", Charge{Card: strings.Repeat("x", maxRequest), Cents: 1}), "400")
+
 	charges, _ := service.Books()
 	require.Equal(t, []Charge{charge}, charges)
 

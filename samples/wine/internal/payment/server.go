@@ -69,7 +69,8 @@ func NewServer(seed uint64, faulty float64) *Server {
 // ServeHTTP serves both paths.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	var c Charge
-	key, charges := r.Header.Get(keyHeader), r.URL.Path == "/charges"
+	key := r.Header.Get(keyHeader)
+	charges := r.URL.Path == "/charges"
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxRequest))
 	switch {
 	case r.Method != http.MethodPost || !charges && r.URL.Path != "/refunds":
@@ -82,20 +83,24 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "a charge is JSON of up to 4 KiB, with order, card and positive cents", http.StatusBadRequest)
 		return
 	}
+
 	f := s.draw(c.Card)
 	if f == refused {
 		http.Error(w, "try again later", http.StatusServiceUnavailable)
 		return
 	}
+
 	if f == late {
 		time.Sleep(stall)
 	}
+
 	status := http.StatusOK
 	if charges {
 		status = s.charge(key, c)
 	} else {
 		s.refund(key)
 	}
+
 	if f == unanswered {
 		select {
 		case <-r.Context().Done():
@@ -103,12 +108,14 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 		status = http.StatusGatewayTimeout
 	}
+
 	w.WriteHeader(status)
 }
 
 func (s *Server) draw(card string) fault {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	f := unanswered
 	if card != Silent {
 		if s.chance.Float64() >= s.faulty {
@@ -116,6 +123,7 @@ func (s *Server) draw(card string) fault {
 		}
 		f = fault(s.chance.IntN(int(none)))
 	}
+
 	s.faults++
 	return f
 }
@@ -123,6 +131,7 @@ func (s *Server) draw(card string) fault {
 func (s *Server) charge(key string, c Charge) (status int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	switch _, charged := s.charges[key]; {
 	case s.void[key]:
 		return http.StatusConflict
@@ -131,12 +140,14 @@ func (s *Server) charge(key string, c Charge) (status int) {
 	case !charged:
 		s.charges[key] = c
 	}
+
 	return http.StatusOK
 }
 
 func (s *Server) refund(key string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.void[key] = true
 	if c, charged := s.charges[key]; charged {
 		c.Refunded = true

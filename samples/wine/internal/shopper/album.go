@@ -40,6 +40,7 @@ func openAlbum(ctx context.Context, dir string) (*album, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open the photographs: %w", err)
 	}
+
 	a := &album{store: s, entries: map[wine.PhotoID]entry{}}
 	err = s.Load(ctx, func(key string, value []byte) error {
 		if len(value) > 0 {
@@ -50,6 +51,7 @@ func openAlbum(ctx context.Context, dir string) (*album, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("load the photographs: %w", err), s.Close())
 	}
+
 	return a, nil
 }
 
@@ -64,20 +66,27 @@ func (a *album) all() map[wine.PhotoID]entry {
 func (a *album) move(ctx context.Context, id wine.PhotoID, from stage, to entry) error {
 	a.writing.Lock()
 	defer a.writing.Unlock()
+
 	if a.all()[id].stage != from {
 		return nil
 	}
+
 	record := store.Record{Key: string(id)}
 	if to.stage != 0 {
 		record.Value = append([]byte{byte(to.stage)}, to.data...)
 	}
+
 	if err := a.store.Write(ctx, []store.Record{record}, true); err != nil {
 		return fmt.Errorf("store photograph %.8s: %w", id, err)
 	}
+
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.entries[id] = to; to.stage == 0 {
+
+	a.entries[id] = to
+	if to.stage == 0 {
 		delete(a.entries, id)
 	}
+
 	return nil
 }

@@ -31,9 +31,11 @@ func (s *Shopper) followList(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
+
 		if list, _, err := wine.Joined.At(s.node, s.user).Value(ctx); err == nil && list != current {
 			leave()
-			current, leave = list, s.share(ctx, list)
+			current = list
+			leave = s.share(ctx, list)
 		}
 	}
 }
@@ -43,20 +45,27 @@ func (s *Shopper) share(ctx context.Context, list wine.ListID) (leave func()) {
 	if list == "" {
 		return func() {}
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
-	wines, toasts, shared := wine.Lists.At(s.node, list), wine.Toasts.At(s.node, list), make(chan struct{})
+	wines := wine.Lists.At(s.node, list)
+	toasts := wine.Toasts.At(s.node, list)
+	shared := make(chan struct{})
 	s.running.Go(func() { watch(ctx, wines.Watch, s.changed) })
 	s.running.Go(func() { watch(ctx, toasts.Watch, s.changed) })
+
 	s.running.Go(func() {
 		defer close(shared)
+
 		for s.node.Share(ctx, wines, toasts) != nil {
 			if !pause(ctx) {
 				return
 			}
 		}
+
 		s.list.Store(&list)
 		signal(s.changed)
 	})
+
 	return func() {
 		cancel()
 		<-shared
@@ -72,10 +81,12 @@ func (s *Shopper) sharedList(ctx context.Context) *List {
 	if id == nil {
 		return nil
 	}
+
 	list := &List{ID: *id, Wines: slices.Sorted(elements(ctx, s.node, wine.Lists.At(s.node, *id)))}
 	if toasts := wine.Toasts.At(s.node, *id); holds(s.node, toasts) {
 		list.Toasts, _ = toasts.Value(ctx) // the page shows none then
 	}
+
 	return list
 }
 

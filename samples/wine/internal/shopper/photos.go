@@ -30,19 +30,23 @@ func (s *Shopper) JPEG(id wine.PhotoID) []byte {
 // RemovePhoto removes a photograph. If the shop has it, that needs a connection: the error is an edge.ErrOffline without one.
 func (s *Shopper) RemovePhoto(ctx context.Context, id wine.PhotoID) error {
 	defer signal(s.changed)
+
 	at := s.album.all()[id].stage
 	if at == rejected || at == waiting && !s.arrived(ctx, id) {
 		return s.album.move(ctx, id, at, entry{})
 	}
+
 	err := s.call(ctx, func(ctx context.Context, u wine.User) error { return u.RemovePhoto(ctx, id) })
 	if err != nil && !errors.Is(err, wine.ErrNoPhoto) {
 		return err
 	}
+
 	for _, at := range []stage{waiting, sent, listed} { // the upload's answer may move it on meanwhile
 		if err := s.album.move(ctx, id, at, entry{}); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -53,17 +57,21 @@ func (s *Shopper) arrived(ctx context.Context, id wine.PhotoID) bool {
 			return true
 		}
 	}
+
 	return slices.Contains(slices.Collect(elements(ctx, s.node, wine.Photos.At(s.node, s.user))), id)
 }
 
 // exchangePhotos uploads what waits, and makes the device's copies follow wine.Photos.
 func (s *Shopper) exchangePhotos(ctx context.Context) error {
 	defer signal(s.changed)
+
 	all, err := wine.Photos.At(s.node, s.user).All(ctx)
 	if err != nil {
 		return err
 	}
-	atShop, here := slices.Collect(all), s.album.all()
+
+	atShop := slices.Collect(all)
+	here := s.album.all()
 	for id, e := range here {
 		switch has := slices.Contains(atShop, id); {
 		case has && (e.stage == waiting || e.stage == sent):
@@ -74,11 +82,13 @@ func (s *Shopper) exchangePhotos(ctx context.Context) error {
 			err = errors.Join(err, s.upload(ctx, id, e.data))
 		}
 	}
+
 	for _, id := range atShop {
 		if here[id].stage == 0 {
 			err = errors.Join(err, s.download(ctx, id))
 		}
 	}
+
 	return err
 }
 
@@ -88,6 +98,7 @@ func (s *Shopper) upload(ctx context.Context, id wine.PhotoID, jpeg []byte) erro
 		_, err := u.Upload(ctx, jpeg) // the verdict comes by wine.Verdicts
 		return err
 	})
+
 	_, noJPEG := errors.AsType[*wine.NotJPEG](err)
 	switch {
 	case err == nil:
@@ -95,6 +106,7 @@ func (s *Shopper) upload(ctx context.Context, id wine.PhotoID, jpeg []byte) erro
 	case noJPEG || errors.Is(err, wine.ErrPhotoSize) || errors.Is(err, grains.ErrTooLarge) || errors.Is(err, grains.ErrDenied):
 		return s.album.move(ctx, id, waiting, entry{rejected, []byte(err.Error())})
 	}
+
 	return err
 }
 
@@ -107,6 +119,7 @@ func (s *Shopper) download(ctx context.Context, id wine.PhotoID) error {
 		if errors.Is(err, wine.ErrNoPhoto) { // it was removed just now
 			return nil
 		}
+
 		return err
 	})
 }

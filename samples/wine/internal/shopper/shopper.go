@@ -47,17 +47,21 @@ func Open(ctx context.Context, user wine.UserID, c edge.Config) (*Shopper, error
 	if err != nil {
 		return nil, err
 	}
-	c.Grains, c.Friends = wine.Device(), friends.Enable(friends.Config{})
+
+	c.Grains = wine.Device()
+	c.Friends = friends.Enable(friends.Config{})
 	n, err := edge.Open(ctx, c)
 	if err != nil {
 		return nil, errors.Join(err, photos.store.Close())
 	}
+
 	s := &Shopper{user: user, node: n, album: photos, log: c.Logger, changed: make(chan struct{}, 1), errands: make(chan struct{}, 1)}
 	ctx, s.end = context.WithCancel(context.Background())
 	s.running.Go(func() { s.followStatus(ctx) })
 	s.running.Go(func() { s.runErrands(ctx) })
 	s.running.Go(func() { s.followVariables(ctx) })
 	s.running.Go(func() { s.followList(ctx) })
+
 	return s, nil
 }
 
@@ -103,7 +107,8 @@ func (s *Shopper) followStatus(ctx context.Context) {
 
 // followVariables has the node hold all that it needs offline, and watches what State shows.
 func (s *Shopper) followVariables(ctx context.Context) {
-	n, u := s.node, s.user
+	n := s.node
+	u := s.user
 	s.running.Go(func() { watch(ctx, wine.Favorites.At(n, u).Watch, s.changed) })
 	s.running.Go(func() { watch(ctx, wine.Recs.At(n, u).Watch, s.changed) })
 	s.running.Go(func() { watch(ctx, wine.Verdicts.At(n, u).Watch, s.changed) })
@@ -114,14 +119,17 @@ func (s *Shopper) followVariables(ctx context.Context) {
 	for _, h := range wine.Visible(n, u) {
 		all = append(all, h)
 	}
+
 	for n.Hold(ctx, all...) != nil {
 		if !pause(ctx) {
 			return
 		}
 	}
+
 	s.mu.Lock()
 	s.complete = true
 	s.mu.Unlock()
+
 	signal(s.changed)
 }
 
@@ -134,6 +142,7 @@ func watch[C, E any](ctx context.Context, changes func(context.Context, *C) iter
 			}
 			signal(to...)
 		}
+
 		if !pause(ctx) {
 			return
 		}
@@ -148,9 +157,11 @@ func (s *Shopper) runErrands(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
+
 		if !s.node.Status().Online() {
 			continue
 		}
+
 		err := errors.Join(s.readWallet(ctx), s.exchangePhotos(ctx))
 		if err != nil && pause(ctx) {
 			if s.log != nil {
@@ -165,10 +176,12 @@ func (s *Shopper) runErrands(ctx context.Context) {
 func (s *Shopper) call(ctx context.Context, f func(context.Context, wine.User) error) error {
 	ctx, cancel := context.WithTimeout(ctx, callWithin)
 	defer cancel()
+
 	session, err := s.node.Online(ctx)
 	if err != nil {
 		return err
 	}
+
 	return f(ctx, wine.GetUser(session, s.user))
 }
 
@@ -181,6 +194,7 @@ func (s *Shopper) readWallet(ctx context.Context) error {
 			s.mu.Unlock()
 			signal(s.changed)
 		}
+
 		return err
 	})
 }
@@ -202,15 +216,19 @@ func (s *Shopper) Buy(ctx context.Context, id wine.WineID) (order wine.Order, er
 		order, err = u.Purchase(ctx, id)
 		return err
 	}
+
 	err = s.call(ctx, buy)
 	block, unknown := txn.IDOf(err)
 	for lost := err; unknown; {
 		if !pause(ctx) {
 			return order, lost
 		}
+
 		err = s.call(ctx, func(ctx context.Context, u wine.User) error { return buy(txn.Retry(ctx, block), u) })
-		unknown = errors.Is(err, grains.ErrUnknown) || errors.Is(err, grains.ErrNotExecuted) && !errors.Is(err, txn.ErrAborted) || ctx.Err() != nil && err != nil
+		unknown = errors.Is(err, grains.ErrUnknown) || errors.Is(err, grains.ErrNotExecuted) &&
+			!errors.Is(err, txn.ErrAborted) || ctx.Err() != nil && err != nil
 	}
+
 	return order, err
 }
 

@@ -53,6 +53,7 @@ func (s *shop) serve() {
 	require.NoError(t, err)
 	labels, err := label.New(map[string][]byte{"rioja": photo})
 	require.NoError(t, err)
+
 	s.rioja = photo
 	s.silo, err = silo.Start(t.Context(), silo.Config{
 		Grains: wine.Shop(labels), Network: silo.NewNetwork(), Logger: slog.New(slog.DiscardHandler), Secret: strings.Repeat("s", 32),
@@ -65,6 +66,7 @@ func (s *shop) serve() {
 		},
 	})
 	require.NoError(t, err)
+
 	started := s.silo
 	t.Cleanup(func() { _ = started.Stop(context.Background()) })
 	server := httptest.NewServer(s.silo.Edges(func(*http.Request) (string, error) { return "alice", nil }))
@@ -78,10 +80,12 @@ func (s *shop) restart(online bool) {
 	if s.Shopper != nil {
 		require.NoError(s.t, s.Close())
 	}
+
 	c := s.config
 	if !online {
 		c.Sync = ""
 	}
+
 	next, err := shopper.Open(s.t.Context(), "alice", c)
 	require.NoError(s.t, err)
 	s.Shopper = next
@@ -96,6 +100,7 @@ func (s *shop) shows(is func(shopper.State) bool) shopper.State {
 		if is(state) {
 			return state
 		}
+
 		select {
 		case <-s.Changed():
 		case <-limit:
@@ -108,10 +113,12 @@ func TestPhotographsWaitOnTheDevice(t *testing.T) {
 	s := newShop(t)
 	s.restart(true)
 	s.restart(false)
-	text, regretted := []byte("no picture"), label.Noise(rand.New(rand.NewPCG(1, 1)))
+	text := []byte("no picture")
+	regretted := label.Noise(rand.New(rand.NewPCG(1, 1)))
 	for _, jpeg := range [][]byte{s.rioja, s.rioja, text, regretted} {
 		require.NoError(t, s.AddPhoto(t.Context(), jpeg))
 	}
+
 	require.NoError(t, s.RemovePhoto(t.Context(), wine.PhotoIDOf(regretted)))
 
 	s.restart(true)
@@ -119,14 +126,17 @@ func TestPhotographsWaitOnTheDevice(t *testing.T) {
 		open := func(p shopper.Photo) bool { return p.Verdict == nil && p.Rejected == "" }
 		return len(state.Photos) == 2 && !slices.ContainsFunc(state.Photos, open) && slices.Contains(state.Favorites, "rioja")
 	})
+
 	for _, p := range state.Photos {
 		if p.ID == wine.PhotoIDOf(text) {
 			require.Contains(t, p.Rejected, "not a JPEG")
 		} else {
 			require.Equal(t, s.rioja, s.JPEG(p.ID))
 		}
+
 		require.NoError(t, s.RemovePhoto(t.Context(), p.ID))
 	}
+
 	s.shows(func(state shopper.State) bool { return len(state.Photos)+len(state.Favorites) == 0 })
 }
 
@@ -181,6 +191,7 @@ func TestRefusedFavouriteIsTakenBack(t *testing.T) {
 	state := s.shows(func(state shopper.State) bool { return len(state.Refusals) == 2 && len(state.Favorites) == 0 })
 	require.Equal(t, []wine.WineID{"rueda"}, state.Refusals[1].Wines)
 	require.Contains(t, state.Refusals[1].Reason, "the shop takes stock")
+
 	s.DismissRefused()
 	s.shows(func(state shopper.State) bool { return len(state.Refusals) == 0 })
 }
@@ -196,6 +207,7 @@ func TestAFavouriteThatTheShopHasLostIsHandedBack(t *testing.T) {
 	s.Shopper, err = shopper.Open(t.Context(), "alice", s.config)
 	require.NoError(t, err)
 	require.NoError(t, s.HandBack(t.Context()))
+
 	state := s.shows(func(state shopper.State) bool { return state.Online() && state.Complete && state.Pending == 0 })
 	require.Len(t, state.Favorites, 1)
 	require.Empty(t, state.Refusals)

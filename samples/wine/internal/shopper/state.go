@@ -43,17 +43,22 @@ type Refusal struct {
 
 // State returns what the device has now. It never waits for a silo.
 func (s *Shopper) State(ctx context.Context) State {
-	n, u := s.node, s.user
+	n := s.node
+	u := s.user
 	state := State{Status: n.Status(), List: s.sharedList(ctx), Friends: n.Friends()}
+
 	s.mu.Lock()
-	state.Complete, state.Wallet = s.complete, s.wallet
+	state.Complete = s.complete
+	state.Wallet = s.wallet
 	s.mu.Unlock()
+
 	state.Favorites = slices.Sorted(elements(ctx, n, wine.Favorites.At(n, u)))
 	state.Recs = slices.Sorted(elements(ctx, n, wine.Recs.At(n, u)))
 	state.Orders = slices.SortedFunc(elements(ctx, n, wine.Orders.At(n, u)), func(a, b wine.Order) int {
 		return cmp.Or(cmp.Compare(len(b.ID), len(a.ID)), cmp.Compare(b.ID, a.ID)) // ids end with a number
 	})
 	state.Photos = s.photos(ctx)
+
 	for _, r := range n.Refused() {
 		refusal := Refusal{Reason: r.Error()}
 		if favorites := wine.Favorites.At(r, u); favorites.ID() == r.Variable {
@@ -61,8 +66,10 @@ func (s *Shopper) State(ctx context.Context) State {
 				refusal.Wines = slices.Sorted(added)
 			}
 		}
+
 		state.Refusals = append(state.Refusals, refusal)
 	}
+
 	return state
 }
 
@@ -73,6 +80,7 @@ func (s *Shopper) photos(ctx context.Context) (all []Photo) {
 			entries[id] = entry{}
 		}
 	}
+
 	verdicts := wine.Verdicts.At(s.node, s.user)
 	for _, id := range slices.Sorted(maps.Keys(entries)) {
 		e := entries[id]
@@ -80,13 +88,17 @@ func (s *Shopper) photos(ctx context.Context) (all []Photo) {
 		if e.stage == rejected {
 			p.Rejected = string(e.data)
 		}
+
 		if holds(s.node, verdicts) {
 			if v, has, err := verdicts.Get(ctx, id); err == nil && has {
-				p.Verdict, p.Waiting = &v, false
+				p.Verdict = &v
+				p.Waiting = false
 			}
 		}
+
 		all = append(all, p)
 	}
+
 	return all
 }
 
@@ -103,5 +115,6 @@ func elements[E any](ctx context.Context, n *edge.Node, set interface {
 			return all
 		}
 	}
+
 	return func(func(E) bool) {}
 }

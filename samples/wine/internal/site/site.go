@@ -49,6 +49,7 @@ func Build(ctx context.Context, dir string, wines []Wine) error {
 	if err := wasm.Build(ctx, program, dir); err != nil {
 		return err
 	}
+
 	return Write(dir, wines)
 }
 
@@ -59,20 +60,24 @@ func Write(dir string, wines []Wine) error {
 	if err != nil {
 		return err
 	}
+
 	files := map[string][]byte{"catalogue.json": catalogue}
 	embedded, _ := static.ReadDir("static") // it is embedded
 	for _, f := range embedded {
 		files[f.Name()], _ = static.ReadFile("static/" + f.Name())
 	}
+
 	for name, content := range files {
 		if err := os.WriteFile(filepath.Join(dir, name), content, 0o644); err != nil {
 			return err
 		}
 	}
+
 	build, err := describe(os.DirFS(dir))
 	if err != nil {
 		return err
 	}
+
 	return os.WriteFile(filepath.Join(dir, worker), fmt.Appendf(nil, "const build = %s;\n\n%s", build, files[worker]), 0o644)
 }
 
@@ -82,29 +87,37 @@ func describe(dir fs.FS) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	hash, paths := sha256.New(), []string{"/"}
+
+	hash := sha256.New()
+	paths := []string{"/"}
 	for _, e := range entries {
 		content, err := fs.ReadFile(dir, e.Name())
 		if err != nil {
 			return nil, err
 		}
+
 		fmt.Fprintf(hash, "%s %d\n%s", e.Name(), len(content), content)
 		if e.Name() != worker && e.Name() != "index.html" {
 			paths = append(paths, "/"+e.Name())
 		}
 	}
+
 	return json.Marshal(map[string]any{"hash": fmt.Sprintf("%x", hash.Sum(nil)[:8]), "paths": paths})
 }
 
 // Handler serves a directory that Build has written, and the handler of Silo.Edges at /edge.
 func Handler(dir string, edges http.Handler) http.Handler {
-	mux, files := http.NewServeMux(), http.FileServer(http.Dir(dir))
+	mux := http.NewServeMux()
+	files := http.FileServer(http.Dir(dir))
 	mux.Handle("/edge", edges)
+
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "no-store") // the service worker is the cache
-		w.Header().Set("Content-Security-Policy", "default-src 'self'; script-src 'self' 'wasm-unsafe-eval'; worker-src 'self' blob:; img-src 'self' blob:; frame-ancestors 'none'")
+		w.Header().Set("Content-Security-Policy",
+			"default-src 'self'; script-src 'self' 'wasm-unsafe-eval'; worker-src 'self' blob:; img-src 'self' blob:; frame-ancestors 'none'")
 		files.ServeHTTP(w, r)
 	})
+
 	return mux
 }
 

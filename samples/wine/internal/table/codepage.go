@@ -49,30 +49,38 @@ func findPage(words string) (page, bool) {
 	if enc, err := htmlindex.Get(found.Charset); err == nil && found.Confidence > .5 {
 		text, _ := enc.NewDecoder().String(words)
 		odd, all := oddities(text, "")
-		if letters := count(text, func(r rune) bool { return unicode.IsLetter(r) && !unicode.Is(unicode.Latin, r) }); letters >= 6 && 2*letters > all && 20*odd <= all {
+		if letters := count(text, func(r rune) bool {
+			return unicode.IsLetter(r) && !unicode.Is(unicode.Latin, r)
+		}); letters >= 6 && 2*letters > all && 20*odd <= all {
 			return page{Encoding: enc, name: found.Charset}, true
 		}
 	}
-	texts, costs := make([]string, len(latin)), make([]float64, len(latin))
+
+	texts := make([]string, len(latin))
+	costs := make([]float64, len(latin))
 	best, letters := 0, 0
 	for i, p := range latin {
 		texts[i], _ = p.NewDecoder().String(words)
 		odd, all := oddities(texts[i], p.foreign)
 		costs[i] = float64(odd)/float64(max(all, 1)) + p.cost
 		letters = all
+
 		if costs[i] < costs[best] {
 			best = i
 		}
 	}
+
 	if costs[best] > .25 {
 		return page{}, false
 	}
+
 	for i := range latin {
 		clear := letters >= 3 && costs[i] >= 1.5*costs[best]+.05
 		if best > 0 && texts[i] != texts[best] && !clear {
 			return page{}, false
 		}
 	}
+
 	if old, ok := unix[latin[best].Encoding]; ok {
 		text, _ := old.NewDecoder().String(words)
 		odd, _ := oddities(texts[best], "")
@@ -80,6 +88,7 @@ func findPage(words string) (page, bool) {
 			return old, true
 		}
 	}
+
 	return latin[best], true
 }
 
@@ -89,6 +98,7 @@ func count(text string, is func(rune) bool) (n int) {
 			n++
 		}
 	}
+
 	return n
 }
 
@@ -102,8 +112,11 @@ func oddities(text, foreign string) (odd, all int) {
 				odd++
 			}
 		}
-		before, here = here, after
+
+		before = here
+		here = after
 	}
+
 	return odd, all
 }
 
@@ -119,6 +132,7 @@ func isOdd(before, r, after rune, foreign string) bool {
 		if before >= 0x80 || after >= 0x80 {
 			return true
 		}
+
 		switch r {
 		case '’':
 			return before == 'i' || before == 'u' // Garc’a was García on a Mac
@@ -127,6 +141,7 @@ func isOdd(before, r, after rune, foreign string) bool {
 		case '”', '»', '…', '™', '®', '°', '´':
 			return more
 		}
+
 		return inner || more
 	case unicode.In(r, unicode.Cyrillic, unicode.Greek, unicode.Hebrew, unicode.Arabic):
 		return unicode.Is(unicode.Latin, before) || unicode.Is(unicode.Latin, after)
@@ -135,6 +150,7 @@ func isOdd(before, r, after rune, foreign string) bool {
 	case unicode.IsUpper(r) && unicode.IsLower(before), inner && more && before >= 0x80 && after >= 0x80, strings.ContainsRune(foreign, r):
 		return true
 	}
+
 	switch r {
 	case 'ª', 'º':
 		return more
@@ -161,6 +177,7 @@ func isOdd(before, r, after rune, foreign string) bool {
 	case 'ď':
 		return vowel(before) && !vowel(after)
 	}
+
 	return false
 }
 

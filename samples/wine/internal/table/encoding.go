@@ -16,28 +16,35 @@ func decode(file, saved string) (text, unclear string, err error) {
 	if strings.HasPrefix(saved, "PK\x03\x04") || strings.HasPrefix(saved, "\xd0\xcf\x11\xe0") {
 		return "", "", &Error{File: file, What: "a workbook or an archive", Err: ErrNoText, Next: "open it, and save the table as CSV"}
 	}
+
 	text, _, err = charset.Decode(saved)
 	if err != nil {
 		e := &Error{File: file, Line: strings.Count(charset.Newlines(text), "\n") + 1, What: err.Error(), Err: ErrByte, Next: saveUTF8}
 		if errors.Is(err, charset.ErrHalf) {
-			e.Err, e.Next = ErrTorn, fetchAgain
+			e.Err = ErrTorn
+			e.Next = fetchAgain
 		}
+
 		return "", "", e
 	}
+
 	if utf8.ValidString(text) {
 		return text, "", nil
 	}
 	if mostlyUTF8(text) {
 		return text, "it is not UTF-8, as the rest of the file is: correct it, and " + saveUTF8, nil
 	}
+
 	page, ok := findPage(accented(text))
 	if !ok {
 		return text, "it is not UTF-8, and too little like any other encoding: " + saveUTF8, nil
 	}
+
 	text, err = page.NewDecoder().String(text)
 	if strings.ContainsFunc(text, unreadable) {
 		unclear = "the encoding is " + page.name + ", which has no such byte: correct it, or " + saveUTF8
 	}
+
 	return text, unclear, err
 }
 
@@ -52,6 +59,7 @@ func mostlyUTF8(text string) bool {
 			right++
 		}
 	}
+
 	return right >= stray
 }
 
@@ -69,10 +77,12 @@ func accented(text string) string {
 		if end := strings.IndexAny(cell, ",;\t|\"\r\n"); end >= 0 {
 			cell = cell[:end]
 		}
+
 		from += len(cell) + 1
 		if !ascii(cell) {
 			b.WriteString(shown(cell, enough) + "\n")
 		}
 	}
+
 	return b.String()
 }

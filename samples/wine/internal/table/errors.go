@@ -40,14 +40,17 @@ func (e *Error) Error() string {
 	if e.Line > 0 {
 		fmt.Fprintf(&b, ":%d", e.Line)
 	}
+
 	b.WriteString(": ")
 	if about := strings.TrimSpace(e.Column + " " + e.What); about != "" {
 		b.WriteString(about + ": ")
 	}
+
 	b.WriteString(e.Err.Error())
 	if e.Next != "" {
 		b.WriteString(": " + e.Next)
 	}
+
 	return b.String() + " (nothing was loaded)"
 }
 
@@ -74,10 +77,12 @@ func quoted(text string) string { return fmt.Sprintf("%q", shown(text, maxShown)
 func shown(text string, most int) string {
 	n := 0
 	for i := range text {
-		if n++; n > most {
+		n++
+		if n > most {
 			return text[:i] + "…"
 		}
 	}
+
 	return text
 }
 

@@ -29,11 +29,13 @@ func Open(dir, name string, need ...string) (*Table, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	file := files[0]
 	saved, err := read(file)
 	if err != nil {
 		return nil, err
 	}
+
 	for _, other := range files[1:] {
 		again, err := read(other)
 		if err != nil {
@@ -43,10 +45,12 @@ func Open(dir, name string, need ...string) (*Table, error) {
 			return nil, &Error{File: file, What: "beside " + filepath.Base(other), Err: ErrTwoFiles, Next: "remove the one that is out of date"}
 		}
 	}
+
 	text, unclear, err := decode(file, saved)
 	if err != nil {
 		return nil, err
 	}
+
 	return parse(file, charset.Newlines(text), unclear, need)
 }
 
@@ -56,15 +60,18 @@ func find(dir, name string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var files []string
 	for _, e := range entries {
 		if strings.EqualFold(e.Name(), name+".csv") || strings.EqualFold(e.Name(), name+".csv.gz") {
 			files = append(files, filepath.Join(dir, e.Name()))
 		}
 	}
+
 	if len(files) == 0 {
 		return nil, &fs.PathError{Op: "open", Path: filepath.Join(dir, name+".csv"), Err: fs.ErrNotExist}
 	}
+
 	slices.SortFunc(files, func(a, b string) int { return cmp.Or(cmp.Compare(len(a), len(b)), cmp.Compare(a, b)) })
 	return files, nil
 }
@@ -77,6 +84,7 @@ func read(file string) (string, error) {
 		return "", err
 	}
 	defer f.Close()
+
 	info, err := f.Stat()
 	if err != nil {
 		return "", err
@@ -84,6 +92,7 @@ func read(file string) (string, error) {
 	if info.Size() > Max {
 		return "", tooLong
 	}
+
 	var b strings.Builder
 	if !strings.EqualFold(filepath.Ext(file), ".gz") {
 		b.Grow(int(info.Size()) + 1)
@@ -91,12 +100,15 @@ func read(file string) (string, error) {
 		if err == nil && b.Len() > Max {
 			err = tooLong
 		}
+
 		return b.String(), err
 	}
+
 	z, err := gzip.NewReader(bufio.NewReader(f))
 	if err == nil {
 		_, err = io.Copy(&b, io.LimitReader(z, Max+1))
 	}
+
 	if _, ok := errors.AsType[*fs.PathError](err); ok {
 		return "", err
 	}
@@ -106,5 +118,6 @@ func read(file string) (string, error) {
 	if b.Len() > Max {
 		return "", tooLong
 	}
+
 	return b.String(), nil
 }

@@ -41,6 +41,7 @@ func parse(file, text, unclear string, need []string) (*Table, error) {
 	if empty(text) {
 		return nil, &Error{File: file, Line: 1, What: "empty file", Err: ErrTorn, Next: fetchAgain}
 	}
+
 	var nearest *Error
 	most := -1
 	for line, from := 1, 0; line <= searched && from < len(text); line++ {
@@ -51,6 +52,7 @@ func parse(file, text, unclear string, need []string) (*Table, error) {
 			if err != nil {
 				continue
 			}
+
 			at, err := places(header, need)
 			if err == nil {
 				from += int(r.InputOffset())
@@ -60,17 +62,21 @@ func parse(file, text, unclear string, need []string) (*Table, error) {
 					numbers: map[string]notation[float64]{}, times: map[string]notation[time.Time]{}, floats: map[string]bool{},
 				}, nil
 			}
+
 			if len(at) > most {
 				most = len(at)
 				nearest = &Error{File: file, Line: line, Err: err, Next: "the columns there are " + shown(strings.Join(header, ", "), 200)}
 			}
 		}
+
 		next := strings.IndexByte(text[from:], '\n') + 1
 		if next == 0 {
 			break
 		}
+
 		from += next
 	}
+
 	return nil, nearest
 }
 
@@ -96,9 +102,11 @@ func places(header, need []string) (at map[string]int, err error) {
 			at[name] = i
 		}
 	}
+
 	if lacks != nil {
 		return at, fmt.Errorf("%w: %s", ErrMissingColumn, strings.Join(lacks, ", "))
 	}
+
 	return at, nil
 }
 
@@ -110,11 +118,13 @@ func place(header []string, name string) (at int, double bool) {
 		if strings.TrimFunc(other, blank) == name {
 			return i, false
 		}
+
 		if plain(other) == plain(name) {
 			double = at >= 0
 			at = i
 		}
 	}
+
 	return at, double
 }
 
@@ -155,28 +165,34 @@ func (t *Table) Rows() iter.Seq2[Row, error] {
 			if errors.Is(err, io.EOF) {
 				return
 			}
+
 			open := r.InputOffset() == int64(len(t.rest)) && !strings.HasSuffix(t.rest, "\n")
 			if err != nil {
 				yield(Row{}, t.misquoted(err, open))
 				return
 			}
+
 			if empty(cells...) {
 				continue
 			}
+
 			line, _ := r.FieldPos(0)
 			row := Row{t, cells, t.line + line, open}
 			if total != nil {
 				yield(Row{}, total)
 				return
 			}
+
 			if row.total() {
 				total = row.fault(ErrTotal, "", "remove it")
 				continue
 			}
+
 			if err := row.check(); err != nil {
 				yield(Row{}, err)
 				return
 			}
+
 			if !yield(row, nil) {
 				return
 			}
@@ -195,9 +211,11 @@ func (r Row) check() error {
 	case len(r.cells) > n && !empty(r.cells[n:]...):
 		return r.fault(ErrColumns, r.has(), fmt.Sprintf("put texts that contain %q between quotes", r.t.comma))
 	}
+
 	if r.t.unclear == "" {
 		return nil
 	}
+
 	for i, cell := range r.cells {
 		if strings.ContainsFunc(cell, unreadable) {
 			name := ""
@@ -207,6 +225,7 @@ func (r Row) check() error {
 			return &Error{File: r.t.file, Line: r.Line, Column: name, What: quoted(cell), Err: ErrByte, Next: r.t.unclear}
 		}
 	}
+
 	return nil
 }
 
@@ -215,7 +234,8 @@ func (r Row) has() string {
 }
 
 // totals are the words by which the last row of a table is known not to be data.
-var totals = strings.Fields("total totals grandtotal sum summe gesamt gesamtsumme somme totale somma suma totaal soma razem celkem összesen итого всего 合計 合计 总计")
+var totals = strings.Fields("total totals grandtotal sum summe gesamt gesamtsumme somme totale somma suma totaal soma razem celkem " +
+	"összesen итого всего 合計 合计 总计")
 
 // total says whether the row is one of totals: it says so, and half of what a row needs is not there.
 func (r Row) total() bool {
@@ -225,6 +245,7 @@ func (r Row) total() bool {
 			missing++
 		}
 	}
+
 	return 2*missing >= len(r.t.need) && slices.ContainsFunc(r.cells, func(cell string) bool {
 		return len(cell) < maxShown && slices.Contains(totals, plain(cell))
 	})
@@ -234,10 +255,14 @@ func (r Row) total() bool {
 func (t *Table) misquoted(err error, open bool) error {
 	e := &Error{File: t.file, Err: err, Next: `write a quote inside of a text twice, as ""`}
 	if pe, ok := errors.AsType[*csv.ParseError](err); ok {
-		e.Line, e.Err = t.line+pe.StartLine, ErrQuote
+		e.Line = t.line + pe.StartLine
+		e.Err = ErrQuote
 		if errors.Is(pe.Err, csv.ErrQuote) && open {
-			e.Err, e.What, e.Next = ErrTorn, "quote without an end", fetchAgain
+			e.Err = ErrTorn
+			e.What = "quote without an end"
+			e.Next = fetchAgain
 		}
 	}
+
 	return e
 }

@@ -34,6 +34,7 @@ func save(t *testing.T, dir, name, text string) {
 
 func pack(t *testing.T, text string) string {
 	t.Helper()
+
 	var b bytes.Buffer
 	z := gzip.NewWriter(&b)
 	_, err := z.Write([]byte(text))
@@ -48,21 +49,26 @@ func load(dir string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	var b strings.Builder
 	for row, err := range t.Rows() {
 		if err != nil {
 			return "", err
 		}
+
 		abv, err := row.Number("ABV")
 		if err != nil {
 			return "", err
 		}
+
 		date, err := row.Time("Date")
 		if err != nil {
 			return "", err
 		}
+
 		fmt.Fprintln(&b, row.Key("WineID"), row.Text("WineName"), row.Text("WineryName"), row.Text("Country"), abv, date.Format(time.DateTime))
 	}
+
 	return b.String(), nil
 }
 
@@ -92,6 +98,7 @@ func dates(layout string) string {
 		if err != nil {
 			panic(err)
 		}
+
 		return line[:i] + date.Format(layout) + "\n"
 	})
 }
@@ -183,36 +190,99 @@ func TestVariants(t *testing.T) {
 func TestWhatIsNotClear(t *testing.T) {
 	t.Parallel()
 	short := func(text string) string { // dates of which none decides
-		return strings.NewReplacer("2020-12-24 08:23:28", "04/05/2020", "2021-03-11 10:11:12", "11/03/2021", "2019-04-05 00:26:16", "05/04/2019", "2018-11-02 20:52:59", "02/11/2018").Replace(text)
+		return strings.NewReplacer("2020-12-24 08:23:28", "04/05/2020", "2021-03-11 10:11:12", "11/03/2021",
+			"2019-04-05 00:26:16", "05/04/2019", "2018-11-02 20:52:59", "02/11/2018").Replace(text)
 	}
+
 	for name, c := range map[string]struct {
 		text, says string
 		is         error
 	}{
-		"days or months": {short(clean), `wines.csv:2: Date "11/03/2021": it can be read in two ways, and no other row decides: write 2021-03-11 or 2021-11-03`, table.ErrAmbiguous},
+		"days or months": {
+			short(clean),
+			`wines.csv:2: Date "11/03/2021": it can be read in two ways, and no other row decides: write 2021-03-11 or 2021-11-03`,
+			table.ErrAmbiguous,
+		},
 		"points or thousands": {strings.NewReplacer("12.5", "1.250", "13.0", "1.300", "7.5", "7", "12.0", "1.200").Replace(clean),
 			`wines.csv:2: ABV "1.250": it can be read in two ways, and no other row decides: write 1.25 or 1250`, table.ErrAmbiguous},
-		"a date unlike the others":   {strings.Replace(clean, "2019-04-05 00:26:16", "5 April 2019", 1), `:4: Date "5 April 2019": not a valid value: write it like the first of the column, 2021-03-11 10:11:12`, table.ErrValue},
-		"the number of a day":        {strings.Replace(clean, "2021-03-11 10:11:12", "44266.42", 1), `:2: Date "44266.42": not a valid value: a spreadsheet wrote its own number of the day: format the column as a date`, table.ErrValue},
-		"a stray byte":               {strings.Replace(clean, "Moscatel", "Mosc\xe1tel", 1), `:4: WineName "Mosc\xe1tel São João": a byte that cannot be read: it is not UTF-8, as the rest of the file is: correct it, and save the file as UTF-8`, table.ErrByte},
-		"a stray byte in a page":     {strings.Replace(page(charmap.Windows1252), "Moscatel", "Mosc\x81tel", 1), `:4: WineName "Mosc�tel São João": a byte that cannot be read: the encoding is Windows-1252, which has no such byte`, table.ErrByte},
-		"too little for a page":      {"WineID,WineName,WineryName,Country,ABV,Date\n1,Ros\x8e,,,,\n", `:2: WineName "Ros\x8e": a byte that cannot be read: it is not UTF-8, and too little like any other encoding: save the file as UTF-8`, table.ErrByte},
-		"cut in a character":         {charset.Encoding{UTF16: binary.LittleEndian}.Encode(clean)[:2*len("WineID,WineName,WineryName,Country,ABV,Date\n1001")+1], `:2: the text ends in the middle of a character: the file is cut short`, table.ErrTorn},
-		"cut in a row":               {strings.TrimSuffix(clean, ",2018-11-02 20:52:59\n"), `:5: 5 of the 6 columns of the header, beginning with "1004": the file is cut short: fetch or export the file again`, table.ErrTorn},
-		"cut in a date":              {strings.TrimSuffix(clean, ":59\n"), `:5: Date "2018-11-02 20:52": not a valid value: write it like the first of the column, 2021-03-11 10:11:12; or fetch or export the file again, which ends here without a line break`, table.ErrValue},
-		"cut in quotes":              {clean + `1005,"Gran`, `:6: quote without an end: the file is cut short`, table.ErrTorn},
-		"a text of two columns":      {strings.Replace(clean, `"Garcia, Viñas Viejas"`, "Garcia, Viñas Viejas", 1), `:3: 7 of the 6 columns`, table.ErrColumns},
-		"a note below":               {clean + "Source: cellar\n", `:6: 1 of the 6 columns of the header, beginning with "Source: cellar": wrong number of columns`, table.ErrColumns},
-		"a total above rows":         {strings.Replace(clean, "\n1003", "\nTotal,,,,25.5,\n1003", 1), `:4: a row of totals above other rows: remove it`, table.ErrTotal},
-		"a quote in a text":          {strings.Replace(clean, "Grüner", `Grün"er`, 1), `:5: misplaced quote: write a quote inside of a text twice`, table.ErrQuote},
-		"a column that is not there": {strings.Replace(clean, "Country", "Land", 1), `:1: a column is missing in the header: Country: the columns there are WineID, WineName, WineryName, Land, ABV, Date`, table.ErrMissingColumn},
-		"a column twice":             {strings.Replace(clean, "Country,ABV", "country,COUNTRY", 1), `:1: two columns have the same name: Country`, table.ErrTwoColumns},
-		"no table":                   {"Dear Sir or Madam,\nplease find attached\n", `a column is missing in the header: WineID`, table.ErrMissingColumn},
-		"nothing":                    {" \r\n", `:1: empty file`, table.ErrTorn},
-		"a workbook":                 {"PK\x03\x04\x14\x00", `wines.csv: a workbook or an archive: not a text: open it, and save the table as CSV`, table.ErrNoText},
+		"a date unlike the others": {
+			strings.Replace(clean, "2019-04-05 00:26:16", "5 April 2019", 1),
+			`:4: Date "5 April 2019": not a valid value: write it like the first of the column, 2021-03-11 10:11:12`,
+			table.ErrValue,
+		},
+		"the number of a day": {
+			strings.Replace(clean, "2021-03-11 10:11:12", "44266.42", 1),
+			`:2: Date "44266.42": not a valid value: a spreadsheet wrote its own number of the day: format the column as a date`,
+			table.ErrValue,
+		},
+		"a stray byte": {
+			strings.Replace(clean, "Moscatel", "Mosc\xe1tel", 1),
+			`:4: WineName "Mosc\xe1tel São João": a byte that cannot be read: it is not UTF-8, as the rest of the file is: correct it, and save the file as UTF-8`,
+			table.ErrByte,
+		},
+		"a stray byte in a page": {
+			strings.Replace(page(charmap.Windows1252), "Moscatel", "Mosc\x81tel", 1),
+			`:4: WineName "Mosc�tel São João": a byte that cannot be read: the encoding is Windows-1252, which has no such byte`,
+			table.ErrByte,
+		},
+		"too little for a page": {
+			"WineID,WineName,WineryName,Country,ABV,Date\n1,Ros\x8e,,,,\n",
+			`:2: WineName "Ros\x8e": a byte that cannot be read: it is not UTF-8, and too little like any other encoding: save the file as UTF-8`,
+			table.ErrByte,
+		},
+		"cut in a character": {
+			charset.Encoding{UTF16: binary.LittleEndian}.Encode(clean)[:2*len("WineID,WineName,WineryName,Country,ABV,Date\n1001")+1],
+			`:2: the text ends in the middle of a character: the file is cut short`,
+			table.ErrTorn,
+		},
+		"cut in a row": {
+			strings.TrimSuffix(clean, ",2018-11-02 20:52:59\n"),
+			`:5: 5 of the 6 columns of the header, beginning with "1004": the file is cut short: fetch or export the file again`,
+			table.ErrTorn,
+		},
+		"cut in a date": {
+			strings.TrimSuffix(clean, ":59\n"),
+			`:5: Date "2018-11-02 20:52": not a valid value: write it like the first of the column, 2021-03-11 10:11:12; or fetch or export the file again, which ends here without a line break`,
+			table.ErrValue,
+		},
+		"cut in quotes":         {clean + `1005,"Gran`, `:6: quote without an end: the file is cut short`, table.ErrTorn},
+		"a text of two columns": {strings.Replace(clean, `"Garcia, Viñas Viejas"`, "Garcia, Viñas Viejas", 1), `:3: 7 of the 6 columns`, table.ErrColumns},
+		"a note below": {
+			clean + "Source: cellar\n",
+			`:6: 1 of the 6 columns of the header, beginning with "Source: cellar": wrong number of columns`,
+			table.ErrColumns,
+		},
+		"a total above rows": {
+			strings.Replace(clean, "\n1003", "\nTotal,,,,25.5,\n1003", 1),
+			`:4: a row of totals above other rows: remove it`,
+			table.ErrTotal,
+		},
+		"a quote in a text": {
+			strings.Replace(clean, "Grüner", `Grün"er`, 1),
+			`:5: misplaced quote: write a quote inside of a text twice`,
+			table.ErrQuote,
+		},
+		"a column that is not there": {
+			strings.Replace(clean, "Country", "Land", 1),
+			`:1: a column is missing in the header: Country: the columns there are WineID, WineName, WineryName, Land, ABV, Date`,
+			table.ErrMissingColumn,
+		},
+		"a column twice": {
+			strings.Replace(clean, "Country,ABV", "country,COUNTRY", 1),
+			`:1: two columns have the same name: Country`,
+			table.ErrTwoColumns,
+		},
+		"no table": {"Dear Sir or Madam,\nplease find attached\n", `a column is missing in the header: WineID`, table.ErrMissingColumn},
+		"nothing":  {" \r\n", `:1: empty file`, table.ErrTorn},
+		"a workbook": {
+			"PK\x03\x04\x14\x00",
+			`wines.csv: a workbook or an archive: not a text: open it, and save the table as CSV`,
+			table.ErrNoText,
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			dir := t.TempDir()
 			save(t, dir, "wines.csv", c.text)
 			got, err := load(dir)
@@ -257,6 +327,7 @@ func TestFiles(t *testing.T) {
 // A table that is too long is refused before it is read, or before it unfolds.
 func TestTooLong(t *testing.T) {
 	t.Parallel()
+
 	dir := t.TempDir()
 	save(t, dir, "wines.csv", clean)
 	require.NoError(t, os.Truncate(filepath.Join(dir, "wines.csv"), table.Max+1))
@@ -270,6 +341,7 @@ func FuzzOpen(f *testing.F) {
 	f.Add([]byte(separated(";")))
 	f.Add([]byte(page(charmap.Windows1252)))
 	f.Add([]byte("sep=;\nTotal\n" + clean + "Total,,,,,\n"))
+
 	f.Fuzz(func(t *testing.T, text []byte) {
 		dir := t.TempDir()
 		save(t, dir, "wines.csv", string(text))

@@ -20,9 +20,11 @@ func (r Row) cell(column string) string {
 		i, _ = place(r.t.header, column)
 		r.t.at[column] = i
 	}
+
 	if i < 0 {
 		return ""
 	}
+
 	return strings.TrimFunc(r.cells[i], blank)
 }
 
@@ -42,6 +44,7 @@ func ascii(text string) bool {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -60,19 +63,23 @@ func (t *Table) keysAreFloats(column string) bool {
 	if known {
 		return all
 	}
+
 	all = true
 	for row, err := range t.Rows() {
 		if err != nil {
 			break // the caller comes to it
 		}
+
 		if key := row.cell(column); key != "" {
 			whole, ok := strings.CutSuffix(key, ".0")
 			all = ok && strings.Trim(whole, "0123456789") == ""
 		}
+
 		if !all {
 			break
 		}
 	}
+
 	t.floats[column] = all
 	return all
 }
@@ -84,10 +91,12 @@ func (r Row) Number(column string) (float64, error) {
 	if err != nil {
 		return 0, err
 	}
+
 	v, ok := n.read(r.cell(column))
 	if !ok {
 		return 0, r.Fault(column, ErrValue, "write a number, such as 4.5")
 	}
+
 	return v, nil
 }
 
@@ -98,17 +107,20 @@ func (r Row) Time(column string) (time.Time, error) {
 	if err != nil {
 		return time.Time{}, err
 	}
+
 	cell := r.cell(column)
 	v, ok := n.read(cell)
 	if ok {
 		return v, nil
 	}
+
 	next := "write a date like 2021-03-31, or 2021-03-31 17:45:00"
 	if days, err := strconv.ParseFloat(cell, 64); err == nil && days > 10_000 && days < 100_000 {
 		next = "a spreadsheet wrote its own number of the day: format the column as a date, and save the file again"
 	} else if n.like != "" {
 		next = "write it like the first of the column, " + n.like
 	}
+
 	return time.Time{}, r.Fault(column, ErrValue, next)
 }
 
@@ -124,29 +136,36 @@ func settle[T comparable](t *Table, column string, known map[string]notation[T],
 	if n, ok := known[column]; ok {
 		return n, nil
 	}
+
 	like := ""
 	for row, err := range t.Rows() {
 		cell := row.cellOr(column, err)
 		if cell == "" {
 			continue
 		}
+
 		var fit []notation[T]
 		for _, n := range all {
 			if _, ok := n.read(cell); ok {
 				fit = append(fit, n)
 			}
 		}
+
 		if len(fit) == 0 {
 			all = all[:1] // the caller comes to this row, and refuses it
 			break
 		}
-		if all = fit; like == "" {
+
+		all = fit
+		if like == "" {
 			like = cell
 		}
+
 		if len(all) == 1 {
 			break
 		}
 	}
+
 	if len(all) > 1 {
 		for row, err := range t.Rows() {
 			cell := row.cellOr(column, err)
@@ -158,9 +177,11 @@ func settle[T comparable](t *Table, column string, known map[string]notation[T],
 			}
 		}
 	}
+
 	n := all[0]
 	n.like = like
 	known[column] = n
+
 	return n, nil
 }
 
@@ -184,30 +205,37 @@ func number(s, mark, other string) (float64, bool) {
 	if !ascii(s) {
 		s = width.Narrow.String(s)
 	}
+
 	whole, fraction, _ := strings.Cut(s, mark)
 	digits := whole
 	for _, apart := range []string{other, " ", "\u00a0", "\u202f", "'", "’"} {
 		if !strings.Contains(whole, apart) {
 			continue
 		}
+
 		groups := strings.Split(whole, apart)
 		if n := len(strings.TrimLeft(groups[0], "+-")); n == 0 || n > 3 {
 			return 0, false
 		}
+
 		for _, group := range groups[1:] {
 			if len(group) != 3 {
 				return 0, false
 			}
 		}
+
 		digits = strings.Join(groups, "")
 		break
 	}
+
 	if strings.Trim(digits, "0123456789eE+-") != "" || strings.Trim(fraction, "0123456789eE+-") != "" {
 		return 0, false
 	}
+
 	if digits != whole || mark != "." {
 		s = digits + "." + fraction
 	}
+
 	v, err := strconv.ParseFloat(s, 64)
 	return v, err == nil
 }
@@ -222,6 +250,7 @@ var times = func() (all []notation[time.Time]) {
 			all = append(all, notation[time.Time]{read: timeReader(date + clock), show: showTime})
 		}
 	}
+
 	return all
 }()
 
@@ -230,10 +259,12 @@ func timeReader(layout string) func(string) (time.Time, bool) {
 		if len(s) > 10 && s[10] == 'T' {
 			s = s[:10] + " " + s[11:]
 		}
+
 		v, err := time.Parse(layout, s)
 		if err != nil {
 			v, err = time.Parse(layout, strings.ToUpper(s)) // am and pm
 		}
+
 		return v.UTC(), err == nil
 	}
 }

@@ -17,11 +17,13 @@ import (
 // the built-in catalogue.
 func favorites(t testing.TB) (byUser map[string][]string, real bool) {
 	t.Helper()
+
 	dir := filepath.FromSlash("../../../../../shared/data/xwines")
 	if _, err := os.Stat(dir); err != nil {
 		t.Log("on the built-in catalogue, for the X-Wines data set is not beside the repository: ", err)
 		return catalogue.Builtin(1).Favorites(), false
 	}
+
 	c, err := catalogue.Load(dir)
 	require.NoError(t, err)
 	return c.Favorites(), true
@@ -37,10 +39,12 @@ func measure(favorites map[string][]string, seed uint64, keep func([]walk.Pair) 
 			delete(held, user)
 		}
 	}
+
 	likes, together := walk.Count(kept)
 	g := walk.NewGraph(likes, slices.Values(keep(together)))
 	byWalk = walk.HitRate(kept, held, func(_ string, wines []string) []string { return g.Recommend(wines, nil, 10) })
 	byLikes = walk.HitRate(kept, held, func(_ string, wines []string) []string { return g.Popular(wines, nil, 10) })
+
 	return byWalk, byLikes
 }
 
@@ -55,12 +59,14 @@ func TestHitRateBeatsPopularity(t *testing.T) {
 		t.Logf("seed %d: hit rate at 10 %.4f, popularity %.4f, %.2f times (%d held out)",
 			seed, w.Value(), p.Value(), w.Value()/p.Value(), w.Held)
 		require.Greater(t, w.Value(), p.Value())
+
 		if race {
 			return
 		}
 		if !real {
 			continue
 		}
+
 		require.Greater(t, w.Value(), 0.25)
 		require.Greater(t, w.Value(), 1.9*p.Value())
 	}
@@ -73,6 +79,7 @@ func BenchmarkRecommend(b *testing.B) {
 	for _, wines := range f {
 		users = append(users, wines)
 	}
+
 	for name, keep := range map[string]func([]walk.Pair) []walk.Pair{"all": all, "hundred": hundred} {
 		g := walk.NewGraph(likes, slices.Values(keep(together)))
 		b.Run(name, func(b *testing.B) {

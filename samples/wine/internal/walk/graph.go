@@ -73,6 +73,7 @@ func collect(together iter.Seq[Pair]) []Pair {
 			pairs = append(pairs, p)
 		}
 	}
+
 	return pairs
 }
 
@@ -81,25 +82,30 @@ func (g *Graph) number(likes map[string]int64, pairs []Pair) {
 	for w := range likes {
 		g.index[w] = 0
 	}
+
 	for _, p := range pairs {
 		g.index[p.A], g.index[p.B] = 0, 0
 	}
+
 	g.wines = slices.Sorted(maps.Keys(g.index))
 	g.likes = make([]int64, len(g.wines))
 	for i, w := range g.wines {
 		g.index[w] = int32(i)
 		g.likes[i] = max(0, likes[w])
 	}
+
 	for _, p := range pairs {
 		for _, w := range [2]string{p.A, p.B} {
 			i := g.index[w]
 			g.likes[i] = max(g.likes[i], p.Count)
 		}
 	}
+
 	g.byLikes = make([]int32, len(g.wines))
 	for i := range g.byLikes {
 		g.byLikes[i] = int32(i)
 	}
+
 	slices.SortFunc(g.byLikes, g.morePopular)
 }
 
@@ -110,9 +116,11 @@ func (g *Graph) connect(pairs []Pair) {
 		a, b := g.index[p.A], g.index[p.B]
 		edges = append(edges, edge{a, b, p.Count}, edge{b, a, p.Count})
 	}
+
 	slices.SortFunc(edges, func(x, y edge) int {
 		return cmp.Or(cmp.Compare(x.from, y.from), cmp.Compare(x.to, y.to), cmp.Compare(y.count, x.count))
 	})
+
 	// Sorted with the larger count first, so that of equals the first stays.
 	edges = slices.CompactFunc(edges, func(x, y edge) bool { return x.from == y.from && x.to == y.to })
 
@@ -123,12 +131,14 @@ func (g *Graph) connect(pairs []Pair) {
 		cosine := float64(e.count) / math.Sqrt(float64(g.likes[e.from])*float64(g.likes[e.to]))
 		g.near[i] = neighbour{e.to, float32(cosine)}
 	}
+
 	for w := range g.wines {
 		g.row[w+1] += g.row[w]
 		var sum float64
 		for _, n := range g.near[g.row[w]:g.row[w+1]] {
 			sum += float64(n.weight)
 		}
+
 		g.norm = max(g.norm, sum)
 	}
 }

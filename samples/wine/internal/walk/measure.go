@@ -26,6 +26,7 @@ func HoldOut(favorites map[string][]string, seed uint64) (kept, held map[string]
 			kept[user] = wines
 			continue
 		}
+
 		h := fnv.New64a()
 		h.Write([]byte(user))
 		rng := rand.New(rand.NewPCG(seed, h.Sum64()))
@@ -35,6 +36,7 @@ func HoldOut(favorites map[string][]string, seed uint64) (kept, held map[string]
 		slices.Sort(wines[n:])
 		held[user], kept[user] = wines[:n:n], wines[n:]
 	}
+
 	return kept, held
 }
 
@@ -60,12 +62,14 @@ func HitRate(kept, held map[string][]string, recommend func(user string, favorit
 	for _, user := range slices.Sorted(maps.Keys(held)) {
 		named := recommend(user, kept[user])
 		r.Held += len(held[user])
+
 		for _, wine := range held[user] {
 			if slices.Contains(named, wine) {
 				r.Hits++
 			}
 		}
 	}
+
 	return r
 }
 
@@ -87,10 +91,12 @@ func Count(favorites map[string][]string) (likes map[string]int64, together []Pa
 			}
 		}
 	}
+
 	together = make([]Pair, 0, len(counts))
 	for p, n := range counts {
 		together = append(together, Pair{A: p.a, B: p.b, Count: n})
 	}
+
 	slices.SortFunc(together, comparePairs)
 	return likes, together
 }

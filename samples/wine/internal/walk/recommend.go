@@ -36,10 +36,12 @@ type vectors struct {
 func (g *Graph) Recommend(favorites, bought []string, n int) []string {
 	v := g.acquire()
 	defer g.scratch.Put(v)
+
 	v.favorite = g.numbers(v.favorite[:0], favorites)
 	if len(v.favorite) == 0 || g.norm == 0 {
 		return g.popular(v, bought, n)
 	}
+
 	g.iterate(v)
 	scores := v.y
 	g.exclude(v, bought)
@@ -49,6 +51,7 @@ func (g *Graph) Recommend(favorites, bought []string, n int) []string {
 		out = append(out, g.wines[w])
 		v.excluded[w] = true // the fallback must not name it again
 	}
+
 	return g.fill(out, v, n)
 }
 
@@ -63,6 +66,7 @@ func (g *Graph) best(v *vectors, scores []float64, n int) []int32 {
 		if s <= 0 || v.excluded[w] || n <= 0 {
 			continue
 		}
+
 		wine := int32(w)
 		if len(ranked) >= n {
 			if s < scores[ranked[n-1]] || before(wine, ranked[n-1]) > 0 {
@@ -70,9 +74,11 @@ func (g *Graph) best(v *vectors, scores []float64, n int) []int32 {
 			}
 			ranked = ranked[:n-1]
 		}
+
 		at, _ := slices.BinarySearchFunc(ranked, wine, before)
 		ranked = slices.Insert(ranked, at, wine)
 	}
+
 	return ranked
 }
 
@@ -96,16 +102,19 @@ func (g *Graph) iterate(v *vectors) {
 	for _, w := range v.favorite {
 		v.x[w] = 1
 	}
+
 	back := redundancy / g.norm
 	for range steps {
 		g.spread(v.y, v.x)
 		for i, come := range v.y {
 			v.x[i] -= float64(relaxation * (v.x[i] + float64(back*come)))
 		}
+
 		for _, w := range v.favorite {
 			v.x[w] += relaxation
 		}
 	}
+
 	g.spread(v.y, v.x)
 }
 
@@ -117,6 +126,7 @@ func (g *Graph) spread(y, x []float64) {
 		if mass == 0 {
 			continue
 		}
+
 		for _, n := range g.near[g.row[w]:g.row[w+1]] {
 			// The conversion forbids a fused multiply-add: every machine rounds
 			// alike.
@@ -132,6 +142,7 @@ func (g *Graph) numbers(dst []int32, ids []string) []int32 {
 			dst = append(dst, w)
 		}
 	}
+
 	slices.Sort(dst)
 	return slices.Compact(dst)
 }
@@ -141,6 +152,7 @@ func (g *Graph) exclude(v *vectors, bought []string) {
 	for _, w := range v.favorite {
 		v.excluded[w] = true
 	}
+
 	for _, id := range bought {
 		if w, ok := g.index[id]; ok {
 			v.excluded[w] = true
@@ -154,10 +166,12 @@ func (g *Graph) fill(out []string, v *vectors, n int) []string {
 		if len(out) >= n {
 			break
 		}
+
 		if !v.excluded[w] {
 			out = append(out, g.wines[w])
 		}
 	}
+
 	return out
 }
 
@@ -165,6 +179,7 @@ func (g *Graph) acquire() *vectors {
 	if v, ok := g.scratch.Get().(*vectors); ok {
 		return v
 	}
+
 	return &vectors{
 		x:        make([]float64, len(g.wines)),
 		y:        make([]float64, len(g.wines)),

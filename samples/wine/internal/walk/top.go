@@ -15,6 +15,7 @@ func Top(together []Pair, n int) []Pair {
 		around[p.A] = append(around[p.A], i)
 		around[p.B] = append(around[p.B], i)
 	}
+
 	keep := make([]bool, len(together))
 	for wine, places := range around {
 		other := func(i int) string {
@@ -23,19 +24,23 @@ func Top(together []Pair, n int) []Pair {
 			}
 			return together[i].A
 		}
+
 		slices.SortFunc(places, func(i, j int) int {
 			return cmp.Or(cmp.Compare(together[j].Count, together[i].Count), cmp.Compare(other(i), other(j)))
 		})
+
 		for _, i := range places[:min(n, len(places))] {
 			keep[i] = true
 		}
 	}
+
 	var out []Pair
 	for i, p := range together {
 		if keep[i] {
 			out = append(out, p)
 		}
 	}
+
 	slices.SortFunc(out, comparePairs)
 	return out
 }

@@ -31,6 +31,7 @@ func graph(favorites map[string][]string) *walk.Graph {
 
 func TestRecommendStaysInTheCircle(t *testing.T) {
 	t.Parallel()
+
 	g := graph(circles())
 	require.Equal(t, 7, g.Wines())
 	require.Equal(t, "nebbiolo", g.Recommend([]string{"barolo", "barbaresco", "house"}, nil, 3)[0])
@@ -40,10 +41,12 @@ func TestRecommendStaysInTheCircle(t *testing.T) {
 
 func TestFavoritesAndBoughtAreNeverRecommended(t *testing.T) {
 	t.Parallel()
+
 	g := graph(circles())
 	got := g.Recommend([]string{"barolo"}, []string{"barbaresco", "house", "unknown"}, 100)
 	require.ElementsMatch(t, []string{"nebbiolo", "riesling", "silvaner", "elbling"}, got)
 	require.Equal(t, "nebbiolo", got[0])
+
 	got = g.Popular([]string{"barolo"}, []string{"house"}, 100)
 	require.ElementsMatch(t, []string{"barbaresco", "nebbiolo", "riesling", "silvaner", "elbling"}, got)
 }
@@ -67,6 +70,7 @@ func TestNothingKnownGivesThePopular(t *testing.T) {
 // The likes and the pairs come from two views, either of which may be ahead.
 func TestTornViewsAreTolerated(t *testing.T) {
 	t.Parallel()
+
 	g := walk.NewGraph(map[string]int64{"a": 1, "neg": -3}, slices.Values([]walk.Pair{
 		{A: "a", B: "b", Count: 3}, {A: "b", B: "a", Count: 2}, {A: "b", B: "c", Count: 1},
 		{A: "a", B: "a", Count: 9}, {A: "a", B: "z", Count: 0}, {A: "a", B: "y", Count: -1},
@@ -91,18 +95,21 @@ func TestOrderDoesNotMatter(t *testing.T) {
 		favorites := favoritesGen().Draw(t, "favorites")
 		likes, together := walk.Count(favorites)
 		g := walk.NewGraph(likes, slices.Values(together))
+
 		shuffled := rapid.Permutation(together).Draw(t, "shuffled")
 		for i := range shuffled {
 			if i%2 == 0 {
 				shuffled[i].A, shuffled[i].B = shuffled[i].B, shuffled[i].A
 			}
 		}
+
 		h := walk.NewGraph(likes, slices.Values(append(shuffled, together...)))
 		bought := []string{"w03", "w07"}
 		for user, wines := range favorites {
 			a := g.Recommend(wines, bought, 10)
 			b := h.Recommend(rapid.Permutation(append(slices.Clone(wines), wines...)).Draw(t, user), bought, 10)
 			require.Equal(t, a, b)
+
 			seen := map[string]bool{}
 			for _, w := range a {
 				require.NotContains(t, wines, w)
@@ -116,6 +123,7 @@ func TestOrderDoesNotMatter(t *testing.T) {
 
 func TestGraphIsSharedByGoroutines(t *testing.T) {
 	t.Parallel()
+
 	g := graph(circles())
 	var wg sync.WaitGroup
 	for user, wines := range circles() {
@@ -130,18 +138,22 @@ func TestGraphIsSharedByGoroutines(t *testing.T) {
 			})
 		}
 	}
+
 	wg.Wait()
 }
 
 func TestHoldOut(t *testing.T) {
 	t.Parallel()
+
 	favorites := map[string][]string{
 		"few":  {"a", "b", "c", "d"},
 		"five": {"e", "d", "c", "b", "a", "a"},
 	}
+
 	for i := range 37 {
 		favorites["many"] = append(favorites["many"], fmt.Sprint("w", i))
 	}
+
 	kept, held := walk.HoldOut(favorites, 1)
 	require.Equal(t, favorites["few"], kept["few"])
 	require.NotContains(t, held, "few")
@@ -158,6 +170,7 @@ func TestHoldOut(t *testing.T) {
 
 func TestHitRate(t *testing.T) {
 	t.Parallel()
+
 	held := map[string][]string{"a": {"x", "y"}, "b": {"z"}}
 	r := walk.HitRate(nil, held, func(user string, _ []string) []string { return []string{"x", "q"} })
 	require.Equal(t, walk.Rate{Hits: 1, Held: 3}, r)

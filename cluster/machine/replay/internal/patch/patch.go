@@ -101,6 +101,7 @@ func Write(toolchain, source, target string) (digest string, err error) {
 	if release, _, _ := strings.Cut(toolchain, " "); version.Lang(release) != goVersion {
 		return "", fmt.Errorf("the runtime patch is for %s, and this is %s", goVersion, toolchain)
 	}
+
 	files := map[string]string{"replay.go": addedFile}
 	for _, e := range edits {
 		if files[e.file] == "" {
@@ -110,18 +111,23 @@ func Write(toolchain, source, target string) (digest string, err error) {
 			}
 			files[e.file] = string(text)
 		}
+
 		if n := strings.Count(files[e.file], e.old); n != e.count {
 			return "", fmt.Errorf("the runtime patch does not fit %s: %s contains %q %d times instead of %d", toolchain, e.file, e.old, n, e.count)
 		}
+
 		files[e.file] = strings.ReplaceAll(files[e.file], e.old, e.new)
 	}
+
 	if err := os.Mkdir(target, 0o700); err != nil {
 		return "", err
 	}
+
 	for name, text := range files {
 		if err := os.WriteFile(filepath.Join(target, name), []byte(text), 0o600); err != nil {
 			return "", err
 		}
 	}
+
 	return fmt.Sprintf("%x", sha256.Sum256(fmt.Append(nil, addedFile, edits))), nil
 }

@@ -25,6 +25,7 @@ func main() {
 	} else {
 		err = link(args[0], args[1], args[2:])
 	}
+
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
@@ -35,22 +36,26 @@ func compile(dir, digest, tool string, args []string) error {
 	if !is(tool, "compile") {
 		return run(tool, args)
 	}
+
 	if slices.Contains(args, "-V=full") {
 		// The compiler's version is a part of each key in the build cache. So no other build can find the patched runtime there.
 		version, err := exec.Command(tool, args...).Output()
 		fmt.Printf("%s replay=%s\n", strings.TrimSpace(string(version)), digest)
 		return err
 	}
+
 	if os.Getenv("TOOLEXEC_IMPORTPATH") != "runtime" {
 		return run(tool, args)
 	}
 	if slices.Contains(args, "-race") {
 		return errors.New("the race detector schedules goroutines at random")
 	}
+
 	files, err := os.ReadDir(dir)
 	if err != nil {
 		return err
 	}
+
 	for _, file := range files {
 		path := filepath.Join(dir, file.Name())
 		if i := slices.IndexFunc(args, func(arg string) bool { return filepath.Base(arg) == file.Name() }); i >= 0 {
@@ -59,12 +64,14 @@ func compile(dir, digest, tool string, args []string) error {
 			args = append(args, path)
 		}
 	}
+
 	// File names are a part of the export data, so the patched files take the names of the originals.
 	rewrites := slices.Index(args, "-trimpath") + 1
 	original := "$GOROOT/src/runtime"
 	if strings.Contains(args[rewrites], "=>runtime;") { // go build -trimpath
 		original = "runtime"
 	}
+
 	args[rewrites] = dir + "=>" + original + ";" + args[rewrites]
 	return run(tool, args)
 }
@@ -78,11 +85,13 @@ func link(archive, tool string, args []string) error {
 		if err != nil {
 			return err
 		}
+
 		list = runtimeEntry.ReplaceAllLiteral(list, []byte("packagefile runtime="+archive))
 		if err := os.WriteFile(args[i+1], list, 0o600); err != nil {
 			return err
 		}
 	}
+
 	return run(tool, args)
 }
 
@@ -90,6 +99,8 @@ func is(tool, name string) bool { return strings.TrimSuffix(filepath.Base(tool),
 
 func run(tool string, args []string) error {
 	cmd := exec.Command(tool, args...)
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
+	cmd.Stdin = os.Stdin
+	cmd.Stdout = os.Stdout
+	cmd.Stderr = os.Stderr
 	return cmd.Run()
 }
